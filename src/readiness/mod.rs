@@ -21,7 +21,7 @@ use rustls::pki_types::pem::PemObject;
 
 use crate::clients::Clients;
 use crate::ports::{ActionContext, Authority, Denied, ReadyContext, ReadyLimits};
-use crate::services::action::touches;
+use crate::services::action::{is_regional, touches};
 use crate::services::ready::reach::lasts;
 use crate::services::ready::{access, iam, needs};
 use kernel::model::{
@@ -80,7 +80,7 @@ impl Evaluator {
         let looks: Vec<_> = plan.steps.iter().map(|step| self.step(subject, step, status).boxed()).collect();
         let mut steps: Vec<StepReadiness> = futures::stream::iter(looks).buffered(AT_ONCE).collect().await;
         excuse_what_is_made_before(plan, &mut steps);
-        let lost = lost(plan, &subject.primaries);
+        let lost = lost(plan, &subject.primaries, is_regional);
         let proof = prove(&self.needs(subject, plan).await, &lost, &subject.here, &subject.table.accepts);
         let mut found = PlanReadiness {
             plan: plan.name.clone(),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
-    Aspect, Dependency, Drift, EffectKind, Finding, HumanDuration, Lag, Looked, MonoTime, OnError, Place, Plan,
-    PlanReadiness, Readiness, RegionName, Step, StepName, StepReadiness, Work,
+    ActionKind, Aspect, Dependency, Drift, EffectKind, Finding, HumanDuration, Lag, Looked, MonoTime, OnError, Place,
+    Plan, PlanReadiness, Readiness, RegionName, Step, StepName, StepReadiness, Work,
 };
 use crate::plan::ancestors;
 use crate::report::view::VantageView;
@@ -148,15 +148,13 @@ pub fn drift(now: &PlanReadiness, good: &PlanReadiness) -> Vec<Drift> {
 /// Which of the primary regions would be lost where this plan is needed: each, unless the plan does all
 /// its work in that region (a failover among its zones), which then has to be there.
 ///
-/// Services without a region of their own, whose API merely answers from one, are no work in a region, and neither is
-/// fetching a file from one.
-pub fn lost(plan: &Plan, primaries: &[RegionName]) -> Vec<RegionName> {
-    let global = |kind: &str| ["route53.", "iam.", "sns.", "arc.", "s3."].iter().any(|family| kind.starts_with(family));
+/// Only the actions that are `regional` work in a region: of the others, an API merely answers from there.
+pub fn lost(plan: &Plan, primaries: &[RegionName], regional: impl Fn(&ActionKind) -> bool) -> Vec<RegionName> {
     let worked: BTreeSet<&RegionName> = plan
         .steps
         .iter()
         .filter_map(|step| step.work.action())
-        .filter(|spec| !global(spec.kind.as_str()))
+        .filter(|spec| regional(&spec.kind))
         .filter_map(|spec| spec.region.as_ref())
         .collect();
     let within = |region: &RegionName| worked.len() == 1 && worked.contains(region);

@@ -106,6 +106,7 @@ fn drift_is_what_is_different_and_was_seen() {
 
 #[test]
 fn a_plan_within_one_region_does_not_lose_it() {
+    let lost = |plan, primaries| lost(plan, primaries, |kind| kind.as_str().starts_with("rds."));
     let east: Vec<RegionName> = vec!["us-east-1".into()];
     let within = plan(vec![step("failover", "rds.failover", Some("us-east-1"), &[])]);
     assert_eq!(lost(&within, &east), []);

@@ -15,6 +15,8 @@ pub struct Kind {
     pub needs: fn() -> Option<String>,
     /// Does it call AWS? Then its step can have a role.
     pub calls_aws: fn() -> bool,
+    /// Does it work on something in the region that it calls?
+    pub regional: bool,
 }
 
 /// The actions of one service.
@@ -60,6 +62,7 @@ macro_rules! actions {
                     outputs: <$parameters>::OUTPUTS,
                     needs: $crate::services::action::needs::in_words::<$parameters>,
                     calls_aws: $crate::services::action::needs::calls_aws::<$parameters>,
+                    regional: <$parameters as $crate::services::action::needs::Needing>::REGIONAL,
                 }, )+]
             };
 

@@ -96,6 +96,11 @@ pub fn kind_of(name: &str) -> Option<&'static Kind> {
     KINDS.iter().find(|kind| kind.name == name).copied()
 }
 
+/// Does an action of this kind work on something in the region that it calls?
+pub fn is_regional(kind: &ActionKind) -> bool {
+    kind_of(kind.as_str()).is_some_and(|kind| kind.regional)
+}
+
 /// The families whose actions call AWS.
 pub static OF_AWS: LazyLock<BTreeSet<&'static str>> = LazyLock::new(|| {
     let theirs = KINDS.iter().filter(|kind| (kind.calls_aws)());

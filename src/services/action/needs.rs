@@ -16,6 +16,9 @@ use crate::settings::secret::SecretText;
 pub trait Needing: Sized + 'static {
     /// All that it may need; with some parameters it is less.
     const NEEDS: &'static [Need<Self>];
+    /// Does it work on something in the region that it calls? If not, only its API answers from there, and a plan
+    /// that has this step may well be needed when that region is lost.
+    const REGIONAL: bool = true;
 }
 
 /// One thing that an action with the parameters `P` needs.

@@ -258,3 +258,12 @@ fn an_open_value_may_be_all_that_the_plan_lets_it_be() {
         "AWS rds:us-west-2:*:db:a AWS rds:us-west-2:*:db:b"
     );
 }
+
+#[test]
+fn an_api_that_only_answers_from_a_region_is_no_work_there() {
+    assert!(is_regional(&"rds.failover".into()));
+    for kind in ["route53.upsert_alias", "iam.deactivate_access_key", "sns.publish", "arc.routing_control", "s3.fetch"]
+    {
+        assert!(kind_of(kind).is_some() && !is_regional(&kind.into()), "{kind}");
+    }
+}

@@ -60,6 +60,7 @@ impl ArcRoutingControl {
 }
 
 impl Needing for ArcRoutingControl {
+    const REGIONAL: bool = false;
     const NEEDS: &'static [Need<Self>] = &[
         Need::aws(
             &[

@@ -48,6 +48,7 @@ impl GlobalacceleratorSetDial {
 }
 
 impl Needing for GlobalacceleratorSetDial {
+    const REGIONAL: bool = false;
     const NEEDS: &'static [Need<Self>] = &[
         Need::aws(&["globalaccelerator:DescribeEndpointGroup", "globalaccelerator:UpdateEndpointGroup"], Self::group),
         Need::aws(&["globalaccelerator:DescribeAccelerator"], |dial| {

@@ -157,3 +157,9 @@ fn what_is_no_endpoint_group_or_no_share_is_refused() {
     assert_eq!(faults(ACCELERATOR, 100), ["/globalaccelerator/set_dial/endpoint_group"]);
     assert_eq!(faults(&group(), 101), ["/globalaccelerator/set_dial/percent"]);
 }
+
+/// Else a plan that leaves us-west-2 would count as one that stays there, and be ready without that region.
+#[test]
+fn setting_the_dial_is_no_work_in_the_region_of_its_api() {
+    assert!(!crate::services::action::kind_of("globalaccelerator.set_dial").unwrap().regional);
+}

@@ -37,6 +37,7 @@ impl IamDeactivateAccessKey {
 }
 
 impl Needing for IamDeactivateAccessKey {
+    const REGIONAL: bool = false;
     const NEEDS: &'static [Need<Self>] =
         &[Need::aws(&["iam:ListAccessKeys", "iam:UpdateAccessKey"], |key| vec![key.owner()])];
 }

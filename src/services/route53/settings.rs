@@ -119,6 +119,7 @@ impl Route53UpsertAlias {
 }
 
 impl Needing for Route53UpsertAlias {
+    const REGIONAL: bool = false;
     const NEEDS: &'static [Need<Self>] = &[
         Need::aws(&["route53:ListResourceRecordSets"], Self::on),
         Need::aws_if(&["route53:ChangeResourceRecordSets"], Self::on, |alias| Some(alias.one_name())),

@@ -71,6 +71,7 @@ impl S3Fetch {
 }
 
 impl Needing for S3Fetch {
+    const REGIONAL: bool = false;
     const NEEDS: &'static [Need<Self>] = &[
         Need::aws(&["s3:GetObject"], |fetch| {
             let below = fetch.prefix.iter().map(|prefix| format!("{}*", prefix.trim_end_matches('*')));

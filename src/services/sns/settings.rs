@@ -37,6 +37,7 @@ impl SnsPublish {
 }
 
 impl Needing for SnsPublish {
+    const REGIONAL: bool = false;
     const NEEDS: &'static [Need<Self>] = &[Need::aws(&["sns:Publish"], Self::on)];
 }
 
