@@ -173,6 +173,48 @@ fn each_folder_of_the_kernel_calls_only_what_stands_above_it() {
     complain("calls that make a circle of folders", &kernel.upward(called));
 }
 
+/// Which folders of `src/services` each of them uses, tests aside. What `services/mod.rs` offers under its own name
+/// counts for the folder that it comes from.
+fn uses_among_services() -> BTreeMap<String, BTreeSet<String>> {
+    let sources = daemon().sources;
+    let word = Regex::new(r"\w+").unwrap();
+    let root = sources.iter().find(|source| source.path == Path::new("services/mod.rs")).unwrap().lines.join("\n");
+    let mut homes = BTreeMap::new();
+    for offered in Regex::new(r"pub use (\w+)::(?:\w+::)*([^;]+);").unwrap().captures_iter(&root) {
+        homes.extend(word.find_iter(&offered[2]).map(|name| (name.as_str().to_owned(), offered[1].to_owned())));
+    }
+    let used = Regex::new(r"\bservices::(\w+|\{[^;]*)").unwrap();
+    let mut uses: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for source in sources.iter().filter(|source| !source.path.to_string_lossy().contains("tests")) {
+        let parts: Vec<&str> = source.path.iter().filter_map(|part| part.to_str()).collect();
+        let ["services", folder, _, ..] = parts[..] else { continue };
+        for found in used.captures_iter(&source.lines.join("\n")) {
+            let names = found[1].split(',').filter_map(|path| word.find(path)).map(|name| name.as_str());
+            let others =
+                names.map(|name| homes.get(name).map_or(name, String::as_str)).filter(|other| *other != folder);
+            uses.entry(folder.to_owned()).or_default().extend(others.map(str::to_owned));
+        }
+    }
+    uses
+}
+
+#[test]
+fn the_folders_of_the_services_make_no_circle() {
+    let uses = uses_among_services();
+    assert!(uses["velero"].contains("kubernetes") && uses["tcp"].contains("probe"), "imports are not seen: {uses:?}");
+    let mut graph = petgraph::Graph::<&str, ()>::new();
+    let nodes: BTreeMap<&str, _> = uses.keys().map(|folder| (folder.as_str(), graph.add_node(folder))).collect();
+    for (folder, others) in &uses {
+        let own = nodes[folder.as_str()];
+        graph.extend_with_edges(others.iter().filter_map(|other| Some((own, *nodes.get(other.as_str())?))));
+        // The registry names them in a macro.
+        graph.add_edge(nodes["registry"], own, ());
+    }
+    let circles = petgraph::algo::tarjan_scc(&graph).into_iter().filter(|folders| folders.len() > 1);
+    let named = circles.map(|folders| folders.into_iter().map(|node| graph[node]).collect::<Vec<_>>().join(", "));
+    complain("these folders of src/services use each other", &named.collect::<Vec<_>>());
+}
+
 #[test]
 fn the_import_rule_sees_both_ways_to_write_it() {
     assert_eq!(imported("use crate::model::Plan;"), ["model"]);
@@ -276,9 +318,9 @@ fn nothing_outside_is_changed_without_a_permit_immediately_before() {
         let change = Regex::new(pattern).unwrap();
         let mut seen = 0;
         for source in daemon().sources.iter().filter(|source| source.folder == "services") {
-            let ready = source.path.starts_with("services/ready") || source.path.ends_with("tests.rs");
+            let is_test = source.path.ends_with("tests.rs");
             let text = source.lines.join("\n");
-            for found in change.find_iter(&text).filter(|found| !ready && !looks.is_match(found.as_str())) {
+            for found in change.find_iter(&text).filter(|found| !is_test && !looks.is_match(found.as_str())) {
                 seen += 1;
                 let before = &text[..found.start()];
                 let after = before.rfind("permit()").map(|at| &before[at..]);

@@ -9,7 +9,7 @@ use super::exit::{Failure, print, print_json};
 use super::pages::{Field, Rows, Section, fields, followed, list_of, parameter_table, parameters, prose, table_of};
 use super::show::unknown;
 use crate::config::shape::Step;
-use crate::services::action::{KINDS, kind_of};
+use crate::services::registry::actions::{KINDS, kind_of};
 use crate::services::{ActionConfig, Kind, Output};
 
 /// What one action takes and does.

@@ -85,7 +85,7 @@ fn choose<'a>(settings: &'a Settings, name: Option<&str>) -> Result<&'a Plan, Fa
 /// that value is not looked at; but a value that is given is not ignored.
 fn with_values(plan: &Plan, set: &[(String, String)], clients: &Arc<Clients>) -> Result<Plan, Failure> {
     let typed: Given = set.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
-    match given(plan, &typed, &crate::services::action::facts(clients)) {
+    match given(plan, &typed, &crate::services::registry::facts(clients)) {
         Ok(plan) => Ok(plan),
         Err(_) if set.is_empty() => Ok(plan.clone()),
         Err(why) => Err(Failure::usage(why)),
@@ -136,7 +136,7 @@ async fn look(step: &Step, clients: &Arc<Clients>, deadline: Instant) -> Look {
     if !open.is_empty() {
         return Look::Later { values: open.join(", ") };
     }
-    let action = match crate::services::action::build(spec, clients) {
+    let action = match crate::services::registry::build(spec, clients) {
         Ok(action) => action,
         Err(error) => return Look::Broken { reason: error.to_string() },
     };

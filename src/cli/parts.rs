@@ -38,7 +38,7 @@ pub fn check(file: &File, settings: &Settings, probes: &[LoadedProbe], report: &
             if !Reference::all_in(&spec.params).is_empty() {
                 continue;
             }
-            refuse(report, &steps.key(step.name.as_str()), crate::services::action::build(spec, &clients).err());
+            refuse(report, &steps.key(step.name.as_str()), crate::services::registry::build(spec, &clients).err());
         }
     }
     for (name, route) in &file.notify {

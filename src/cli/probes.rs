@@ -10,7 +10,7 @@ use super::pages::{
     Field, Rows, Section, fields, followed, list_of, parameter_table, parameters, parts, prose, table_of,
 };
 use super::show::unknown;
-use crate::services::probe::{KINDS, Row};
+use crate::services::registry::probes::{KINDS, Row};
 use crate::services::{CauseRow, ProbeKind};
 
 /// What one kind takes and sees.

@@ -137,7 +137,7 @@ fn play_all(id: IncidentId, span: (u64, u64), segments: &[Segment], records: &[R
             settings.probes.get(place).map(|probe| probe.name.clone())
         })
         .map_err(|what| wrong(format!("the recording {}: {what}", segment.path.display())))?;
-        let played = play(checkpoint, &frames, records, crate::services::action::facts(&clients));
+        let played = play(checkpoint, &frames, records, crate::services::registry::facts(&clients));
         let played = played.map_err(|error| Failure::new(Exit::Failed, "journal", error.to_string()))?;
         follows = played.difference.is_none().then_some(played.last.unwrap_or(seq));
         reached = played.last.or(reached).or(Some(seq));

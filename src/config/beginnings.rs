@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::services::action::FAMILIES;
 use crate::services::address::AddressRead;
+use crate::services::registry::actions::FAMILIES;
 
 /// Writes each `{ step = S, output = "name" }` as what it begins with, and the rest that only the run knows.
 pub fn write_out(tree: &mut Value) {

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::expand::{Order, child_plan};
 use super::role;
-use crate::services::action::FAMILIES;
+use crate::services::registry::actions::FAMILIES;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::suggest;

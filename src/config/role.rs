@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::shape::Step;
-use crate::services::action::OF_AWS;
+use crate::services::registry::actions::OF_AWS;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::AwsRole;

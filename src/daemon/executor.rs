@@ -103,7 +103,7 @@ fn unknown(phase: Phase, why: &str) -> CallOutcome {
 }
 
 async fn carry_out(call: StepCall, clients: Arc<Clients>, authority: Arc<dyn Authority>) -> CallOutcome {
-    let action = match crate::services::action::build(&call.spec, &clients) {
+    let action = match crate::services::registry::build(&call.spec, &clients) {
         Ok(action) => action,
         // Nothing was called, and trying again will not help.
         Err(error) => return not_built(call.phase, error.to_string()),

@@ -196,7 +196,7 @@ impl ProbeBuilder {
 pub(super) fn warm(settings: &Settings, routes: &[Route], clients: &Arc<Clients>) {
     let notifiers: Vec<_> = routes.iter().map(|route| Arc::clone(&route.notifier)).collect();
     let steps = settings.plans.iter().flat_map(|plan| &plan.steps);
-    let built = steps.filter_map(|step| step.work.action()).map(|spec| crate::services::action::build(spec, clients));
+    let built = steps.filter_map(|step| step.work.action()).map(|spec| crate::services::registry::build(spec, clients));
     let actions: Vec<_> = built.filter_map(Result::ok).collect();
     let runtime = tokio::runtime::Handle::current();
     let warm = async move {

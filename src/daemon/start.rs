@@ -299,7 +299,7 @@ async fn set_up(
         links: None,
     };
     let mut brain = Brain::of(reloader.settings(loaded), replayed.ledger, replayed.last, clock.now());
-    brain.set_action_facts(crate::services::action::facts(&clients));
+    brain.set_action_facts(crate::services::registry::facts(&clients));
     let joined = join_others(loaded, clock.now().wall, (journal, authority), stop).await?;
     if joined.members.is_some() {
         brain.join();

@@ -7,6 +7,7 @@
 //! Every look is as of a dry run: no permit is ever given in it, so that an action which changed something
 //! while it looks would be refused.
 
+mod dependencies;
 mod kept;
 mod presented;
 mod subject;
@@ -21,9 +22,12 @@ use rustls::pki_types::pem::PemObject;
 
 use crate::clients::Clients;
 use crate::ports::{ActionContext, Authority, Denied, ReadyContext, ReadyLimits};
-use crate::services::action::{is_regional, touches};
+use crate::services::ActionConfig;
+use crate::services::iam::simulate;
+use crate::services::kubernetes::access;
 use crate::services::ready::reach::lasts;
-use crate::services::ready::{access, iam, needs};
+use crate::services::registry::actions::is_regional;
+use crate::services::registry::touches;
 use kernel::model::{
     ActionSpec, Aspect, Epoch, Finding, Given, Health, HumanDuration, Looked, Place, Plan, PlanName, PlanReadiness,
     ProbeName, Readiness, Reference, ReplicationPair, RunKind, Step, StepGuard, StepReadiness, WallTime, Work,
@@ -113,7 +117,7 @@ impl Evaluator {
     ) -> Vec<String> {
         let known = subject.plans.iter().find(|known| known.name == *plan);
         let Some(plan) =
-            &known.and_then(|plan| given(plan, parameters, &crate::services::action::facts(&self.clients)).ok())
+            &known.and_then(|plan| given(plan, parameters, &crate::services::registry::facts(&self.clients)).ok())
         else {
             return Vec::new();
         };
@@ -173,7 +177,7 @@ impl Evaluator {
     }
 
     async fn action(&self, subject: &Subject, step: &Step, spec: &ActionSpec) -> Looked {
-        let action = match crate::services::action::build(spec, &self.clients) {
+        let action = match crate::services::registry::build(spec, &self.clients) {
             Ok(action) => action,
             Err(error) => {
                 return Looked::Found(vec![Finding::not_ready(&spec.target, Aspect::Matches, error.to_string())]);
@@ -194,10 +198,16 @@ impl Evaluator {
             limits: limits(subject),
         };
         let until = deadline.checked_sub(limit / 20).unwrap_or(deadline);
+        let needs = ActionConfig::from_spec(spec).map(|action| action.needs()).unwrap_or_default();
         let of_iam = async {
-            if subject.table.iam_simulation { iam::permitted(spec, &self.clients, until).await } else { Vec::new() }
+            if subject.table.iam_simulation {
+                simulate::permitted(spec, needs.aws, &self.clients, until).await
+            } else {
+                Vec::new()
+            }
         };
-        let all = async { tokio::join!(action.ready(&look), of_iam, access::permitted(spec, &self.clients, until)) };
+        let of_kubernetes = access::permitted(&needs.kubernetes, &self.clients, until);
+        let all = async { tokio::join!(action.ready(&look), of_iam, of_kubernetes) };
         let Ok((mut findings, of_iam, of_kubernetes)) = tokio::time::timeout_at(deadline.into(), all).await else {
             let reason = format!("no answer within {}", subject.table.step_timeout);
             return Looked::Found(vec![Finding::unknown(&spec.target, Aspect::Exists, reason)]);
@@ -219,7 +229,7 @@ impl Evaluator {
         for step in &plan.steps {
             let Some(spec) = step.work.action() else { continue };
             let limit = subject.table.step_timeout.get();
-            let found = tokio::time::timeout(limit, needs::needs(spec)).await.unwrap_or_default();
+            let found = tokio::time::timeout(limit, dependencies::of_step(spec)).await.unwrap_or_default();
             all.extend(found.into_iter().map(|dependency| Need {
                 step: Some(step.name.clone()),
                 dependency: subject.placed(dependency),

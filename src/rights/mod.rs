@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::Loaded;
 use crate::notify::parameters::RouteParameters;
-use crate::services::action::possible;
 use crate::services::kubernetes::{KubernetesAction, KubernetesApply};
+use crate::services::registry::possible;
 use crate::services::{ActionConfig, Needs};
 use crate::settings::KubernetesCluster;
 use crate::settings::arn::Arn;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::services::action::possible;
+use crate::services::registry::possible;
 use kernel::model::{ActionSpec, Parameter, Reference};
 
 /// For each open value that decides what is permitted.

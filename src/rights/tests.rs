@@ -232,8 +232,8 @@ fn in_region(region: &str) -> Vec<(&'static str, Value)> {
 
 #[test]
 fn every_name_is_of_the_partition_that_its_region_is_in() {
-    let theirs = &crate::services::action::OF_AWS;
-    let kinds = crate::services::action::KINDS.iter().map(|kind| kind.name);
+    let theirs = &crate::services::registry::actions::OF_AWS;
+    let kinds = crate::services::registry::actions::KINDS.iter().map(|kind| kind.name);
     let kinds: BTreeSet<&str> = kinds.filter(|kind| theirs.contains(&kind.split('.').next().unwrap_or(kind))).collect();
     assert_eq!(kinds, in_region("us-west-2").iter().map(|(kind, _)| *kind).collect(), "an action has no sample");
     for (region, partition) in

@@ -5,7 +5,8 @@
 //! line in the list of those that have actions, or of the probes. The file's schema, `failoverd actions`, `failoverd
 //! probes`, the permissions and the reference follow from these lists.
 //!
-//! What they share is in [`action`], [`probe`] and [`ready`].
+//! What they share stands below them, in [`action`], [`probe`] and [`ready`]; what is made of all of them stands above,
+//! in [`registry`]. A service may use another one, but never in a circle (`tests/architecture.rs`).
 
 pub mod address;
 pub mod arc;
@@ -43,13 +44,15 @@ pub mod action;
 pub(crate) mod fuzz;
 pub mod probe;
 pub mod ready;
+pub mod registry;
 
-pub use action::ActionConfig;
 pub use action::family::{Family, Kind};
 pub use action::needs::{AwsNeed, Endpoint, KubernetesNeed, Needs};
 pub use action::parameters::{HandsOnNothing, Output, Parameters};
+pub use probe::ProbeParameters;
 pub use probe::causes::CauseRow;
-pub use probe::{ProbeKind, ProbeParameters};
+pub use registry::actions::ActionConfig;
+pub use registry::probes::ProbeKind;
 
 /// The services that have actions, each by its key in a step: hands them to a macro, behind what it is given.
 macro_rules! with_actions {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use failoverd::config::Loaded;
 use failoverd::services::ProbeKind;
-use failoverd::services::action::kind_of;
+use failoverd::services::registry::actions::kind_of;
 use kernel::journal::run::StepState;
 use kernel::model::access::Role as Rights;
 use kernel::model::*;

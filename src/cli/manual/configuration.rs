@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::super::pages::{Rows, Section, fields, followed};
 use super::Page;
 use crate::services::ProbeKind;
-use crate::services::action::FAMILIES;
+use crate::services::registry::actions::FAMILIES;
 use crate::settings::layers::EMBEDDED;
 
 struct Walk {

@@ -6,7 +6,7 @@ use super::Names;
 use super::conditions::Resolver;
 use crate::config::drills::{CLEANUP, parts};
 use crate::config::shape::{ConditionConfig, DrillTable, File};
-use crate::services::action::touches;
+use crate::services::registry::touches;
 use crate::settings::common::{dangling, not_zero};
 use crate::settings::path::Path;
 use crate::settings::report::Report;

@@ -6,7 +6,7 @@ use super::Names;
 use crate::config::LoadedProbe;
 use crate::config::shape::{Anchors, File, Probe, ProbeTiming};
 use crate::services::ProbeKind;
-use crate::services::probe::KINDS;
+use crate::services::registry::probes::KINDS;
 use crate::services::tcp::TcpProbe;
 use crate::settings::common::{address, at_least_one, dangling, not_zero, plain_value};
 use crate::settings::path::Path;

@@ -6,8 +6,7 @@
 
 use serde_json::Value;
 
-use crate::services::kubernetes::settings::Objects;
-use crate::services::kubernetes::settings::kinds::Plural;
+use super::objects::{Objects, Plural};
 use crate::settings::KubernetesCluster;
 use crate::settings::arn::Arn;
 use crate::settings::secret::SecretText;

@@ -14,8 +14,8 @@ use crate::clients::http::{Answer, send};
 use crate::clients::{Clients, Failure, FailureKind, Redactor, dns};
 use crate::ports::{Action, ActionContext, Denied};
 use crate::services::action::phases::{CHANGE, Halt, LOOK, fenced, until};
+use crate::services::dns::RouteRecordType;
 use crate::services::dns::sentinel;
-use crate::services::route53::RouteRecordType;
 use kernel::model::{Applied, Observed, Verified};
 
 /// The time to live where none is given, in seconds.

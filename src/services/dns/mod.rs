@@ -2,6 +2,7 @@
 
 pub(crate) mod probe;
 mod probe_settings;
+mod record;
 pub(crate) mod sentinel;
 pub(crate) mod settings;
 mod update;
@@ -14,6 +15,7 @@ use crate::ports::AnyAction;
 use crate::services::action::family::actions;
 
 pub use probe_settings::{DnsProbe, DnsRecordType};
+pub use record::RouteRecordType;
 pub use settings::{DnsKeyAlgorithm, DnsUpdate, DnsVerify};
 
 actions! {

@@ -10,7 +10,7 @@ use super::DnsRecordType;
 use crate::services::Parameters;
 use crate::services::action::needs::{Endpoint, Need, Needing};
 use crate::services::action::touches::record;
-use crate::services::route53::RouteRecordType;
+use crate::services::dns::RouteRecordType;
 use crate::settings::common::not_zero;
 use crate::settings::path::Path;
 use crate::settings::report::Report;

@@ -16,8 +16,8 @@ use super::{DnsKeyAlgorithm, DnsUpdate, sentinel};
 use crate::clients::{Failure, FailureKind, dns};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
 use crate::services::action::phases::{CHANGE, Halt, LOOK, fenced, until};
+use crate::services::dns::RouteRecordType;
 use crate::services::ready::{failed, targets_serve};
-use crate::services::route53::RouteRecordType;
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The time to live where none is given, and that of the sentinel, in seconds.

@@ -161,5 +161,5 @@ fn what_is_no_endpoint_group_or_no_share_is_refused() {
 /// Else a plan that leaves us-west-2 would count as one that stays there, and be ready without that region.
 #[test]
 fn setting_the_dial_is_no_work_in_the_region_of_its_api() {
-    assert!(!crate::services::action::kind_of("globalaccelerator.set_dial").unwrap().regional);
+    assert!(!crate::services::registry::actions::kind_of("globalaccelerator.set_dial").unwrap().regional);
 }

@@ -2,6 +2,7 @@
 
 mod deactivate;
 mod settings;
+pub mod simulate;
 
 use std::sync::Arc;
 

@@ -11,6 +11,9 @@ use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
 
+/// Where the control plane of IAM is.
+pub(super) const REGION: &str = "us-east-1";
+
 /// `iam.deactivate_access_key` deactivates an access key that has leaked. Done when IAM lists it as `Inactive`. It
 /// takes some seconds until this applies in every region.
 ///
@@ -32,7 +35,7 @@ pub struct IamDeactivateAccessKey {
 
 impl IamDeactivateAccessKey {
     fn owner(&self) -> Arn {
-        Arn::global("iam", self.region.as_deref().unwrap_or("us-east-1"), "user/", &self.user)
+        Arn::global("iam", self.region.as_deref().unwrap_or(REGION), "user/", &self.user)
     }
 }
 
@@ -48,7 +51,7 @@ impl Parameters for IamDeactivateAccessKey {
     }
 
     fn region(&self) -> Option<String> {
-        Some(self.region.clone().unwrap_or_else(|| "us-east-1".into()))
+        Some(self.region.clone().unwrap_or_else(|| REGION.into()))
     }
 
     fn target(&self) -> String {

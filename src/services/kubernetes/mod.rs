@@ -24,6 +24,7 @@ pub use settings::{
     KubernetesSecret, KubernetesSetEnv, KubernetesWait,
 };
 
+pub mod access;
 pub mod apply;
 pub mod cluster;
 pub mod contended;

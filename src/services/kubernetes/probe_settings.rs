@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::Objects;
 use super::settings::{placed, selector};
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
 use crate::services::Needs;
 use crate::services::action::needs::Verb;
 use crate::services::action::needs::{Need, Needing};
+use crate::services::action::objects::Objects;
 use crate::services::probe::causes::{CONNECTION, CONTROL_PLANE, OURS, degraded, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
 use crate::settings::KubernetesCluster;

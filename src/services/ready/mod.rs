@@ -1,16 +1,10 @@
 //! Readiness: what all actions share in looking whether they could be done.
 //!
-//! Lives here: what a failed look means, whether a target serves ([`reach`]), what IAM ([`iam`]) and
-//! Kubernetes ([`access`]) would permit, and what a step hangs on ([`needs`]). Does not live here: what
+//! Lives here: what a failed look means, and whether a target serves ([`reach`]). Does not live here: what
 //! one kind of action looks at (its own `ready`), and what findings come to (the brain).
 //!
-//! Nothing here changes anything. Two calls look like changes and are none: a
-//! `SelfSubjectAccessReview` is a question that Kubernetes wants to be posted, and a connection for a
-//! certificate sends no request.
+//! Nothing here changes anything: a connection for a certificate sends no request.
 
-pub mod access;
-pub mod iam;
-pub mod needs;
 pub mod reach;
 
 use crate::clients::{Failure, FailureKind};

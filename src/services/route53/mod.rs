@@ -10,7 +10,7 @@ use crate::clients::Clients;
 use crate::ports::AnyAction;
 use crate::services::action::family::actions;
 
-pub use settings::{ROUTE53_REGION, Route53UpsertAlias, RouteRecordType};
+pub use settings::{ROUTE53_REGION, Route53UpsertAlias};
 
 actions! {
     /// Amazon Route 53.

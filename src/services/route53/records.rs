@@ -5,7 +5,8 @@ use aws_sdk_route53::error::BuildError;
 use aws_sdk_route53::types::{AliasTarget, Change, ChangeAction, ResourceRecord, ResourceRecordSet, RrType};
 use serde::{Deserialize, Serialize};
 
-use super::{Route53UpsertAlias, RouteRecordType};
+use super::Route53UpsertAlias;
+use crate::services::dns::RouteRecordType;
 use kernel::model::{Epoch, RunId};
 
 /// The time to live of a plain record, in seconds, where none is given.

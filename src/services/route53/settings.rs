@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::services::Parameters;
 use crate::services::action::needs::{Need, Needing};
 use crate::services::action::touches::record;
+use crate::services::dns::RouteRecordType;
 use crate::settings::arn::Arn;
 use crate::settings::common::{aws_region, not_zero};
 use crate::settings::path::Path;
@@ -54,30 +55,6 @@ pub struct Route53UpsertAlias {
     /// `us-east-1`, or, if all `[regions]` are in GovCloud or China, `us-gov-west-1` or `cn-northwest-1`.
     #[serde(default)]
     pub region: Option<String>,
-}
-
-/// The types of a record that traffic follows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "UPPERCASE")]
-pub enum RouteRecordType {
-    /// IPv4 address, or an alias.
-    #[default]
-    A,
-    /// IPv6 address, or an alias.
-    Aaaa,
-    /// Another name.
-    Cname,
-}
-
-impl RouteRecordType {
-    /// As the DNS has it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::A => "A",
-            Self::Aaaa => "AAAA",
-            Self::Cname => "CNAME",
-        }
-    }
 }
 
 /// Where Route 53's control plane is.

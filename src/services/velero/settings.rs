@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::action::needs::{Need, Needing, Verb};
-use crate::services::kubernetes::settings::{Objects, in_cluster, is_name, name};
+use crate::services::action::objects::Objects;
+use crate::services::kubernetes::settings::{in_cluster, is_name, name};
 use crate::services::{Output, Parameters};
 use crate::settings::common::file_is_there;
 use crate::settings::path::Path;

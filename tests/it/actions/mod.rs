@@ -99,7 +99,7 @@ impl Subject {
             role: None,
             params: json!({ family: { verb: params } }),
         };
-        let action = failoverd::services::action::build(&spec, clients).unwrap_or_else(|error| panic!("{error}"));
+        let action = failoverd::services::registry::build(&spec, clients).unwrap_or_else(|error| panic!("{error}"));
         let permits = Arc::new(Permits { denied: None, asked: AtomicU32::new(0) });
         let context = ActionContext {
             run: Some("RUN-20261101-001".into()),

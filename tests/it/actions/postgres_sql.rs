@@ -237,7 +237,7 @@ fn what_does_not_only_look_is_refused_before_a_run() {
         let config: ActionConfig =
             serde_json::from_value(json!({ "postgres": { "sql": params } })).expect("it is read");
         let spec = config.to_spec().expect("a specification");
-        let built = failoverd::services::action::build(&spec, &Arc::new(clients()));
+        let built = failoverd::services::registry::build(&spec, &Arc::new(clients()));
         (spec.effect, spec.repeat, built.err().map(|error| error.to_string()))
     };
     let look = (EffectKind::Verify, Repeat::ByObservation, None);

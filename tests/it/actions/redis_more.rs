@@ -133,7 +133,7 @@ fn only_listed_commands_may_be_sent_and_a_flush_needs_an_approval() {
     };
     let build = |config: &ActionConfig| {
         let spec = config.to_spec().expect("a specification");
-        failoverd::services::action::build(&spec, &Arc::new(clients())).err().map(|error| error.to_string())
+        failoverd::services::registry::build(&spec, &Arc::new(clients())).err().map(|error| error.to_string())
     };
     for (command, words) in [
         (json!([]), "no command"),

@@ -1,5 +1,7 @@
 //! The resources of Kubernetes' own kinds, as RBAC names them.
 
+use crate::services::action::objects::Plural;
+
 /// Group, kind, plural, and whether it has no namespace.
 const KNOWN: &[(&str, &str, &str, bool)] = &[
     ("", "ConfigMap", "configmaps", false),
@@ -33,16 +35,6 @@ const KNOWN: &[(&str, &str, &str, bool)] = &[
     ("scheduling.k8s.io", "PriorityClass", "priorityclasses", true),
     ("storage.k8s.io", "StorageClass", "storageclasses", true),
 ];
-
-/// The resource of a kind.
-pub struct Plural {
-    /// With its group: `deployments.apps`.
-    pub resource: String,
-    /// It has no namespace.
-    pub cluster_wide: bool,
-    /// The kind is none of Kubernetes' own: the plural is made as English makes it.
-    pub guessed: bool,
-}
 
 /// The resource of a kind, or of a plural; `api_version` (`cert-manager.io/v1`) tells the group of a foreign
 /// one.

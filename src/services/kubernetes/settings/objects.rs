@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::{Objects, in_cluster, looks_secret, name, placed, selector};
+use super::{in_cluster, looks_secret, name, placed, selector};
 use crate::services::action::needs::{Endpoint, Need, Needing, Verb};
+use crate::services::action::objects::Objects;
 use crate::services::{Output, Parameters};
 use crate::settings::common::{file_is_there, one_of};
 use crate::settings::path::Path;

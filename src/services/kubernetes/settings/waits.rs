@@ -3,9 +3,10 @@
 use serde_json::Value;
 
 use super::kinds::plural;
-use super::{Objects, in_cluster, name, placed, selector};
+use super::{in_cluster, name, placed, selector};
 use crate::services::Parameters;
 use crate::services::action::needs::{Need, Needing, Verb};
+use crate::services::action::objects::Objects;
 use crate::settings::common::{at_least_one, file_is_there, one_of};
 use crate::settings::path::Path;
 use crate::settings::report::Report;

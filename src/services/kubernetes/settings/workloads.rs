@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Objects, in_cluster, looks_secret, name, placed, selector};
+use super::{in_cluster, looks_secret, name, placed, selector};
 use crate::services::Parameters;
 use crate::services::action::needs::{Need, Needing, Verb};
+use crate::services::action::objects::Objects;
 use crate::settings::common::{at_least_one, file_is_there, one_of};
 use crate::settings::path::Path;
 use crate::settings::report::Report;

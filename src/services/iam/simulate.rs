@@ -11,9 +11,9 @@ use std::time::Instant;
 
 use aws_sdk_iam::types::PolicyEvaluationDecisionType;
 
+use super::settings::REGION;
 use crate::clients::{Api, Clients, Failure, FailureKind, aws};
-use crate::services::route53::ROUTE53_REGION;
-use crate::services::{ActionConfig, AwsNeed};
+use crate::services::AwsNeed;
 use crate::settings::arn::Arn;
 use kernel::model::{ActionSpec, Aspect, Finding};
 
@@ -41,14 +41,13 @@ async fn principal(clients: &Clients, region: &aws::Region, name: &str, until: I
 }
 
 /// Asks IAM about everything that a step needs; nothing for a step that needs nothing of AWS.
-pub async fn permitted(spec: &ActionSpec, clients: &Clients, until: Instant) -> Vec<Finding> {
-    let mut needs = ActionConfig::from_spec(spec).map(|action| action.needs().aws).unwrap_or_default();
+pub async fn permitted(spec: &ActionSpec, mut needs: Vec<AwsNeed>, clients: &Clients, until: Instant) -> Vec<Finding> {
     needs.retain(|need| !need.dispensable);
     if needs.is_empty() {
         return Vec::new();
     }
     let clients = &clients.acting_as(spec.role.as_ref());
-    let region = spec.region.as_ref().map_or(ROUTE53_REGION, |region| region.as_str());
+    let region = spec.region.as_ref().map_or(REGION, |region| region.as_str());
     match ask(&needs, region, clients, until).await {
         Ok(findings) => findings,
         Err(failure) if failure.kind == FailureKind::Denied && failure.reason.contains("SimulatePrincipalPolicy") => {

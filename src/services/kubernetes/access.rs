@@ -1,18 +1,17 @@
 //! What Kubernetes would permit: a `SelfSubjectAccessReview` for each verb that a step needs, on each object
-//! that it names.
+//! that it names. It is a question that has to be posted, and changes nothing.
 //! <https://kubernetes.io/docs/reference/kubernetes-api/authorization-resources/self-subject-access-review-v1/>
 
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::cluster::{Asked, Cluster};
 use crate::clients::Clients;
-use crate::services::kubernetes::cluster::{Asked, Cluster};
-use crate::services::{ActionConfig, KubernetesNeed};
-use kernel::model::{ActionSpec, Aspect, Finding};
+use crate::services::KubernetesNeed;
+use kernel::model::{Aspect, Finding};
 
 /// Asks the cluster about everything that a step needs; nothing for a step that needs nothing of it.
-pub async fn permitted(spec: &ActionSpec, clients: &Arc<Clients>, until: Instant) -> Vec<Finding> {
-    let needs = ActionConfig::from_spec(spec).map(|action| action.needs().kubernetes).unwrap_or_default();
+pub async fn permitted(needs: &[KubernetesNeed], clients: &Arc<Clients>, until: Instant) -> Vec<Finding> {
     // A step works in one cluster.
     let Some(first) = needs.first() else { return Vec::new() };
     let cluster = Cluster::new(first.on.cluster.clone(), Arc::clone(clients));

@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::services::registry::touches;
 use kernel::model::{EffectKind, Parameter, Repeat};
 
 fn action(value: serde_json::Value) -> ActionConfig {

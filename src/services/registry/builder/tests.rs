@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::services::ActionConfig;
-use crate::services::action::kind_of;
+use crate::services::registry::actions::kind_of;
 use crate::settings::Limits;
 use kernel::model::{EffectKind, Repeat};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::clients::Clients;
 use crate::ports::AnyAction;
 use crate::services::ActionConfig;
-use crate::services::action::touches;
+use crate::services::registry::touches;
 use kernel::ActionFacts;
 use kernel::model::{ActionKind, ActionSpec, WrongValue};
 

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use crate::clients::{kubernetes, postgres_address, redis};
+use crate::clients::{kubernetes, postgres_address, redis as redis_address};
 use crate::services::{ActionConfig, Endpoint};
 use crate::settings::SecretText;
 use crate::settings::arn::Partition;
@@ -17,7 +17,7 @@ static REGION: LazyLock<Option<Regex>> = LazyLock::new(|| {
 });
 
 /// Where a host is, by its name alone.
-pub fn place_of(host: &str) -> Place {
+fn place_of(host: &str) -> Place {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let loopback = host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
     if loopback || host == "localhost" || host.starts_with('/') {
@@ -64,14 +64,14 @@ fn postgres_host(text: &SecretText) -> Option<String> {
 }
 
 fn redis_host(text: &SecretText) -> Option<String> {
-    match redis::Address::parse(&text.read().ok()?).ok()?.place {
-        redis::Place::Tcp { host, .. } => Some(host),
-        redis::Place::Unix(path) => Some(path.display().to_string()),
+    match redis_address::Address::parse(&text.read().ok()?).ok()?.place {
+        redis_address::Place::Tcp { host, .. } => Some(host),
+        redis_address::Place::Unix(path) => Some(path.display().to_string()),
     }
 }
 
 /// Everything that a step hangs on, as far as its parameters and files tell.
-pub async fn needs(spec: &ActionSpec) -> Vec<Dependency> {
+pub async fn of_step(spec: &ActionSpec) -> Vec<Dependency> {
     let calls = ActionConfig::from_spec(spec).map(|action| action.needs().calls).unwrap_or_default();
     let mut found = Vec::new();
     for server in calls {

@@ -1,0 +1,28 @@
+//! What all providers of DNS have in common.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The types of a record that traffic follows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum RouteRecordType {
+    /// IPv4 address, or an alias.
+    #[default]
+    A,
+    /// IPv6 address, or an alias.
+    Aaaa,
+    /// Another name.
+    Cname,
+}
+
+impl RouteRecordType {
+    /// As the DNS has it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::A => "A",
+            Self::Aaaa => "AAAA",
+            Self::Cname => "CNAME",
+        }
+    }
+}
