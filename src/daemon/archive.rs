@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clients::{Clients, s3};
 use crate::config::shape::JournalTable;
-use crate::notify::NotifyS3;
+use crate::notify::s3::NotifyS3;
 use crate::state::{Archivist, Sealed, archive_path};
 use kernel::model::{HumanDuration, WallTime};
 

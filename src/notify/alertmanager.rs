@@ -41,6 +41,7 @@ fn is_label(name: &str) -> bool {
 
 impl RouteParameters for NotifyAlertmanager {
     const ABOUT: &'static str = "Prometheus Alertmanager.";
+    const PAGES: bool = true;
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
         secrets::headers(report, &at.key("headers"), &self.headers);

@@ -25,17 +25,8 @@ pub mod words;
 
 use std::time::Duration;
 
-pub use alertmanager::NotifyAlertmanager;
-pub use email::{EmailSecurity, NotifyEmail};
-pub use opsgenie::NotifyOpsgenie;
-pub use pagerduty::NotifyPagerduty;
 pub use route::{KINDS, NotifyFrom, NotifyRoute, build};
-pub use s3::NotifyS3;
-pub use slack::NotifySlack;
-pub use sns::NotifySns;
-pub use statuspage::NotifyStatuspage;
 pub use templates::{AudienceTemplates, Template, Templates};
-pub use webhook::NotifyWebhook;
 
 /// How long one delivery may take, if the caller does not bound it more tightly.
 const DELIVERY: Duration = Duration::from_secs(20);

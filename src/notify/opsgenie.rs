@@ -33,6 +33,7 @@ pub struct NotifyOpsgenie {
 
 impl RouteParameters for NotifyOpsgenie {
     const ABOUT: &'static str = "Opsgenie.";
+    const PAGES: bool = true;
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
         secret(report, at, "key", Some(&self.key));

@@ -29,6 +29,7 @@ pub struct NotifyPagerduty {
 
 impl RouteParameters for NotifyPagerduty {
     const ABOUT: &'static str = "A PagerDuty service.";
+    const PAGES: bool = true;
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
         secret(report, at, "routing_key", Some(&self.routing_key));

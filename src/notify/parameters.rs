@@ -36,6 +36,8 @@ impl<'a> Route<'a> {
 pub trait RouteParameters: Sized {
     /// What it is, in one line.
     const ABOUT: &'static str;
+    /// Does it page whoever is on call? Then it is no way to the public.
+    const PAGES: bool = false;
 
     /// Does it put notices into the words of its audience itself?
     fn says_itself(&self) -> bool {

@@ -42,6 +42,11 @@ macro_rules! route {
                 [$( self.$kind.as_ref().map(|_| stringify!($kind)), )+].into_iter().flatten().collect()
             }
 
+            /// Does it page whoever is on call?
+            pub fn pages(&self) -> bool {
+                $( (self.$kind.is_some() && super::$kind::$parameters::PAGES) )||+
+            }
+
             /// What it has to be permitted in order to deliver.
             pub fn needs(&self) -> Vec<Needs> {
                 [$( self.$kind.as_ref().map(RouteParameters::needs), )+].into_iter().flatten().collect()

@@ -88,12 +88,7 @@ fn certificates(file: &shape::File) -> Vec<(&'static str, PathBuf)> {
 
 /// The host that a probe asks, where it stands in the file.
 fn host_of(kind: &ProbeKind) -> Option<String> {
-    let url = match kind {
-        ProbeKind::Http(probe) => probe.url.read().ok()?,
-        ProbeKind::Postgres(probe) => probe.url.read().ok()?,
-        ProbeKind::Redis(probe) => probe.url.read().ok()?,
-        _ => return None,
-    };
+    let url = kind.url()?.read().ok()?;
     let host = url::Url::parse(&url).ok()?.host_str()?.to_ascii_lowercase();
     let loopback = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
     (!loopback).then_some(host)

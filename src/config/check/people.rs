@@ -190,9 +190,8 @@ fn kind_name(kind: NoticeKind) -> String {
 
 /// What of a route belongs together with others: for whom it is, and what stands in for it.
 pub fn route(file: &File, report: &mut Report<'_>, at: &Path, name: &str, route: &NotifyRoute) {
-    let pages = route.pagerduty.is_some() || route.opsgenie.is_some() || route.alertmanager.is_some();
     let audience = route.audience();
-    if audience.is_public() && pages {
+    if audience.is_public() && route.pages() {
         let message = format!("this pages whoever is on call, and is no way to {}", audience.name());
         report.error("wrong_audience", &at.key("audience"), message, "leave it out");
     }

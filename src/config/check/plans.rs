@@ -2,25 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
-
 use super::Names;
 use super::conditions::Resolver;
 use super::steps::Maker;
 use crate::config::expand::Order;
 use crate::config::references::References;
 use crate::config::shape::{FenceNeed, File, ParameterTable, PlanTable, Step as StepTable};
-use crate::services::s3::Holds;
+use crate::services::postgres::fetched::what_is_restored_is_a_dump;
 use crate::settings::common::{dangling, not_zero, plain_name};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::suggest;
-use kernel::model::{EffectKind, OnError, Parameter, Plan, Reference, Step, StepName, Work};
+use kernel::model::{EffectKind, OnError, Parameter, Plan, Step, StepName, Work};
 use kernel::plan as arithmetic;
-
-/// Where the parameters of these actions are in those of their steps.
-const RESTORE: &str = "/postgres/restore";
-const FETCH: &str = "/s3/fetch";
 
 /// The plans that could be made, their steps in the order written.
 pub fn plans(
@@ -85,39 +79,6 @@ fn plan(mut maker: Maker<'_, '_>, report: &mut Report<'_>, at: &Path, order: &[S
     super::handed::check(report, &steps_at, &plan, &maker.outputs);
     what_is_restored_is_a_dump(&mut plan);
     plan
-}
-
-/// Whoever fetches what is restored later looks at its format first: by the time of the restore, the writers are
-/// stopped.
-fn what_is_restored_is_a_dump(plan: &mut Plan) {
-    let restores = plan.steps.iter().filter_map(|step| step.work.action()?.params.pointer(RESTORE));
-    let dumps = restores.filter_map(|restore| match Reference::of(restore.get("dump")?)? {
-        Reference::Output { steps, .. } => Some((steps, needed(restore))),
-        _ => None,
-    });
-    let mut fetched: BTreeMap<StepName, Holds> = BTreeMap::new();
-    for (steps, holds) in dumps {
-        for step in steps {
-            let needed = fetched.entry(step).or_insert(holds);
-            *needed = holds.max(*needed);
-        }
-    }
-    for step in &mut plan.steps {
-        if let Some(holds) = fetched.get(&step.name)
-            && let Work::Action(spec) = &mut step.work
-            && let Some(params) = spec.params.pointer_mut(FETCH).and_then(Value::as_object_mut)
-            && params.get("holds").is_none_or(Value::is_null)
-        {
-            params.insert("holds".into(), json!(holds));
-        }
-    }
-}
-
-/// What a restore with these parameters can restore.
-fn needed(restore: &Value) -> Holds {
-    let is_set = |name| !matches!(restore.get(name), None | Some(Value::Null | Value::Bool(false)));
-    let takes_parts = restore.get("tables").and_then(Value::as_array).is_some_and(|tables| !tables.is_empty());
-    if takes_parts || is_set("clean") || is_set("no_owner") { Holds::PostgresCustomDump } else { Holds::PostgresDump }
 }
 
 fn parameters(report: &mut Report<'_>, at: &Path, table: &PlanTable) -> Vec<Parameter> {

@@ -8,9 +8,7 @@ use crate::config::references::{References, Taken, put_back};
 use crate::config::role;
 use crate::config::shape::{FenceNeed, File, PlanTable, RegionRole, Step as StepTable, VerifyAction, WhenConfig};
 use crate::services::ActionConfig;
-use crate::services::iam::IamAction;
 use crate::services::registry::actions::FAMILIES;
-use crate::services::route53::{ROUTE53_REGION, Route53Action};
 use crate::settings::arn::Partition;
 use crate::settings::common::{dangling, not_empty, not_zero};
 use crate::settings::path::Path;
@@ -283,15 +281,7 @@ fn in_primary_region(file: &File, report: &mut Report<'_>, at: &Path, action: &A
 fn call_own_partition(file: &File, action: &mut ActionConfig) {
     let mut partitions = file.regions.keys().map(|region| Partition::of(region));
     let Some(first) = partitions.next().filter(|first| partitions.all(|other| other == *first)) else { return };
-    let (region, control_plane) = match action {
-        ActionConfig::Route53(Route53Action::UpsertAlias(alias)) => (&mut alias.region, first.route53),
-        ActionConfig::Iam(IamAction::DeactivateAccessKey(key)) => (&mut key.region, first.iam),
-        _ => return,
-    };
-    // What is the default anyway is not written down: a plan stays the one that it was.
-    if region.is_none() && control_plane.region != ROUTE53_REGION {
-        *region = Some(control_plane.region.to_owned());
-    }
+    action.parameters_mut().use_partition(first);
 }
 
 fn given_actions(table: &StepTable) -> Vec<&'static str> {

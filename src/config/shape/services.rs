@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::notify::NotifyS3;
+use crate::notify::s3::NotifyS3;
 use kernel::model::{HumanDuration, SloTarget};
 
 /// A service. Scenarios refer to it by this name in `service`.

@@ -32,6 +32,9 @@ pub trait Family {
     /// What its parameters tell.
     fn parameters(&self) -> &dyn Parameters;
 
+    /// The same, to fill in what follows from the rest of the file.
+    fn parameters_mut(&mut self) -> &mut dyn Parameters;
+
     /// What it needs in order to work.
     fn needs(&self) -> Needs;
 }
@@ -73,6 +76,12 @@ macro_rules! actions {
             }
 
             fn parameters(&self) -> &dyn $crate::services::Parameters {
+                match self {
+                    $( Self::$verb(parameters) => parameters, )+
+                }
+            }
+
+            fn parameters_mut(&mut self) -> &mut dyn $crate::services::Parameters {
                 match self {
                     $( Self::$verb(parameters) => parameters, )+
                 }

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::settings::SecretText;
+use crate::settings::arn::Partition;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Repeat, Syntax, Touch};
@@ -26,6 +27,10 @@ pub trait Parameters {
     fn region(&self) -> Option<String> {
         None
     }
+
+    /// All regions are in this partition of AWS: an action without a region of its own calls the control plane there.
+    /// The default is not written down, so that a plan keeps its hash.
+    fn use_partition(&mut self, _partition: Partition) {}
 
     /// Where it promotes: does it choose among copies in one region, so that the primary region is as
     /// good a place for it as any?

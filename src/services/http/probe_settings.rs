@@ -87,6 +87,10 @@ impl ProbeParameters for HttpProbe {
     const ABOUT: &'static str = "Checks the response to an HTTP request.";
     const CAUSES: &'static [&'static [CauseRow]] = &[HTTP, CONNECTION, OURS];
 
+    fn url(&self) -> Option<&SecretText> {
+        Some(&self.url)
+    }
+
     fn check(&self, at: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
         secrets::address(report, &at.key("url"), &self.url, &["https", "http"]);
         secrets::headers(report, &at.key("headers"), &self.headers);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
 use crate::services::action::needs::{Need, Needing};
-use crate::settings::arn::Arn;
+use crate::settings::arn::{Arn, Partition};
 use crate::settings::common::{aws_region, not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
@@ -52,6 +52,12 @@ impl Parameters for IamDeactivateAccessKey {
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone().unwrap_or_else(|| REGION.into()))
+    }
+
+    fn use_partition(&mut self, partition: Partition) {
+        if self.region.is_none() && partition.iam.region != REGION {
+            self.region = Some(partition.iam.region.to_owned());
+        }
     }
 
     fn target(&self) -> String {

@@ -3,6 +3,7 @@
 mod data_settings;
 pub(crate) mod facts;
 mod fault;
+pub(crate) mod fetched;
 pub(crate) mod probe;
 mod probe_settings;
 mod settings;

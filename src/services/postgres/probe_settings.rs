@@ -69,6 +69,10 @@ impl ProbeParameters for PostgresProbe {
     const ABOUT: &'static str = "Checks a PostgreSQL server, its role and its replication lag.";
     const CAUSES: &'static [&'static [CauseRow]] = &[POSTGRES, CONNECTION, OURS];
 
+    fn url(&self) -> Option<&SecretText> {
+        Some(&self.url)
+    }
+
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
         secrets::address(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
         if let Some(query) = &self.query {

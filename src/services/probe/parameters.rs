@@ -3,6 +3,7 @@
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
 use crate::services::{CauseRow, Needs};
+use crate::settings::SecretText;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::HumanDuration;
@@ -25,6 +26,11 @@ pub trait ProbeParameters {
     /// What it has to be permitted in order to look.
     fn needs(&self) -> Needs {
         Needs::default()
+    }
+
+    /// The URL of the server that it watches: by the region of the probe, readiness knows where that host is.
+    fn url(&self) -> Option<&SecretText> {
+        None
     }
 
     /// Tells what can be seen to be wrong before an outage; `at` is the path of the parameters, `timeout` that of

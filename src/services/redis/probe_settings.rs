@@ -45,6 +45,10 @@ impl ProbeParameters for RedisProbe {
     const ABOUT: &'static str = "Checks a Redis server, its role and its replication lag.";
     const CAUSES: &'static [&'static [CauseRow]] = &[REDIS, CONNECTION, OURS];
 
+    fn url(&self) -> Option<&SecretText> {
+        Some(&self.url)
+    }
+
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
         secrets::address(report, &at.key("url"), &self.url, &["redis", "rediss"]);
         if self.expect == Some(Role::Primary) && self.max_lag.is_some() {

@@ -48,6 +48,13 @@ macro_rules! action {
                 }
             }
 
+            /// The same, to fill in what follows from the rest of the file.
+            pub fn parameters_mut(&mut self) -> &mut dyn Parameters {
+                match self {
+                    $( Self::$family(action) => action.parameters_mut(), )+
+                }
+            }
+
             /// What it needs in order to work.
             pub fn needs(&self) -> Needs {
                 match self {

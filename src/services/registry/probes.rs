@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
 use crate::services::{CauseRow, Needs, ProbeParameters, with_probes};
+use crate::settings::SecretText;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{HumanDuration, TargetHash};
@@ -68,6 +69,13 @@ macro_rules! kind {
                 let at = probe.key(self.name());
                 match self {
                     $( Self::$kind(parameters) => parameters.check(&at, report, timeout), )+
+                }
+            }
+
+            /// The URL of the server that it watches.
+            pub fn url(&self) -> Option<&SecretText> {
+                match self {
+                    $( Self::$kind(parameters) => ProbeParameters::url(parameters), )+
                 }
             }
 

@@ -10,7 +10,7 @@ use crate::services::Parameters;
 use crate::services::action::needs::{Need, Needing};
 use crate::services::action::touches::record;
 use crate::services::dns::RouteRecordType;
-use crate::settings::arn::Arn;
+use crate::settings::arn::{Arn, Partition};
 use crate::settings::common::{aws_region, not_zero};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
@@ -111,6 +111,12 @@ impl Parameters for Route53UpsertAlias {
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone().unwrap_or_else(|| ROUTE53_REGION.into()))
+    }
+
+    fn use_partition(&mut self, partition: Partition) {
+        if self.region.is_none() && partition.route53.region != ROUTE53_REGION {
+            self.region = Some(partition.route53.region.to_owned());
+        }
     }
 
     fn target(&self) -> String {
