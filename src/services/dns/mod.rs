@@ -35,3 +35,6 @@ pub fn build(action: DnsAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAct
         DnsAction::Update(params) => update::Update::new(params).map(|action| Box::new(action) as _),
     }
 }
+
+#[cfg(test)]
+mod probe_tests;

@@ -29,3 +29,6 @@ pub fn build(action: ExecAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAc
         ExecAction::Run(params) => run::Run::new(params).map(|action| Box::new(action) as _),
     }
 }
+
+#[cfg(test)]
+mod probe_tests;

@@ -4,3 +4,6 @@ pub(crate) mod probe;
 mod settings;
 
 pub use settings::GrpcProbe;
+
+#[cfg(test)]
+mod probe_tests;

@@ -37,3 +37,12 @@ actions! {
 pub fn build(HttpAction::Request(params): HttpAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     request::Request::new(params, clients).map(|action| Box::new(action) as _)
 }
+
+#[cfg(test)]
+mod probe_tests;
+
+#[cfg(test)]
+mod hostile_tests;
+
+#[cfg(test)]
+mod sequence_tests;

@@ -232,3 +232,6 @@ impl Action for Promote {
         }
     }
 }
+
+#[cfg(test)]
+mod probe_tests;

@@ -6,4 +6,4 @@ pub(crate) mod parameters;
 pub use parameters::ProbeParameters;
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -300,3 +300,6 @@ mod tests {
         assert_eq!(parse_info("nonsense"), Data::default());
     }
 }
+
+#[cfg(test)]
+mod probe_tests;

@@ -9,16 +9,16 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 
-pub(super) const DAY: i64 = 24 * 3600;
+pub const DAY: i64 = 24 * 3600;
 
 /// An authority, with its certificate in a file.
-pub(super) struct Authority {
+pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     file: tempfile::NamedTempFile,
 }
 
 /// A server's certificate, and those that it sends with it.
-pub(super) struct Identity {
+pub struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: KeyPair,
 }
@@ -31,26 +31,26 @@ fn authority_params() -> CertificateParams {
 }
 
 impl Authority {
-    pub(super) fn new() -> Self {
+    pub fn new() -> Self {
         let issuer = CertifiedIssuer::self_signed(authority_params(), KeyPair::generate().unwrap()).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), issuer.as_ref().pem()).unwrap();
         Self { issuer, file }
     }
 
-    pub(super) fn file(&self) -> &Path {
+    pub fn file(&self) -> &Path {
         self.file.path()
     }
 
     /// For this name, valid from and until so many seconds from now.
-    pub(super) fn identity(&self, name: &str, from: i64, until: i64) -> Identity {
+    pub fn identity(&self, name: &str, from: i64, until: i64) -> Identity {
         let (params, key) = server_params(name, from, until);
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         Identity { chain: vec![certificate.der().clone()], key }
     }
 
     /// The same by way of an authority in between, whose certificate is sent or is not.
-    pub(super) fn identity_through_another(&self, name: &str, is_sent: bool) -> Identity {
+    pub fn identity_through_another(&self, name: &str, is_sent: bool) -> Identity {
         let mut between = authority_params();
         between.distinguished_name.push(rcgen::DnType::CommonName, "in between");
         let between = CertifiedIssuer::signed_by(between, KeyPair::generate().unwrap(), &self.issuer).unwrap();
@@ -76,7 +76,7 @@ fn server_params(name: &str, from: i64, until: i64) -> (CertificateParams, KeyPa
 
 impl Identity {
     /// What shows it, and speaks these protocols.
-    pub(super) fn acceptor(&self, alpn: &[&[u8]]) -> TlsAcceptor {
+    pub fn acceptor(&self, alpn: &[&[u8]]) -> TlsAcceptor {
         let key = PrivateKeyDer::try_from(self.key.serialize_der()).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut config = rustls::ServerConfig::builder_with_provider(provider)
@@ -90,7 +90,7 @@ impl Identity {
     }
 
     /// A server that does the handshake, and then waits.
-    pub(super) async fn serve(&self) -> Server {
+    pub async fn serve(&self) -> Server {
         let acceptor = self.acceptor(&[]);
         Server::start(move |_, stream| {
             let acceptor = acceptor.clone();

@@ -1,66 +1,62 @@
-//! Probes against servers inside the test process. Real servers: `tests/it/probes.rs`.
+//! What the tests of all probes share: servers inside the test process, and the names that each of them uses.
+//! Tests on real servers: `tests/it/probes`.
 
-mod certificates;
-mod exec;
-mod grpc;
-mod hostile;
-mod http;
-mod http_sequence;
+pub mod certificates;
+pub mod names;
 mod net;
 mod runner;
-mod tls;
 
-use std::future::Future;
-use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+pub use std::future::Future;
+pub use std::net::SocketAddr;
+pub use std::sync::Arc;
+pub use std::sync::atomic::{AtomicUsize, Ordering};
+pub use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio_util::task::AbortOnDropHandle;
+pub use tokio::io::{AsyncReadExt, AsyncWriteExt};
+pub use tokio::net::{TcpListener, TcpStream};
+pub use tokio_util::task::AbortOnDropHandle;
 
-use crate::ports::AnyProbe;
-use crate::probing::{ProbeClients, ProbeContext, attempt};
-use crate::services::ProbeKind;
-use kernel::model::{CauseKind, Health, Observation};
+pub use crate::ports::AnyProbe;
+pub use crate::probing::{ProbeClients, ProbeContext, attempt};
+pub use crate::services::ProbeKind;
+pub use kernel::model::{CauseKind, Health, Observation};
 
 /// Long enough on a loaded machine; nothing that passes waits for it.
-const LONG: Duration = Duration::from_secs(10);
+pub const LONG: Duration = Duration::from_secs(10);
 
 /// What an attempt with a hang in it is given.
-const SHORT: Duration = Duration::from_millis(200);
+pub const SHORT: Duration = Duration::from_millis(200);
 
-fn context() -> ProbeContext {
+pub fn context() -> ProbeContext {
     ProbeContext::new(ProbeClients::system(), LONG)
 }
 
 /// A probe as the file has it.
-fn probe(kind: serde_json::Value) -> Box<dyn AnyProbe> {
+pub fn probe(kind: serde_json::Value) -> Box<dyn AnyProbe> {
     let kind: ProbeKind = serde_json::from_value(kind).unwrap();
     kind.build(&context()).unwrap()
 }
 
-fn refused(kind: serde_json::Value) -> String {
+pub fn refused(kind: serde_json::Value) -> String {
     let kind: ProbeKind = serde_json::from_value(kind).unwrap();
     kind.build(&context()).err().expect("it was built").to_string()
 }
 
 #[track_caller]
-fn assert_saw(observation: &Observation, health: Health, kind: CauseKind) {
+pub fn assert_saw(observation: &Observation, health: Health, kind: CauseKind) {
     let cause = observation.cause().map(|cause| cause.kind);
     assert_eq!((observation.health(), cause), (health, Some(kind)), "{observation:?}");
 }
 
 /// A server on loopback that hands each connection to `serve`, with its number.
-struct Server {
-    address: SocketAddr,
+pub struct Server {
+    pub address: SocketAddr,
     connections: Arc<AtomicUsize>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Server {
-    async fn start<F>(serve: impl Fn(usize, TcpStream) -> F + Send + 'static) -> Self
+    pub async fn start<F>(serve: impl Fn(usize, TcpStream) -> F + Send + 'static) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -78,7 +74,7 @@ impl Server {
     }
 
     /// Answers every request on every connection with the same bytes.
-    async fn answering(answer: impl Into<Vec<u8>>) -> Self {
+    pub async fn answering(answer: impl Into<Vec<u8>>) -> Self {
         let answer: Arc<[u8]> = answer.into().into();
         Self::start(move |_, mut stream| {
             let answer = Arc::clone(&answer);
@@ -93,13 +89,13 @@ impl Server {
         .await
     }
 
-    fn connections(&self) -> usize {
+    pub fn connections(&self) -> usize {
         self.connections.load(Ordering::SeqCst)
     }
 }
 
 /// Reads up to the end of the headers.
-async fn read_request(stream: &mut TcpStream) -> Option<String> {
+pub async fn read_request(stream: &mut TcpStream) -> Option<String> {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
         request.push(stream.read_u8().await.ok()?);
@@ -108,12 +104,12 @@ async fn read_request(stream: &mut TcpStream) -> Option<String> {
 }
 
 /// A port that nobody listens on.
-async fn closed_port() -> SocketAddr {
+pub async fn closed_port() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
 }
 
 /// A listener whose backlog is full, so that a SYN is dropped: a black hole on loopback.
-async fn black_hole() -> (SocketAddr, Vec<TcpStream>, TcpListener) {
+pub async fn black_hole() -> (SocketAddr, Vec<TcpStream>, TcpListener) {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let listener = socket.listen(1).unwrap();

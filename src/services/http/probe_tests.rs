@@ -2,8 +2,8 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tokio_util::sync::CancellationToken;
 
-use super::*;
 use crate::probing::runner::{ProbeRunner, ProbeSpec};
+use crate::services::probe::tests::*;
 
 fn get(server: &Server, more: serde_json::Value) -> Box<dyn AnyProbe> {
     let mut http = json!({ "url": format!("http://{}/health?token=hunter2", server.address) });

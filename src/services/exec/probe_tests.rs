@@ -6,7 +6,7 @@ use std::time::Instant;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::*;
+use crate::services::probe::tests::*;
 use kernel::model::Facts;
 
 /// A script in a directory of its own.

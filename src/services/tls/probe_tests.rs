@@ -1,7 +1,7 @@
 use serde_json::json;
 
-use super::certificates::{Authority, DAY};
-use super::*;
+use crate::services::probe::tests::certificates::{Authority, DAY};
+use crate::services::probe::tests::*;
 
 fn at(server: &Server, authority: &Authority, more: serde_json::Value) -> Box<dyn AnyProbe> {
     let mut tls = json!({ "address": server.address.to_string(), "ca_file": authority.file() });

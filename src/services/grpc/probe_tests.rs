@@ -14,8 +14,8 @@ use tonic::{Code, Status};
 use tonic_health::ServingStatus;
 use tower_service::Service;
 
-use super::certificates::{Authority, DAY};
-use super::*;
+use crate::services::probe::tests::certificates::{Authority, DAY};
+use crate::services::probe::tests::*;
 
 /// Serves HTTP/2 on a connection until it ends.
 async fn serve<S, F, A>(stream: S, answer: F)

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::*;
+use crate::services::probe::tests::*;
 
 /// A server that hands each request (with its body) to `answer`; and what it was asked.
 async fn site(answer: impl Fn(&str) -> String + Send + Sync + Clone + 'static) -> (Server, UnboundedReceiver<String>) {

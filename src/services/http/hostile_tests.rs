@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use serde_json::json;
 
-use super::*;
+use crate::services::probe::tests::*;
 
 fn ask(server: &Server, scheme: &str, more: serde_json::Value) -> Box<dyn AnyProbe> {
     let mut http = json!({ "url": format!("{scheme}://{}/", server.address) });
