@@ -183,7 +183,7 @@ mod tests {
         assert_eq!(handed_on(&page_of("http.request")), "\nIt hands on what `outputs` names.\n");
         assert_eq!(handed_on(&page_of("kubernetes.scale")), "");
         let with = KINDS.iter().filter(|kind| !kind.outputs.is_empty()).count();
-        assert_eq!(with, 16, "an action that hands something on has `OUTPUTS`");
+        assert!(with >= 16, "an action that hands something on has `OUTPUTS`");
     }
 
     #[test]

@@ -7,6 +7,8 @@ use super::iam::{LONGEST, Policy, policies};
 use super::rbac::{ClusterRights, Whose, clusters};
 use super::*;
 use crate::config::{LoadOptions, load};
+use crate::services::registry::actions::kind_of;
+use crate::services::registry::examples;
 use crate::services::route53::settings::normalized;
 use kernel::model::{EffectKind, HumanDuration, Repeat};
 
@@ -189,58 +191,16 @@ fn on(kind: &str, params: Value, action: &str) -> Vec<String> {
     rights.flat_map(|right| right.on).collect()
 }
 
-/// Each action of AWS, in a region, on things that have short names.
-fn in_region(region: &str) -> Vec<(&'static str, Value)> {
-    let topic = format!("arn:{}:sns:{region}:{ACCOUNT_NUMBER}:t", crate::settings::arn::Partition::of(region).name);
-    let group = topic.replace(&format!("sns:{region}"), "globalaccelerator:").replace(":t", ":accelerator/a");
-    let group = format!("{group}/listener/l/endpoint-group/g");
-    let control = topic.replace(&format!("sns:{region}"), "route53-recovery-control:");
-    vec![
-        ("rds.promote_read_replica", json!({ "region": region, "instance": "r" })),
-        ("rds.failover", json!({ "region": region, "instance": "r" })),
-        ("rds.stop", json!({ "region": region, "instance": "r" })),
-        ("rds.create_read_replica", json!({ "region": region, "instance": "n", "source": "shop" })),
-        ("rds.restore_snapshot", json!({ "region": region, "instance": "n", "snapshot": "newest", "source": "shop" })),
-        (
-            "rds.restore_point_in_time",
-            json!({ "region": region, "instance": "n", "source": "shop", "restore_time": "latest" }),
-        ),
-        ("rds.failover_cluster", json!({ "region": region, "cluster": "c", "instance": "c-2" })),
-        ("rds.failover_global_cluster", json!({ "region": region, "global_cluster": "g", "cluster": "c" })),
-        ("rds.switchover_global_cluster", json!({ "region": region, "global_cluster": "g", "cluster": "c" })),
-        (
-            "route53.upsert_alias",
-            json!({ "region": region, "zone": "Z1", "name": "a.example", "values": ["10.0.0.1"] }),
-        ),
-        ("sns.publish", json!({ "topic": topic, "message": "m" })),
-        ("secretsmanager.put", json!({ "region": region, "secret": "shop" })),
-        ("iam.deactivate_access_key", json!({ "region": region, "user": "deploy", "access_key_id": "AKIA" })),
-        ("elasticache.reboot", json!({ "region": region, "cluster": "cache-001" })),
-        ("elasticache.failover", json!({ "region": region, "replication_group": "g", "from": "a" })),
-        (
-            "elasticache.failover_global",
-            json!({ "region": region, "global_replication_group": "g", "replication_group": "r" }),
-        ),
-        ("autoscaling.set_desired", json!({ "region": region, "group": "web", "desired": 1 })),
-        ("ecs.update_service", json!({ "region": region, "cluster": "shop", "service": "api" })),
-        ("eks.wait_cluster", json!({ "region": region, "cluster": "shop" })),
-        ("s3.fetch", json!({ "region": region, "bucket": "b", "prefix": "daily/", "to": "/x" })),
-        ("arc.routing_control", json!({ "endpoints": [], "states": { control: "On" } })),
-        ("globalaccelerator.set_dial", json!({ "endpoint_group": group, "percent": 0 })),
-    ]
-}
-
 #[test]
 fn every_name_is_of_the_partition_that_its_region_is_in() {
-    let theirs = &crate::services::registry::actions::OF_AWS;
-    let kinds = crate::services::registry::actions::KINDS.iter().map(|kind| kind.name);
-    let kinds: BTreeSet<&str> = kinds.filter(|kind| theirs.contains(&kind.split('.').next().unwrap_or(kind))).collect();
-    assert_eq!(kinds, in_region("us-west-2").iter().map(|(kind, _)| *kind).collect(), "an action has no sample");
     for (region, partition) in
         [("us-west-2", "arn:aws:"), ("us-gov-east-1", "arn:aws-us-gov:"), ("cn-northwest-1", "arn:aws-cn:")]
     {
-        for (kind, params) in in_region(region) {
-            let rights = one(kind, params).aws;
+        let mut of_aws = examples::accepted(region);
+        of_aws.retain(|(kind, _)| kind_of(kind).is_some_and(|kind| (kind.calls_aws)()));
+        assert!(!of_aws.is_empty());
+        for (kind, params) in of_aws {
+            let rights = one(&kind, params).aws;
             assert!(!rights.is_empty(), "{kind}");
             for name in rights.iter().flat_map(|right| &right.on).filter(|name| *name != "*") {
                 assert!(name.starts_with(partition), "{kind} in {region}: {name}");

@@ -2,6 +2,8 @@
 
 pub mod actions;
 mod builder;
+#[cfg(test)]
+pub(crate) mod examples;
 mod possible;
 pub mod probes;
 
