@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test lint sim mutants faults fuzz packages demo bench bench-detect clean
+.PHONY: help build test lint sim mutants faults fuzz packages demo screenshots bench bench-detect clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 # Property tests try the same cases each time; another number tries others.
 export PROPTEST_RNG_SEED ?= 1
@@ -74,6 +74,11 @@ packages: ## For a release: `cargo install` of the packages, and from git: does 
 
 demo: ## A regional outage and its failover, on real servers, in a minute; SERVICES=12: with so many more services
 	@SERVICES=$(SERVICES) exec tests/demo/run.sh
+
+screenshots: build ## The pictures of docs/console.md, from a real browser
+	@tests/fleet/install.sh
+	@export FAILOVERD=target/release/failoverd SCREENSHOTS=docs/images; \
+	node tests/console/outage.mjs desktop provider; node tests/console/outage.mjs phone link
 
 fuzz: ## Fuzzes each parser of foreign bytes in turn: make fuzz SECONDS=60
 	@tests/fuzz/run.sh $(or $(SECONDS),60) $(TARGETS)

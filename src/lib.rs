@@ -25,8 +25,10 @@
 //! | [`rights`] | what a configuration has to be permitted |
 //! | [`readiness`] | could the plans be carried out now? |
 //! | [`backtest`] | decisions over recorded history |
-//! | [`control`] | socket, HTTP API, signed links, metrics |
+//! | [`reports`] | the report on an incident as a document |
+//! | [`control`] | socket, HTTP API, who may do what, metrics |
 //! | [`vantage`] | votes between daemons and witnesses |
+//! | [`console`] | the pages for people, signed links, and the API over the network |
 //! | [`daemon`] | the loop that wires all of it |
 //! | [`cli`] | the verbs |
 
@@ -36,6 +38,7 @@ pub mod backtest;
 pub mod cli;
 pub mod clients;
 pub mod config;
+pub mod console;
 pub mod control;
 pub mod daemon;
 #[doc(hidden)]
@@ -47,6 +50,7 @@ pub mod ports;
 
 pub mod probing;
 pub mod readiness;
+pub mod reports;
 pub mod rights;
 pub mod services;
 pub mod settings;

@@ -137,7 +137,7 @@ fn complain(what: &str, found: &[String]) {
 
 #[test]
 fn each_folder_imports_only_what_stands_above_it() {
-    for (package, folders) in [(daemon(), 16), (kernel(), 10)] {
+    for (package, folders) in [(daemon(), 18), (kernel(), 10)] {
         assert_eq!(package.order().len(), folders, "the table of {}/lib.rs: {:?}", package.root, package.order());
         complain("imports that make a circle of folders", &package.upward(imported));
     }

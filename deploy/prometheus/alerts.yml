@@ -183,7 +183,7 @@ groups:
           action: "Keep the old primary until somebody has looked at it; failoverd runs RUN has both figures."
 
       - alert: FailoverdRestarting
-        expr: changes(process_start_time_seconds{job="failoverd"}[15m]) > 2
+        expr: changes(process_start_time_seconds[15m]) > 2 and on (job, instance) (process_start_time_seconds{job="failoverd"} or failoverd_build_info)
         labels: {severity: ticket}
         annotations:
           summary: "failoverd restarted {{ $value }} times within 15 minutes."

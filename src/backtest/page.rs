@@ -15,9 +15,9 @@ const MOST_ROWS: usize = 500;
 const AROUND: i64 = 60_000;
 
 const STYLE: &str = "\
-:root{--ink:#1b1f24;--dim:#667;--page:#fff;--line:#d8dce2;--up:#3fa66a;--down:#d1383d;--unknown:#b9bec7;--label:#e0a100}
-@media(prefers-color-scheme:dark){:root{--ink:#e6e8eb;--dim:#9aa2ad;--page:#15181c;--line:#333a43;--unknown:#59616c}}
-body{font:15px/1.5 system-ui,sans-serif;color:var(--ink);background:var(--page);max-width:1240px;margin:2em auto;padding:0 1em}
+:root{color-scheme:light dark;--ink:#1b1f24;--dim:#667;--page:#fff;--line:#d8dce2;--up:#1f7a45;--down:#b3261e;--unknown:#b9bec7;--label:#e0a100}
+@media(prefers-color-scheme:dark){:root{--ink:#e6e8eb;--dim:#9aa2ad;--page:#15181c;--line:#333a43;--up:#5bc98a;--down:#f28b82;--unknown:#59616c}}
+body{font:15px/1.5 system-ui,sans-serif;color:var(--ink);background:var(--page);max-width:1240px;margin:2em auto;padding:0 1em;overflow-wrap:anywhere}
 h1{font-size:1.5em}h2{font-size:1.15em;margin-top:2em}p,li{max-width:60em}.dim{color:var(--dim)}
 table{border-collapse:collapse;font-variant-numeric:tabular-nums;display:block;overflow-x:auto}
 th,td{text-align:left;padding:.25em .9em .25em 0;border-bottom:1px solid var(--line);white-space:nowrap}th{color:var(--dim);font-weight:500}
@@ -64,7 +64,7 @@ fn advice(page: &mut String, report: &Report) {
         (Advice::Take(_), Some(best)) => {
             let _ = writeln!(
                 page,
-                "<p>The cheapest setting that meets the RTO with no false failover: <b>{}</b></p>\n<pre>{}</pre>",
+                "<p>The cheapest setting that meets the RTO with no false failover: <b>{}</b></p>\n<pre tabindex=0>{}</pre>",
                 escape(&best.name),
                 escape(&best.toml)
             );
@@ -116,7 +116,7 @@ fn marks(lanes: &[Lane]) -> Vec<Marks<'_>> {
 }
 
 fn settings(page: &mut String, report: &Report) {
-    page.push_str("<h2>Settings</h2>\n<table>\n<tr>");
+    page.push_str("<h2>Settings</h2>\n<table tabindex=0>\n<tr>");
     let heads = [
         "Setting",
         "Probes/min",
@@ -198,7 +198,7 @@ fn close_ups(page: &mut String, history: &History, outages: &[Span], lanes: &[La
 }
 
 fn recorded(page: &mut String, report: &Report) {
-    page.push_str("<h2>Recorded</h2>\n<table>\n<tr><th>Probe</th><th>Looks</th><th>Every</th><th>Up</th><th>Down</th><th>Unknown</th></tr>\n");
+    page.push_str("<h2>Recorded</h2>\n<table tabindex=0>\n<tr><th>Probe</th><th>Looks</th><th>Every</th><th>Up</th><th>Down</th><th>Unknown</th></tr>\n");
     for probe in &report.probes {
         let _ = writeln!(
             page,

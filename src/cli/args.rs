@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+pub use super::args_backtest::Backtest;
 use super::args_declare::Declare;
 pub use super::args_records::{Audit, FollowUpVerb, ReplayArgs, ReportArgs};
 use super::args_region::OfRegion;
@@ -51,6 +52,9 @@ pub struct Global {
     /// Socket of the daemon [default: that of the configuration, else /run/failoverd/failoverd.sock]
     #[arg(long, global = true, value_name = "PATH", env = "FAILOVERD_SOCKET", hide_env_values = true)]
     pub socket: Option<PathBuf>,
+    /// URL of a daemon on another host, in place of the socket. The token is read from `FAILOVERD_TOKEN`
+    #[arg(long, global = true, value_name = "URL", env = "FAILOVERD_REMOTE", hide_env_values = true)]
+    pub remote: Option<String>,
     /// Print JSON
     #[arg(long, global = true)]
     pub json: bool,
@@ -73,6 +77,9 @@ pub enum Verb {
     /// Create and show the certificates of vantages (daemons and witnesses)
     #[command(subcommand)]
     Certs(Certs),
+    /// Create, list and revoke API tokens
+    #[command(subcommand)]
+    Token(super::token::TokenVerb),
     /// Verify or list the records of the journal
     #[command(subcommand)]
     Audit(Audit),
@@ -409,48 +416,6 @@ pub struct MatrixArgs {
     /// Read a state file; the daemon need not run [default file: that of the configuration]
     #[arg(long, value_name = "FILE", require_equals = true)]
     pub state: Option<Option<PathBuf>>,
-}
-
-/// `failoverd backtest`.
-#[derive(Clone, Debug, Args)]
-#[command(group = clap::ArgGroup::new("source").required(true).args(["history", "csv", "prometheus"]))]
-pub struct Backtest {
-    /// Replay what the daemon of this configuration recorded [default file: the one beside its state]
-    #[arg(long, value_name = "FILE", require_equals = true)]
-    pub history: Option<Option<PathBuf>>,
-    /// Replay checks from a CSV file: `time,probe,health[,latency_ms][,cause]`
-    #[arg(long, value_name = "FILE")]
-    pub csv: Option<PathBuf>,
-    /// Replay checks from this Prometheus server
-    #[arg(long, value_name = "URL", requires = "from")]
-    pub prometheus: Option<String>,
-    /// Query for the history of a probe: 1 is up, 0 is down; can be repeated [default: failoverd_probe_health]
-    #[arg(long, value_name = "PROBE=QUERY", requires = "prometheus")]
-    pub metric: Vec<String>,
-    /// File with a bearer token for Prometheus
-    #[arg(long, value_name = "FILE", requires = "prometheus")]
-    pub token_file: Option<PathBuf>,
-    /// Certificate authorities that verify the certificate of Prometheus [default: the system's]
-    #[arg(long, value_name = "FILE", requires = "prometheus")]
-    pub ca_file: Option<PathBuf>,
-    /// Start of the period to replay: RFC 3339, or seconds since 1970
-    #[arg(long, value_name = "TIME")]
-    pub from: Option<String>,
-    /// End of the period to replay
-    #[arg(long, value_name = "TIME")]
-    pub to: Option<String>,
-    /// CSV file with the real outages: `from,to,scenario[,note]`
-    #[arg(long, value_name = "FILE")]
-    pub outages: Option<PathBuf>,
-    /// Other settings to try, for example fall=2..6,interval=1s..10s,confirm_for=10s|30s
-    #[arg(long, value_name = "WHAT")]
-    pub sweep: Option<String>,
-    /// Replay each setting with this many different start times of the probes, and show the worst result
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
-    pub phases: u32,
-    /// Write an HTML page with timelines to this file
-    #[arg(long, value_name = "FILE")]
-    pub html: Option<PathBuf>,
 }
 
 /// `NAME=VALUE`.

@@ -32,7 +32,15 @@ impl Context {
     /// # Errors
     /// [`Failure`] where the client cannot be made.
     pub fn new(global: &Global) -> Result<Self, Failure> {
-        let client = Client::new(&socket(global))?;
+        let client = match (global.remote.as_deref().filter(|url| !url.is_empty()), &global.socket) {
+            (Some(_), Some(_)) => {
+                return Err(Failure::usage(
+                    "--remote (FAILOVERD_REMOTE) and --socket (FAILOVERD_SOCKET) name two daemons: give one",
+                ));
+            }
+            (Some(url), None) => super::remote::client(url)?,
+            (None, _) => Client::new(&socket(global))?,
+        };
         Ok(Self { client, json: global.json, style: Style::detect() })
     }
 }
@@ -131,7 +139,7 @@ mod tests {
 
     #[test]
     fn what_is_told_goes_first() {
-        let global = Global { config: None, socket: Some("/x.sock".into()), json: false };
+        let global = Global { config: None, socket: Some("/x.sock".into()), remote: None, json: false };
         assert_eq!(socket(&global), PathBuf::from("/x.sock"));
         assert_eq!(config_path(&global), PathBuf::from(DEFAULT_CONFIG));
     }

@@ -5,6 +5,7 @@
 
 mod actions;
 pub mod args;
+mod args_backtest;
 pub mod args_declare;
 mod args_records;
 pub mod args_region;
@@ -25,12 +26,14 @@ mod people;
 mod probes;
 pub mod readiness;
 mod region;
+mod remote;
 pub mod render;
 mod replay;
 pub(crate) mod report;
 mod rights;
 pub mod scorecard;
 pub mod show;
+pub mod token;
 pub mod watch;
 
 use clap::CommandFactory;
@@ -100,6 +103,7 @@ async fn talk(context: &Context, verb: &Verb) -> Result<(), Failure> {
         Verb::Drill(args) => context.drill(args).await,
         Verb::Step(verb) => context.step(verb).await,
         Verb::FollowUp(verb) => context.follow_up(verb).await,
+        Verb::Token(verb) => context.token(verb).await,
         Verb::Notices => context.notices().await,
         Verb::Members => context.members().await,
         Verb::HandOver { to } => context.hand_over(to.as_deref()).await,

@@ -268,7 +268,7 @@ impl Screen {
         if let (Kind::Terminal(bar), Some(view)) = (&self.kind, &self.last) {
             // The width is asked anew: people resize their terminals.
             self.style.width = Style::detect().width;
-            bar.set_message(render_status(view, now(), &self.style).trim_end().to_owned());
+            bar.set_message(in_sight(&render_status(view, now(), &self.style)));
             bar.tick();
         }
         Ok(())
@@ -279,7 +279,7 @@ impl Screen {
             Kind::Terminal(bar) => {
                 let frame = self.last.as_ref().map_or(String::new(), |view| render_status(view, now(), &self.style));
                 let text = format!("! the daemon does not answer for {}; trying again", whole(since));
-                bar.set_message(format!("{frame}{}", self.style.paint(Tone::Bad, &text)));
+                bar.set_message(in_sight(&format!("{frame}{}", self.style.paint(Tone::Bad, &text))));
                 bar.tick();
                 Ok(())
             }
@@ -296,6 +296,13 @@ impl Screen {
             bar.abandon();
         }
     }
+}
+
+/// The end of a frame that is taller than the terminal: the run and the question are there.
+fn in_sight(frame: &str) -> String {
+    let rows = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| usize::from(size.ws_row));
+    let lines: Vec<&str> = frame.trim_end().lines().collect();
+    lines[lines.len().saturating_sub(if rows > 1 { rows - 1 } else { 23 })..].join("\n")
 }
 
 #[cfg(test)]

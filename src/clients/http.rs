@@ -32,6 +32,12 @@ impl Answer {
     }
 }
 
+/// Can nobody on the network read what is sent there?
+pub fn is_private(url: &url::Url) -> bool {
+    let is_local = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
+    url.scheme() == "https" || (url.scheme() == "http" && is_local)
+}
+
 /// Builds a client. Connections are not kept: one that the server has closed in the meantime would
 /// turn a request that was never read into an unknown outcome.
 pub(super) fn client(ca_file: Option<&Path>) -> Result<reqwest::Client, Failure> {

@@ -10,6 +10,7 @@ use rustls::client::{ClientConfig, Resumption};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::WebPkiClientVerifier;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme};
 
 use super::Failure;
@@ -125,19 +126,32 @@ fn build(check: Check, roots: Option<Arc<RootCertStore>>) -> Result<Arc<ClientCo
     Ok(Arc::new(config))
 }
 
-/// The server's side, with a certificate of our own.
+/// The server's side, with a certificate of our own. Clients may show one that the authorities of `client_ca_file` issued.
 ///
 /// # Errors
 /// Where the files hold no certificate or no key, or do not belong together.
-pub fn server(certificate_file: &Path, key_file: &Path) -> Result<Arc<ServerConfig>, TlsError> {
+pub fn server(
+    certificate_file: &Path,
+    key_file: &Path,
+    client_ca_file: Option<&Path>,
+) -> Result<Arc<ServerConfig>, TlsError> {
     let error =
         |field, path: &Path, reason: String| TlsError { field, reason: format!("{}: {reason}", path.display()) };
     let chain = CertificateDer::pem_file_iter(certificate_file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let chain = chain.map_err(|e| error("certificate_file", certificate_file, e.to_string()))?;
     let key = PrivateKeyDer::from_pem_file(key_file).map_err(|e| error("key_file", key_file, e.to_string()))?;
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let clients = match client_ca_file {
+        None => WebPkiClientVerifier::no_client_auth(),
+        Some(path) => {
+            let roots = read_file(path).map_err(|wrong| TlsError { field: "client_ca_file", ..wrong })?;
+            let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
+            builder.allow_unauthenticated().build().map_err(|e| error("client_ca_file", path, e.to_string()))?
+        }
+    };
+    let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
+        .and_then(|builder| builder.with_client_cert_verifier(clients).with_single_cert(chain, key))
         .map_err(|e| error("key_file", key_file, e.to_string()))?;
     Ok(Arc::new(config))
 }

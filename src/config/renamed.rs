@@ -26,6 +26,7 @@ pub const RENAMED: &[Renamed] = &[
     Renamed { table: &["scenarios", "*"], old: "lower_layers_first", new: "local_failover_first" },
     Renamed { table: &["severities", "*"], old: "duties", new: "follow_ups" },
     Renamed { table: &["audit"], old: "anchor_every", new: "checkpoint_every" },
+    Renamed { table: &[], old: "links", new: "console" },
 ];
 
 /// An old name that was found, at the path of the new one.
@@ -41,17 +42,12 @@ pub struct Found {
 pub fn apply(layers: &mut Layers) -> Vec<Found> {
     let mut found = Vec::new();
     for of in RENAMED {
-        let (root, below) = (of.table[0], &of.table[1..]);
         for text in &mut layers.texts {
-            if let Some(node) = text.root.table.get_mut(root) {
-                in_table(
-                    of,
-                    &Path::of(&[root]),
-                    below,
-                    Arc::make_mut(&mut text.values).get_mut(root),
-                    node,
-                    &mut found,
-                );
+            if text.root.table.contains_key(*of.table.first().unwrap_or(&of.old)) {
+                let values = Arc::make_mut(&mut text.values);
+                let mut root = std::mem::take(values).into_iter().collect();
+                in_table(of, &Path::of(&[]), of.table, &mut root, &mut text.root, &mut found);
+                values.extend(root);
             }
         }
         for variable in &mut layers.variables {
@@ -89,11 +85,10 @@ fn in_table(
     of: &Renamed,
     at: &Path,
     below: &[&str],
-    table: Option<&mut Value>,
+    values: &mut config::Map<String, Value>,
     node: &mut Node,
     found: &mut Vec<Found>,
 ) {
-    let Some(ValueKind::Table(values)) = table.map(|value| &mut value.kind) else { return };
     let Some((next, below)) = below.split_first() else {
         if let Some(known) = node.table.remove(of.old) {
             let twice = node.table.contains_key(of.new);
@@ -107,8 +102,9 @@ fn in_table(
     };
     let names: Vec<String> = node.table.keys().filter(|name| *next == "*" || *name == next).cloned().collect();
     for name in names {
-        if let Some(node) = node.table.get_mut(&name) {
-            in_table(of, &at.key(&name), below, values.get_mut(&name), node, found);
+        let inner = values.get_mut(&name).map(|value| &mut value.kind);
+        if let (Some(node), Some(ValueKind::Table(values))) = (node.table.get_mut(&name), inner) {
+            in_table(of, &at.key(&name), below, values, node, found);
         }
     }
 }

@@ -24,14 +24,17 @@ pub fn schema() -> Value {
 fn earlier_names(schema: &mut Value) {
     let tables =
         schema.pointer_mut("/$defs").and_then(Value::as_object_mut).into_iter().flat_map(|all| all.values_mut());
-    let known = tables.filter_map(|table| table.get_mut("properties")?.as_object_mut());
-    for properties in known {
-        for Renamed { old, new, .. } in RENAMED {
-            if let Some(mut of) = properties.get(*new).cloned() {
-                of["deprecated"] = true.into();
-                of["description"] = format!("The earlier name of `{new}`.").into();
-                properties.insert((*old).to_owned(), of);
-            }
+    tables.for_each(earlier_names_in);
+    earlier_names_in(schema);
+}
+
+fn earlier_names_in(table: &mut Value) {
+    let Some(properties) = table.get_mut("properties").and_then(Value::as_object_mut) else { return };
+    for Renamed { old, new, .. } in RENAMED {
+        if let Some(mut of) = properties.get(*new).cloned() {
+            of["deprecated"] = true.into();
+            of["description"] = format!("The earlier name of `{new}`.").into();
+            properties.insert((*old).to_owned(), of);
         }
     }
 }
@@ -157,7 +160,7 @@ mod tests {
     #[test]
     fn the_list_of_tables_is_the_whole_one() {
         let schema = schema();
-        let listed: BTreeSet<&str> = File::keys().into();
+        let listed: BTreeSet<&str> = File::keys().into_iter().chain(["links"]).collect();
         let has: BTreeSet<&str> = schema["properties"].as_object().unwrap().keys().map(String::as_str).collect();
         assert_eq!(listed, has);
     }

@@ -1,8 +1,8 @@
 //! The shape of the file: what `toml` is read into, before anything is checked across it.
 
+mod console;
 mod counts;
 mod drills;
-mod links;
 mod members;
 mod outputs;
 mod people;
@@ -23,9 +23,9 @@ use crate::services::{ProbeKind, ProbeParameters, with_probes};
 use crate::settings::Limits;
 use kernel::model::{CauseKind, HumanDuration, Meaning, Mode, OnNoAnswer, Retry, Severity};
 
+pub use console::{Console, ConsoleTls, Oidc};
 pub use counts::CountsTable;
 pub use drills::{DrillBlocked, DrillCleanup, DrillTable};
-pub use links::{Links, LinksTls};
 pub use members::{Etcd, EtcdTls, EtcdUser, StateAddress};
 pub use outputs::{Control, HealthSwitch, HealthSwitches, History, Log, LogFormat, Metrics, Recording, SwitchState};
 pub use people::{DutyTable, RungTable, SeverityTable};
@@ -99,9 +99,9 @@ pub struct File {
     /// Routes for notifications.
     #[serde(default)]
     pub notify: BTreeMap<String, NotifyRoute>,
-    /// Signed links with which people approve or deny.
+    /// The live console, signed links, and the API over the network.
     #[serde(default)]
-    pub links: Option<Links>,
+    pub console: Option<Console>,
     /// Message templates for each audience.
     #[serde(default)]
     pub templates: Templates,
@@ -195,7 +195,7 @@ impl File {
             "plans",
             "counts",
             "notify",
-            "links",
+            "console",
             "templates",
             "control",
             "metrics",

@@ -1,13 +1,13 @@
-//! The API on the Unix socket: HTTP/1.1 with JSON.
+//! The API, on the Unix socket and behind the console: HTTP/1.1 with JSON.
 //!
-//! [`ROUTES`] lists them. Everything that is not a success is a [`Refusal`]: `{"code": …, "message": …}`.
+//! [`openapi::ROUTES`] lists the routes. Everything that is not a success is a [`Refusal`]: `{"code": …, "message": …}`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use axum::body::{Body, Bytes};
-use axum::extract::{Path, Query, Request, State};
+use axum::extract::{MatchedPath, Path, Query, Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
@@ -17,8 +17,11 @@ use futures::Stream;
 use serde::Deserialize;
 use tokio::sync::watch;
 
+use super::caller::{Caller, Identity};
 use super::metrics::Metrics;
 use super::peer::{Gate, Peer, Role, needed};
+use super::{events, openapi};
+use kernel::model::token::Token;
 use kernel::model::{IncidentId, RunId};
 use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
@@ -27,32 +30,6 @@ use kernel::report::view::{
     IncidentView, NoticeView, Page, ReadinessAsked, ReadinessView, RunView, ScenarioView, StatusView,
 };
 use kernel::{Answer, Command, Refusal};
-
-/// Every route: its method, its path, and what it answers.
-pub const ROUTES: [(&str, &str, &str); 14] = [
-    ("GET", "/v1/status", "Everything at a glance: mode, probes, scenarios, incidents, runs."),
-    ("GET", "/v1/explain", "The scenarios, each with what keeps it from acting. `?scenario=NAME`: only that one."),
-    (
-        "GET",
-        "/v1/incidents",
-        "The incidents, newest first. `?limit=N`: at most so many. `&before=ID`: only older ones. `&open=true`: only open ones.",
-    ),
-    ("GET", "/v1/incidents/{id}", "One incident with its timeline."),
-    ("GET", "/v1/incidents/{id}/report", "The report on an incident, made from the journal."),
-    ("GET", "/v1/runs", "The runs, newest first. `?limit=N` and `&before=ID` as for incidents."),
-    ("GET", "/v1/runs/{id}", "One run with its steps."),
-    ("GET", "/v1/notices", "The notices that have not reached their routes, newest first."),
-    ("GET", "/v1/evidence", "The recovery-time matrix, error budgets and drills."),
-    (
-        "GET",
-        "/v1/scorecard",
-        "What alert-only mode would have done, and how people graded it. `?limit=N` and `&before=ID` as for incidents.",
-    ),
-    ("GET", "/v1/readiness", "Whether each plan could be carried out, as last checked."),
-    ("POST", "/v1/readiness", "Checks every plan now, and answers with the number of the round. Role: operator."),
-    ("GET", "/v1/watch", "The status as a line of JSON, at each change and at least every five seconds."),
-    ("POST", "/v1/command", "Carries out a command, and answers with `text`, and `run` where it began one."),
-];
 
 /// The longest body of a request.
 pub const LONGEST_BODY: usize = 64 * 1024;
@@ -71,6 +48,9 @@ const PAGE: usize = 500;
 
 /// How often a watcher hears something although nothing changes.
 const WATCH_BEAT: Duration = Duration::from_secs(5);
+
+/// So many refusals of remote callers are audited a minute.
+const AUDITED: std::num::NonZeroU32 = std::num::NonZeroU32::MIN.saturating_add(19);
 
 /// What the daemon offers.
 #[async_trait]
@@ -109,6 +89,10 @@ pub trait Handle: Send + Sync + 'static {
     async fn readiness(&self) -> ReadinessView;
     /// Has every plan looked at again.
     async fn look_at_readiness(&self) -> ReadinessAsked;
+    /// The API tokens that are valid now.
+    fn tokens(&self) -> Vec<Token> {
+        Vec::new()
+    }
     /// The status, pushed at every change.
     fn watch(&self) -> watch::Receiver<Arc<StatusView>>;
     /// Journals that somebody wanted what they may not.
@@ -120,11 +104,14 @@ struct Api {
     handle: Arc<dyn Handle>,
     gate: Arc<Gate>,
     metrics: Metrics,
+    /// Bounds the refusals of remote callers that are audited.
+    audits: Arc<governor::DefaultDirectRateLimiter>,
 }
 
-/// The routes. Each request must carry its [`Peer`] as an extension, as `control::serve` sees to.
+/// The routes. Each request must carry its [`Peer`] or its [`Caller`] as an extension.
 pub fn router(handle: Arc<dyn Handle>, gate: Arc<Gate>, metrics: Metrics) -> Router {
-    let api = Api { handle, gate, metrics };
+    let audits = Arc::new(governor::RateLimiter::direct(governor::Quota::per_minute(AUDITED)));
+    let api = Api { handle, gate, metrics, audits };
     Router::new()
         .route("/v1/status", get(status))
         .route("/v1/explain", get(explain))
@@ -138,6 +125,9 @@ pub fn router(handle: Arc<dyn Handle>, gate: Arc<Gate>, metrics: Metrics) -> Rou
         .route("/v1/scorecard", get(scorecard))
         .route("/v1/readiness", get(readiness).post(look_at_readiness))
         .route("/v1/watch", get(watch))
+        .route("/v1/events", get(changes))
+        .route("/v1/tokens", get(tokens))
+        .route("/v1/openapi.json", get(async || Json(&*openapi::DOCUMENT)))
         .route("/v1/command", post(command))
         .fallback(async || Problem::new(StatusCode::NOT_FOUND, "no_route", "there is no such route"))
         .method_not_allowed_fallback(async || {
@@ -149,13 +139,20 @@ pub fn router(handle: Arc<dyn Handle>, gate: Arc<Gate>, metrics: Metrics) -> Rou
 
 /// Lets in who may at least look, and bounds the time of the answer. Around every route, so that
 /// none can forget it.
-async fn admit(State(api): State<Api>, Extension(peer): Extension<Peer>, request: Request, next: Next) -> Response {
+async fn admit(State(api): State<Api>, mut request: Request, next: Next) -> Response {
+    let local = || request.extensions().get().copied().map(Caller::Local);
+    let Some(caller) = request.extensions().get::<Caller>().cloned().or_else(local) else {
+        return Problem::unknown().into_response();
+    };
+    request.extensions_mut().insert(caller.clone());
     let what = format!("{} {}", request.method(), request.uri().path());
-    if let Err(problem) = api.may(peer, Role::Viewer, &what) {
+    if let Err(problem) = api.may(&caller, Role::Viewer, &what) {
         return problem.into_response();
     }
+    let route = request.extensions().get::<MatchedPath>().cloned();
     match tokio::time::timeout(ANSWER_TIME, next.run(request)).await {
-        Ok(response) => response,
+        Ok(response) if matches!(caller, Caller::Local(_)) => response,
+        Ok(response) => with_seconds(route, response).await,
         Err(_) => Problem::new(
             StatusCode::GATEWAY_TIMEOUT,
             "timeout",
@@ -165,17 +162,50 @@ async fn admit(State(api): State<Api>, Extension(peer): Extension<Peer>, request
     }
 }
 
+/// Puts numbers beside the durations of an answer. The socket does without: its answers are as they were, and as quick.
+async fn with_seconds(route: Option<MatchedPath>, response: Response) -> Response {
+    let is_json = response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+    let Some(route) = route.filter(|_| is_json && response.status().is_success()) else { return response };
+    let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap_or_default();
+    let rewritten = tokio::task::spawn_blocking(move || {
+        let mut value = serde_json::from_slice(&body).unwrap_or_default();
+        openapi::add_seconds_of(route.as_str(), &mut value);
+        Json(value).into_response()
+    });
+    rewritten.await.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
+}
+
 impl Api {
-    fn may(&self, peer: Peer, needed: Role, what: &str) -> Result<(), Problem> {
-        if self.gate.role(peer).is_some_and(|role| role >= needed) {
-            return Ok(());
+    fn identify(&self, caller: &Caller) -> Option<Identity> {
+        caller.identify(&self.gate, &*self.handle)
+    }
+
+    fn may(&self, caller: &Caller, needed: Role, what: &str) -> Result<Identity, Problem> {
+        match (self.identify(caller), caller) {
+            (Some(who), _) if who.role >= needed => Ok(who),
+            (_, Caller::Local(peer)) => Err(self.refuse_local(*peer, needed, what)),
+            (Some(Identity { by, role }), _) => {
+                let message = format!("{by} is {role}; this needs {needed}");
+                Err(self.refuse_remote(by, what, message))
+            }
+            (None, _) => Err(Problem::unknown()),
         }
+    }
+
+    fn refuse_remote(&self, by: String, what: &str, message: String) -> Problem {
+        if self.audits.check().is_ok() {
+            self.handle.audit_refused(by, what.to_owned());
+        }
+        Problem::new(StatusCode::FORBIDDEN, "role", message)
+    }
+
+    fn refuse_local(&self, peer: Peer, needed: Role, what: &str) -> Problem {
         if self.gate.audits(peer) {
             self.handle.audit_refused(self.gate.name(peer), what.to_owned());
         } else {
             tracing::debug!(uid = peer.uid, "a refusal was not audited: too many of this user within the minute");
         }
-        Err(Problem::new(StatusCode::FORBIDDEN, "role", self.gate.refusal(peer, needed)))
+        Problem::new(StatusCode::FORBIDDEN, "role", self.gate.refusal(peer, needed))
     }
 }
 
@@ -228,9 +258,9 @@ async fn readiness(State(api): State<Api>) -> Json<ReadinessView> {
 /// It changes nothing, but it calls outside: for who may operate.
 async fn look_at_readiness(
     State(api): State<Api>,
-    Extension(peer): Extension<Peer>,
+    Extension(caller): Extension<Caller>,
 ) -> Result<Json<ReadinessAsked>, Problem> {
-    api.may(peer, Role::Operator, "look at the readiness of all plans")?;
+    api.may(&caller, Role::Operator, "look at the readiness of all plans")?;
     Ok(Json(api.handle.look_at_readiness().await))
 }
 
@@ -280,20 +310,20 @@ async fn explain(State(api): State<Api>, Query(which): Query<Which>) -> Result<J
     Ok(Json(scenarios))
 }
 
-async fn watch(State(api): State<Api>, Extension(peer): Extension<Peer>) -> Response {
-    let stream = Body::from_stream(lines(api, peer));
+async fn watch(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Response {
+    let stream = Body::from_stream(lines(api, caller));
     ([(header::CONTENT_TYPE, "application/x-ndjson")], stream).into_response()
 }
 
 /// The newest status as a line, at each change. A slow reader skips what it was too slow for, so
 /// that nothing piles up. Ends with the daemon, or once the reader may look no more.
-fn lines(api: Api, peer: Peer) -> impl Stream<Item = Result<Bytes, serde_json::Error>> {
+fn lines(api: Api, caller: Caller) -> impl Stream<Item = Result<Bytes, serde_json::Error>> {
     let mut views = api.handle.watch();
     views.mark_changed();
-    futures::stream::unfold(Some((views, api)), move |state| async move {
-        let (mut views, api) = state?;
+    futures::stream::unfold(Some((views, api, caller)), move |state| async move {
+        let (mut views, api, caller) = state?;
         let changed = tokio::time::timeout(WATCH_BEAT, views.changed()).await;
-        if matches!(changed, Ok(Err(_))) || api.gate.role(peer).is_none() {
+        if matches!(changed, Ok(Err(_))) || api.identify(&caller).is_none() {
             return None;
         }
         let line = match changed {
@@ -301,7 +331,7 @@ fn lines(api: Api, peer: Peer) -> impl Stream<Item = Result<Bytes, serde_json::E
             // Nothing has changed, but the times in it have moved on.
             Err(_) => line(&newest(&*api.handle).await),
         };
-        let go_on = line.is_ok().then_some((views, api));
+        let go_on = line.is_ok().then_some((views, api, caller));
         Some((line, go_on))
     })
 }
@@ -314,7 +344,7 @@ fn line(view: &StatusView) -> Result<Bytes, serde_json::Error> {
 
 async fn command(
     State(api): State<Api>,
-    Extension(peer): Extension<Peer>,
+    Extension(caller): Extension<Caller>,
     request: Request,
 ) -> Result<Json<Answer>, Problem> {
     let body = body(request).await?;
@@ -323,23 +353,51 @@ async fn command(
     let name = command_name(&command);
     // The audit holds what was wanted, word for word.
     let what = serde_json::to_string(&command).unwrap_or_else(|_| name.to_owned());
-    if let Err(problem) = api.may(peer, needed(&command), &what) {
+    let who = api.may(&caller, needed(&command), &what).inspect_err(|_| api.metrics.command(name, "forbidden"))?;
+    if matches!(command, Command::TokenCreate { .. }) && !matches!(caller, Caller::Local(_)) {
+        // Otherwise a stolen token would outlive its revocation.
         api.metrics.command(name, "forbidden");
-        return Err(problem);
+        return Err(api.refuse_remote(
+            who.by,
+            &what,
+            "tokens are created on the daemon's host, through its socket".into(),
+        ));
     }
-    let (by, role) = (api.gate.name(peer), api.gate.role(peer).unwrap_or(Role::Viewer));
-    tracing::info!(%by, command = %what, "command");
+    carry_out(api.handle, api.metrics, who, command).await.map(Json).map_err(Problem::from)
+}
+
+/// The one way in for commands, from the socket, the network and the console: logged, counted, and decided by the daemon.
+///
+/// # Errors
+/// [`Refusal`].
+pub async fn carry_out(
+    handle: Arc<dyn Handle>,
+    metrics: Metrics,
+    Identity { by, role }: Identity,
+    command: Command,
+) -> Result<Answer, Refusal> {
+    let name = command.name();
+    tracing::info!(%by, command = %serde_json::to_string(&command).unwrap_or_default(), "command");
     // On a task of its own: a caller that goes away must not cut a command in two.
-    let task = tokio::spawn(async move { (api.handle.command(by, role, command).await, api.metrics) });
-    let lost = |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "the daemon failed on this command");
-    let (result, metrics) = task.await.map_err(lost)?;
+    let task = tokio::spawn(async move { handle.command(by, role, command).await });
+    let lost = |_| Refusal { code: "internal".into(), message: "the daemon failed on this command".into() };
+    let result = task.await.map_err(lost)?;
     let became = match &result {
         Ok(_) => "done",
         Err(refusal) if refusal.code == "role" => "forbidden",
         Err(_) => "refused",
     };
     metrics.command(name, became);
-    result.map(Json).map_err(Problem::from)
+    result
+}
+
+async fn tokens(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Result<Json<Vec<Token>>, Problem> {
+    api.may(&caller, Role::Operator, "list the tokens")?;
+    Ok(Json(api.handle.tokens()))
+}
+
+async fn changes(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Response {
+    events::stream(Arc::clone(&api.handle), move || api.identify(&caller).is_some())
 }
 
 async fn body(request: Request) -> Result<Bytes, Problem> {
@@ -367,13 +425,20 @@ fn brief(text: &str) -> String {
 
 /// A refusal with its HTTP status.
 #[derive(Debug)]
-struct Problem {
+pub(crate) struct Problem {
     status: StatusCode,
     refusal: Refusal,
 }
 
 impl Problem {
-    fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
+    /// Nobody is known by what the caller has shown.
+    pub(crate) fn unknown() -> Self {
+        let what = "the token or client certificate is missing, expired, revoked, or has no role: see `failoverd token list` \
+                    on the daemon's host";
+        Self::new(StatusCode::UNAUTHORIZED, "unauthorized", what)
+    }
+
+    pub(crate) fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
         Self { status, refusal: Refusal { code: code.to_owned(), message: message.into() } }
     }
 }
@@ -383,6 +448,7 @@ impl From<Refusal> for Problem {
         let status = match refusal.code.as_str() {
             "not_found" => StatusCode::NOT_FOUND,
             "role" => StatusCode::FORBIDDEN,
+            "internal" => StatusCode::INTERNAL_SERVER_ERROR,
             "ending" => StatusCode::SERVICE_UNAVAILABLE,
             // A guard, the point of no return, something that is over: the state forbids it now.
             _ => StatusCode::CONFLICT,

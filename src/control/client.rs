@@ -74,7 +74,10 @@ pub enum ClientError {
 #[derive(Clone, Debug)]
 pub struct Client {
     http: reqwest::Client,
+    /// For messages: the socket, or the URL.
     socket: PathBuf,
+    /// `None` over the socket.
+    origin: Option<String>,
 }
 
 impl Client {
@@ -92,7 +95,21 @@ impl Client {
             .redirect(reqwest::redirect::Policy::none())
             .build()
             .map_err(|error| ClientError::Broken { socket: socket.into(), why: chain(&error) })?;
-        Ok(Self { http, socket: socket.into() })
+        Ok(Self { http, socket: socket.into(), origin: None })
+    }
+
+    /// A client for the daemon at this URL. `http` brings the credentials.
+    pub fn remote(url: &url::Url, http: reqwest::Client) -> Self {
+        let origin = url.origin().ascii_serialization();
+        Self { http, socket: origin.as_str().into(), origin: Some(origin) }
+    }
+
+    /// The API tokens that are valid.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn tokens(&self) -> Result<Vec<kernel::model::token::Token>, ClientError> {
+        self.get("/v1/tokens").await
     }
 
     /// The socket.
@@ -113,7 +130,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn explain(&self, scenario: Option<&ScenarioName>) -> Result<Vec<ScenarioView>, ClientError> {
-        let request = self.http.get(url("/v1/explain"));
+        let request = self.http.get(self.url("/v1/explain"));
         let request = match scenario {
             Some(name) => request.query(&[("scenario", name.as_str())]),
             None => request,
@@ -184,7 +201,7 @@ impl Client {
             let limit = PAGE.min(most - all.len());
             let before = all.last().map(|last| id(last).to_owned());
             let query = Page { before: before.clone(), limit: Some(limit), open };
-            let page: Vec<T> = self.json(self.http.get(url(path)).query(&query)).await?;
+            let page: Vec<T> = self.json(self.http.get(self.url(path)).query(&query)).await?;
             // A daemon of an earlier version knows no pages, and gives all of it each time.
             let is_again = before.is_some_and(|before| page.iter().any(|one| id(one) == before));
             let is_last = page.len() != limit;
@@ -200,7 +217,7 @@ impl Client {
     }
 
     fn address(&self, path: &str, below: &[&str]) -> Result<url::Url, ClientError> {
-        let mut address = url::Url::parse(&url(path)).map_err(|error| self.broken(error.to_string()))?;
+        let mut address = url::Url::parse(&self.url(path)).map_err(|error| self.broken(error.to_string()))?;
         if let Ok(mut path) = address.path_segments_mut() {
             path.extend(below);
         }
@@ -228,7 +245,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn scorecard(&self, most: Option<usize>) -> Result<Scorecard, ClientError> {
-        self.json(self.http.get(url("/v1/scorecard")).query(&Page { limit: most, ..Page::default() })).await
+        self.json(self.http.get(self.url("/v1/scorecard")).query(&Page { limit: most, ..Page::default() })).await
     }
 
     /// One run.
@@ -252,7 +269,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn look_at_readiness(&self) -> Result<ReadinessAsked, ClientError> {
-        self.json(self.http.post(url("/v1/readiness"))).await
+        self.json(self.http.post(self.url("/v1/readiness"))).await
     }
 
     /// The report on an incident.
@@ -268,7 +285,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn command(&self, command: &Command) -> Result<Answer, ClientError> {
-        self.json(self.http.post(url("/v1/command")).json(command)).await
+        self.json(self.http.post(self.url("/v1/command")).json(command)).await
     }
 
     /// The status at each change, until the daemon ends or is silent for too long.
@@ -276,7 +293,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn watch(&self) -> Result<impl Stream<Item = Result<StatusView, ClientError>> + use<>, ClientError> {
-        let sending = self.http.get(url("/v1/watch")).send();
+        let sending = self.http.get(self.url("/v1/watch")).send();
         let response = match tokio::time::timeout(TIMEOUT, sending).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => return Err(self.failed(&error)),
@@ -298,7 +315,7 @@ impl Client {
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        self.json(self.http.get(url(path))).await
+        self.json(self.http.get(self.url(path))).await
     }
 
     async fn json<T: DeserializeOwned>(&self, request: reqwest::RequestBuilder) -> Result<T, ClientError> {
@@ -309,6 +326,11 @@ impl Client {
             return Err(refused(&body));
         }
         serde_json::from_slice(&body).map_err(|error| ClientError::Answer { why: error.to_string() })
+    }
+
+    fn url(&self, path: &str) -> String {
+        // A Unix socket has no host, and it is not looked at.
+        format!("{}{path}", self.origin.as_deref().unwrap_or("http://failoverd"))
     }
 
     fn broken(&self, why: String) -> ClientError {
@@ -327,6 +349,7 @@ impl Client {
         }
         let socket = self.socket.clone();
         match kind {
+            _ if self.origin.is_some() => self.broken(chain(error)),
             Some(io::ErrorKind::NotFound) => ClientError::NotRunning { socket, why: "there is no such socket" },
             Some(io::ErrorKind::ConnectionRefused) => {
                 ClientError::NotRunning { socket, why: "the process that made this socket is gone" }
@@ -336,11 +359,6 @@ impl Client {
             _ => self.broken(chain(error)),
         }
     }
-}
-
-/// The host is not looked at; a Unix socket has none.
-fn url(path: &str) -> String {
-    format!("http://failoverd{path}")
 }
 
 async fn read(mut response: reqwest::Response, socket: &Path) -> Result<Vec<u8>, ClientError> {

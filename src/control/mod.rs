@@ -12,14 +12,16 @@
 pub mod accounts;
 pub mod api;
 mod attempts;
+pub mod caller;
 pub mod client;
+mod events;
 pub mod health;
 pub mod health_switch;
-pub mod links;
 mod member_gauges;
 pub mod metrics;
 mod metrics_maker;
 mod metrics_people;
+pub mod openapi;
 pub mod peer;
 mod plan_gauges;
 pub mod serve;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::accounts::{Accounts, Stamp};
 use kernel::Command;
 use kernel::event::rights::rule_of;
-use kernel::model::access::{is_listed, is_same_person, person};
+use kernel::model::access::{is_listed, is_remote, is_same_name, person, remote_entry};
 
 pub use kernel::model::access::Role;
 
@@ -43,6 +43,8 @@ pub struct Lists {
 struct Rules {
     users: HashMap<u32, Role>,
     groups: HashMap<u32, Role>,
+    /// `oidc:GROUP` and `certificate:NAME`.
+    remote: HashMap<String, Role>,
     accounts: Accounts,
 }
 
@@ -93,13 +95,16 @@ impl Rules {
         let users = highest(&self.users).into_iter().chain(primary).map(|uid| self.named(&uid.to_string()));
         let mut all: Vec<String> = users.chain(lists.linked.iter().map(|name| self.named(name))).collect();
         all.extend(groups.iter().map(|gid| format!("group {gid}")));
+        all.extend(lists.approvers.iter().filter(|entry| is_remote(entry)).cloned());
         all.sort_unstable();
         all.dedup();
         all
     }
 
     fn add(&mut self, role: Role, entry: &str) -> Result<(), String> {
-        if let Some(name) = entry.strip_prefix('@') {
+        if is_remote(entry) {
+            raise(&mut self.remote, entry.to_owned(), role);
+        } else if let Some(name) = entry.strip_prefix('@') {
             let group = self.accounts.group(name);
             let gid = group.map(|group| group.gid).or_else(|| name.parse().ok());
             let gid = gid.ok_or_else(|| format!("group `{name}`"))?;
@@ -129,8 +134,8 @@ impl Rules {
     }
 }
 
-fn raise(map: &mut HashMap<u32, Role>, number: u32, role: Role) {
-    map.entry(number).and_modify(|held| *held = (*held).max(role)).or_insert(role);
+fn raise<K: Eq + std::hash::Hash>(map: &mut HashMap<K, Role>, who: K, role: Role) {
+    map.entry(who).and_modify(|held| *held = (*held).max(role)).or_insert(role);
 }
 
 /// Decides who may do what. Follows edits of `/etc/passwd` and `/etc/group` by itself.
@@ -214,11 +219,14 @@ impl Gate {
     /// Who answers with a link that was made for this person; `None` where they have no say any more.
     pub fn linked(&self, name: &str) -> Option<String> {
         let by = self.fresh().rules.named(name);
-        self.approvers().iter().any(|known| is_same_person(known, &by)).then(|| format!("{by} (signed link)"))
+        self.approvers().iter().any(|known| is_same_name(known, &by)).then(|| format!("{by} (signed link)"))
     }
 
     /// What somebody may do whose command another member hands on, by this member's own lists.
     pub fn role_of(&self, by: &str) -> Option<Role> {
+        if let Some(entry) = remote_entry(by) {
+            return self.role_of_entry(entry);
+        }
         // Only root and the daemon's own user can send one.
         if matches!(by, "signal SIGUSR1" | "signal SIGUSR2") || is_listed(by, &self.approvers()) {
             return Some(Role::Approver);
@@ -229,6 +237,11 @@ impl Gate {
         let uid = user.map(|user| user.uid).or_else(|| name.strip_prefix("uid ")?.parse().ok())?;
         let group = by.rsplit_once("group ").and_then(|(_, gid)| gid.trim_end_matches(')').parse().ok());
         inner.rules.role(Peer { uid, gid: group.unwrap_or(u32::MAX) })
+    }
+
+    /// The role of `oidc:GROUP` or `certificate:NAME`.
+    pub fn role_of_entry(&self, entry: &str) -> Option<Role> {
+        self.lock().rules.remote.get(entry).copied()
     }
 
     /// Why the caller may not, and what to do about it.

@@ -76,6 +76,8 @@ fn scenario() -> ScenarioView {
         service: None,
         region: None,
         after: Vec::new(),
+        fails_over_to: None,
+        acts_unanswered: false,
         severity: Severity("P0".into()),
         mode: Mode::Approve,
         condition: "at least 2 of (api is down, db is down)".into(),
@@ -190,6 +192,8 @@ pub(crate) fn run() -> RunView {
         ended: None,
         result: None,
         aborting_by: None,
+        paused_by: None,
+        point_of_no_return: Some("promote".into()),
         past_no_return: true,
         last_look: false,
         steps: vec![

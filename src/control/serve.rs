@@ -52,7 +52,7 @@ impl Default for Bounds {
 }
 
 /// Where connections come from.
-pub trait Source: Send {
+pub trait Source: Send + 'static {
     /// The connection.
     type Io: AsyncRead + AsyncWrite + Send + Unpin + 'static;
     /// What is known of the caller; each request carries it as an extension.
@@ -65,6 +65,11 @@ pub trait Source: Send {
 
     /// Whose connection it is; `None` is let in whatever the bounds say.
     fn key(&self, caller: &Self::Caller) -> Option<Self::Key>;
+
+    /// Learns more of the caller, on the connection's own task.
+    fn greet(_io: &mut Self::Io, caller: Self::Caller) -> impl Future<Output = Self::Caller> + Send {
+        std::future::ready(caller)
+    }
 }
 
 /// Connections over the Unix socket; the kernel says who calls.
@@ -122,7 +127,7 @@ pub async fn serve<S: Source>(mut source: S, router: Router, bounds: Bounds, sto
             () = stop.cancelled() => break,
             accepted = source.accept() => accepted,
         };
-        let (io, caller) = match accepted {
+        let (mut io, caller) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 // Out of descriptors, or the caller is gone already. The former would spin.
@@ -133,7 +138,12 @@ pub async fn serve<S: Source>(mut source: S, router: Router, bounds: Bounds, sto
         };
         match slots.take(source.key(&caller), bounds) {
             Some(slot) => {
-                connections.spawn(connection(io, caller, router.clone(), bounds, stop.clone(), slot));
+                let (router, stop) = (router.clone(), stop.clone());
+                connections.spawn(async move {
+                    if let Ok(caller) = tokio::time::timeout(bounds.head, S::greet(&mut io, caller)).await {
+                        connection(io, caller, router, bounds, stop, slot).await;
+                    }
+                });
             }
             // Dropped: the caller sees an end of file at once, and can come again.
             None => tracing::warn!("a connection was turned away: too many are open"),

@@ -180,7 +180,9 @@ async fn says_no_in_json_with_a_fitting_status() {
 #[tokio::test]
 async fn every_route_is_listed_and_answers() {
     let running = start(Lists::default(), Bounds::default());
-    for (method, path, about) in api::ROUTES.iter().filter(|(_, path, _)| *path != "/v1/watch") {
+    for super::openapi::Route { method, path, about, .. } in
+        super::openapi::ROUTES.iter().filter(|route| !["/v1/watch", "/v1/events"].contains(&route.path))
+    {
         let path = path.replace("{id}", "x");
         let request = format!("{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
         let answer = raw(&running.path, &request).await;
@@ -189,7 +191,7 @@ async fn every_route_is_listed_and_answers() {
     }
     let routed = include_str!("api.rs").lines().filter_map(|line| line.trim().strip_prefix(".route(\""));
     for path in routed.filter_map(|line| line.split('"').next()) {
-        assert!(api::ROUTES.iter().any(|(_, listed, _)| *listed == path), "{path} is not in ROUTES");
+        assert!(super::openapi::ROUTES.iter().any(|route| route.path == path), "{path} is not in ROUTES");
     }
 }
 

@@ -12,6 +12,7 @@ use crate::ports::JournalError;
 use crate::state::read_part;
 use kernel::event::rights::rule_of;
 use kernel::model::access::Role;
+use kernel::model::token::Token;
 use kernel::model::{IncidentId, RunId};
 use kernel::report::incident::{Linked, Report};
 use kernel::report::known::Known;
@@ -50,6 +51,7 @@ pub(super) enum Request {
 pub(super) struct Handle {
     pub(super) requests: mpsc::Sender<Request>,
     pub(super) status: watch::Receiver<Arc<StatusView>>,
+    pub(super) tokens: watch::Receiver<Vec<Token>>,
     pub(super) readiness: ReadinessMonitor,
     /// Where the journal is: a report is made from it beside the loop.
     pub(super) state: PathBuf,
@@ -151,6 +153,11 @@ impl api::Handle for Handle {
 
     async fn look_at_readiness(&self) -> ReadinessAsked {
         ReadinessAsked { round: self.readiness.ask() }
+    }
+
+    fn tokens(&self) -> Vec<Token> {
+        let now = super::clock::Clock::new().now().wall;
+        self.tokens.borrow().iter().filter(|token| now < token.expires).cloned().collect()
     }
 
     fn watch(&self) -> watch::Receiver<Arc<StatusView>> {

@@ -32,7 +32,7 @@ use crate::readiness::Subject;
 use crate::state::etcd::StoreEvent;
 use crate::vantage::ask;
 use kernel::model::access::Role;
-use kernel::model::{Entry, Notice, Record, StepEnd, WallTime};
+use kernel::model::{Notice, Record, WallTime};
 use kernel::report::view::StatusView;
 use kernel::{Answer, Brain, Command, Effect, Event, Refusal};
 
@@ -77,6 +77,7 @@ pub(super) struct Loop {
     pub(super) metrics: Metrics,
     pub(super) pulse: Pulse,
     pub(super) status: watch::Sender<Arc<StatusView>>,
+    pub(super) tokens: watch::Sender<Vec<kernel::model::token::Token>>,
     pub(super) systemd: Systemd,
     pub(super) reloader: Reloader,
     pub(super) witnesses: Witnesses,
@@ -318,8 +319,9 @@ impl Loop {
             Request::Scorecard(page, reply) => drop(reply.send(self.brain.scorecard(&page))),
             Request::Known(id, reply) => drop(reply.send(self.brain.known(&id).map(Box::new))),
             Request::Command { by, role, command, reply } => {
-                let Some((by, command, reply)) = self.forward(by, command, reply) else { return Ok(()) };
+                let Some((by, command, reply)) = self.forward((by, role), command, reply) else { return Ok(()) };
                 if let Some(answer) = self.feed(Event::Command { by, role, command })? {
+                    self.publish_tokens();
                     drop(reply.send(answer));
                 }
             }
@@ -351,7 +353,7 @@ impl Loop {
         // The API counts its own commands.
         let name = crate::control::api::command_name(&command);
         let (answer, told) = tokio::sync::oneshot::channel();
-        let Some((by, command, _)) = self.forward(format!("signal {signal}"), command, answer) else {
+        let Some((by, command, _)) = self.forward((format!("signal {signal}"), Role::Approver), command, answer) else {
             let (signal, metrics) = (signal.to_owned(), self.metrics.clone());
             tokio::spawn(async move {
                 if let Ok(reply) = told.await {
@@ -505,69 +507,6 @@ impl Loop {
         }
         records.iter().for_each(|record| self.count(record));
         Ok(())
-    }
-
-    fn count(&self, record: &Record) {
-        match &record.entry {
-            Entry::RunEnded { run, result } => {
-                if let Some(run) = self.brain.ledger().runs.get(run).filter(|run| !run.is_drill()) {
-                    self.metrics.run_ended(&run.scenario, *result);
-                }
-            }
-            Entry::DrillJudged { run, verdict, .. } => {
-                let run = self.brain.ledger().runs.get(run);
-                if let Some((run, terms)) = run.and_then(|run| Some((run, run.drill()?))) {
-                    self.metrics.drill_judged(&run.plan.name, &terms.target, verdict, record.at);
-                }
-            }
-            Entry::StepEnded { run, step, end, took } => {
-                let run = self.brain.ledger().runs.get(run);
-                let kind = run.and_then(|run| run.plan.step(step)).map(|step| step.work.kind());
-                let result = match end {
-                    StepEnd::Done { already: true, .. } => "already_done",
-                    StepEnd::Done { .. } => "done",
-                    StepEnd::Failed { .. } => "failed",
-                    StepEnd::Skipped { .. } => "skipped",
-                };
-                if let Some(kind) = kind {
-                    self.metrics.step_ended(kind.as_str(), result, *took);
-                }
-            }
-            _ => {}
-        }
-        self.metrics.told(&record.entry, self.brain.ledger());
-        tracing::debug!(seq = record.seq, entry = ?record.entry, "journal");
-    }
-
-    /// Everything at a glance, with what the brain has no part in.
-    fn view(&self) -> StatusView {
-        let own = &self.brain.settings().name;
-        let members = self.members.as_ref().map(|members| members.view(own, self.brain.membership()));
-        StatusView { readiness: self.readiness.lines(), members, ..self.brain.status(self.clock.now()) }
-    }
-
-    pub(super) fn publish(&mut self) {
-        let began = Instant::now();
-        self.untold = false;
-        self.status.send_replace(Arc::new(self.view()));
-        self.published = Instant::now();
-        self.viewed_in = self.published - began;
-        self.systemd.status(&self.summary());
-    }
-
-    /// One line for `systemctl status`.
-    pub(super) fn summary(&self) -> String {
-        let view = self.status.borrow();
-        let incidents = view.scenarios.iter().filter(|scenario| scenario.incident.is_some()).count();
-        let run = match view.active_runs() {
-            [] => "no run".to_owned(),
-            [run] => format!("run {} active", run.id),
-            runs => format!("{} runs active", runs.len()),
-        };
-        let paused = if view.paused_by.is_some() { ", paused" } else { "" };
-        let incidents =
-            if incidents == 1 { "1 open incident".to_owned() } else { format!("{incidents} open incidents") };
-        format!("watching {} probes, mode {}{paused}, {incidents}, {run}", view.probes.len(), view.mode)
     }
 
     /// The journal cannot be written: nothing is decided any more.

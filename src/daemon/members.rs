@@ -149,7 +149,9 @@ impl Loop {
         match event {
             StoreEvent::Records(records) => {
                 self.journal.replicate(&records)?;
-                self.feed(Event::Replicated { records }).map(drop)
+                self.feed(Event::Replicated { records })?;
+                self.publish_tokens();
+                Ok(())
             }
             StoreEvent::Elected(term) => self.elected(term),
             StoreEvent::Lost { term, why } => {
@@ -193,10 +195,10 @@ impl Loop {
             StoreEvent::Asked(Asked { by, errand: Errand::Refused(what), .. }) => {
                 self.feed(Event::Refused { by, what }).map(drop)
             }
-            StoreEvent::Asked(Asked { id, by, errand: Errand::Command(command) }) => {
+            StoreEvent::Asked(Asked { id, by, role, errand: Errand::Command(command) }) => {
                 tracing::info!(%by, id, "another member hands a command on");
                 // By this member's lists: the one that took it may have older ones.
-                let role = self.reloader.gate.role_of(&by).unwrap_or(Role::Viewer);
+                let role = self.reloader.gate.role_of(&by).unwrap_or(Role::Viewer).min(role);
                 let reply = self.feed(Event::Command { by, role, command })?;
                 if let (Some(members), Some(reply)) = (&self.members, reply) {
                     members.cluster.answer(id, reply);
@@ -278,7 +280,7 @@ impl Loop {
         };
         if let (Some(_), Some(members), Some(id)) = (leader, &self.members, wire::random()) {
             let by = format!("{by} at {}", self.brain.settings().name);
-            members.cluster.note(Asked { id, by, errand: Errand::Refused(what) });
+            members.cluster.note(Asked { id, by, role: Role::Viewer, errand: Errand::Refused(what) });
         }
         Ok(())
     }
@@ -286,7 +288,7 @@ impl Loop {
     /// Hands a command on to the leader, where this member does not lead and another one does.
     pub(super) fn forward(
         &mut self,
-        by: String,
+        (by, role): (String, Role),
         command: Command,
         reply: Replier,
     ) -> Option<(String, Command, Replier)> {
@@ -298,7 +300,7 @@ impl Loop {
             return Some((by, command, reply));
         };
         tracing::info!(%by, %leader, "a command is handed on");
-        let forwarded = members.cluster.forward(Asked { id, by, errand: Errand::Command(command) });
+        let forwarded = members.cluster.forward(Asked { id, by, role, errand: Errand::Command(command) });
         tokio::spawn(async move {
             // Whoever asked may have gone away; the leader has written down what became of it.
             drop(reply.send(forwarded.await));

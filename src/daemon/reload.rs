@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::console::Linked;
 use super::counts::Counts;
-use super::links::Linked;
 use super::notices::{Notices, Route};
-use super::{links, switches};
+use super::{console, switches};
 use crate::clients::Clients;
 use crate::clients::health_switch::Switches;
 use crate::config::load::{LoadOptions, Loaded, load};
@@ -33,8 +33,8 @@ pub(super) struct Reloader {
     pub(super) builder: ProbeBuilder,
     /// The rows that are counted all the time.
     pub(super) counts: Counts,
-    /// Signs links; another key is taken with a reload.
-    pub(super) links: Option<tokio::sync::watch::Sender<Arc<crate::control::links::Signer>>>,
+    /// Who gets into the console; a reload changes it.
+    pub(super) console: Option<tokio::sync::watch::Sender<Arc<crate::console::Access>>>,
     /// What only a restart can change.
     pub(super) fixed: Fixed,
 }
@@ -48,7 +48,7 @@ pub(super) struct Fixed {
     switches_listen: Option<String>,
     switches_directory: std::path::PathBuf,
     history: (kernel::model::HumanDuration, u32),
-    links: Option<(String, Option<crate::config::shape::LinksTls>)>,
+    console: Option<(String, Option<crate::config::shape::ConsoleTls>)>,
     recording: (kernel::model::HumanDuration, u32),
     journal: crate::config::shape::JournalTable,
     etcd: Option<crate::config::shape::Etcd>,
@@ -64,7 +64,7 @@ impl Fixed {
             switches_listen: file.health_switch.address().map(str::to_owned),
             switches_directory: file.health_switch.directory().to_owned(),
             history: (file.history.keep, file.history.max_size_mib),
-            links: file.links.as_ref().map(|links| (links.listen.clone(), links.tls.clone())),
+            console: file.console.as_ref().map(|console| (console.listen.clone(), console.tls.clone())),
             recording: (file.recording.keep, file.recording.max_size_mib),
             journal: file.journal.clone(),
             etcd: file.etcd.clone(),
@@ -95,14 +95,14 @@ impl Reloader {
         if fixed != self.fixed {
             tracing::warn!(
                 "daemon.state, daemon.socket, metrics.listen, health_switch.listen, health_switch.directory, \
-                 links.listen, links.tls, [etcd], who is in [members], [history], [recording] and [journal] are taken at the next \
+                 console.listen, console.tls, [etcd], who is in [members], [history], [recording] and [journal] are taken at the next \
                  start only"
             );
         }
         self.counts.replace(&loaded.file.counts);
         self.switches.replace(switches::initially(&loaded.file.health_switch));
-        if let (Some(signers), Ok(Some(signer))) = (&self.links, links::signer(&loaded.file)) {
-            signers.send_replace(signer);
+        if let (Some(current), Ok(Some(access))) = (&self.console, console::access(&loaded.file)) {
+            current.send_replace(access);
         }
         match routes(&loaded.file, &self.clients) {
             Ok(routes) => notices.replace(routes, metrics),
@@ -232,15 +232,18 @@ pub(super) fn lists(file: &File) -> Lists {
 pub(super) fn routes(file: &File, clients: &Arc<Clients>) -> Result<Vec<Route>, String> {
     let mut routes = Vec::new();
     let mut errors = String::new();
-    let signer = links::signer(file)?;
+    let access = console::access(file)?;
     for (name, route) in &file.notify {
         match notify::build(route, &file.daemon.name, &file.templates, clients) {
             Ok(notifier) => routes.push(Route {
                 name: name.clone(),
                 from: route.from.unwrap_or(NotifyFrom::Page),
-                notifier: match (&route.approver, &signer) {
-                    (Some(person), Some(signer)) => {
-                        Arc::new(Linked { inner: notifier, signer: Arc::clone(signer), person: person.clone() })
+                notifier: match access.clone() {
+                    Some(access)
+                        if route.approver.is_some()
+                            || (access.signs_people_in && route.audience() == kernel::model::Audience::Internal) =>
+                    {
+                        Arc::new(Linked { inner: notifier, access, person: route.approver.clone() })
                     }
                     _ => Arc::from(notifier),
                 },

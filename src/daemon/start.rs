@@ -26,7 +26,7 @@ use super::renewal::Renewals;
 use super::sight_log::SightLog;
 use super::signals::Signals;
 use super::witnesses::Witnesses;
-use super::{archive, links, logging, members, switches, voice};
+use super::{archive, console, logging, members, switches, voice};
 use crate::clients::Clients;
 use crate::config::load::{LoadOptions, Loaded};
 use crate::config::shape::{File, Vantages};
@@ -296,7 +296,7 @@ async fn set_up(
         builder,
         fixed: Fixed::of(file),
         counts: Counts::start(file.counts.clone(), stop),
-        links: None,
+        console: None,
     };
     let mut brain = Brain::of(reloader.settings(loaded), replayed.ledger, replayed.last, clock.now());
     brain.set_action_facts(crate::services::registry::facts(&clients));
@@ -321,14 +321,15 @@ async fn set_up(
         (kept, witnesses.presented()),
         stop.clone(),
     );
+    let tokens = watch::Sender::new(brain.ledger().tokens.values().cloned().collect());
     let handle = Handle {
+        tokens: tokens.subscribe(),
         requests: requests_in,
         status: status_seen.clone(),
         readiness: desk.clone(),
         state: state_file.clone(),
     };
-    reloader.links =
-        links::start((file, reloader.options.user), (handle.clone(), Arc::clone(&gate)), &metrics, stop).await?;
+    reloader.console = console::start(file, &reloader, handle.clone(), &metrics, stop).await?;
     let socket = serve_control(socket_path, handle, gate, &metrics, stop)?;
     serve_health(file.metrics.listen.as_deref(), &pulse, status_seen, &metrics, stop).await?;
     let signals = Signals::new().map_err(system("cannot listen to signals"))?;
@@ -346,6 +347,7 @@ async fn set_up(
         metrics,
         pulse,
         status,
+        tokens,
         systemd,
         reloader,
         witnesses,

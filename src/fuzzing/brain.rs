@@ -15,9 +15,10 @@ use tower_service::Service;
 
 use crate::clients::fuzz::text;
 use crate::config::{LoadOptions, load};
+use crate::console;
+use crate::control::Metrics;
 use crate::control::api::{self, Handle};
 use crate::control::peer::{Gate, Lists, Peer};
-use crate::control::{Metrics, links};
 use kernel::brain::tape;
 use kernel::model::{Ballot, BallotRequest, IncidentId, MonoTime, Now, ProbeName, Record, RunId, Settings, WallTime};
 use kernel::report::incident::{Linked, Report};
@@ -137,6 +138,23 @@ thread_local! {
     static METRICS: RefCell<Option<Metrics>> = const { RefCell::new(None) };
 }
 
+/// The console of this daemon, at `https://a.example`.
+pub(super) fn pages(desk: Arc<Desk>, gate: Arc<Gate>, metrics: Metrics) -> (Router, Arc<console::Access>) {
+    let table = serde_json::json!({ "url": "https://a.example", "listen": "", "key": { "env": "KEY" } });
+    let access = Arc::new(console::Access::new(KEY, &serde_json::from_value(table).expect("a table")).expect("a key"));
+    let (now, clients) = (desk.at.wall, Arc::new(crate::clients::Clients::new(&Default::default())));
+    let parts = console::Parts {
+        handle: desk,
+        access: watch::channel(Arc::clone(&access)).1,
+        gate,
+        metrics,
+        clients,
+        configuration: None,
+        now: Box::new(move || now),
+    };
+    (console::router(parts), access)
+}
+
 /// `METHOD PATH`, a line break, and the body; to the socket, and to the pages of the links.
 pub(super) fn api(data: &[u8]) {
     let end = data.iter().position(|byte| *byte == b'\n').unwrap_or(data.len());
@@ -150,10 +168,8 @@ pub(super) fn api(data: &[u8]) {
     let lists = Lists { viewers: vec!["7".into()], linked: vec!["ann".into()], ..Lists::default() };
     let gate = Arc::new(Gate::new(998, lists).0);
     let uid = [998, 7, 9][body.len() % 3];
-    let signer = links::Signer::new(KEY, "https://a.example").expect("a key that is long enough");
-    let (_kept, signer) = watch::channel(Arc::new(signer));
     let socket = api::router(Arc::<Desk>::clone(&desk), Arc::clone(&gate), metrics.clone());
-    let pages = links::router(desk, (signer, gate), metrics, Arc::new(|| NOW.wall));
+    let pages = pages(desk, gate, metrics).0;
     for mut router in [socket, pages] {
         let request = Request::builder().method(method).uri(path).body(Body::from(body.clone()));
         let Ok(mut request) = request else { return };

@@ -6,20 +6,19 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
 use super::brain::{Desk, NOW, later};
 use crate::cli::render;
 use crate::cli::render::Style;
-use crate::cli::report::page;
 use crate::clients::Clients;
 use crate::config::{LoadOptions, load};
+use crate::control::Metrics;
 use crate::control::peer::{Gate, Lists};
-use crate::control::{Metrics, links};
 use crate::notify::Templates;
 use crate::notify::email::Email;
 use crate::notify::slack::Slack;
 use crate::notify::words::Words;
+use crate::reports::page;
 use crate::settings::Limits;
 use kernel::model::access::Role;
 use kernel::model::{
@@ -301,23 +300,21 @@ fn in_messages(outage: &Outage) {
 /// The page of a signed link, as it stands when the question is asked.
 async fn on_the_page(outage: Outage) {
     let asked = outage.notices.iter().find(|notice| notice.kind == NoticeKind::ApprovalAsked).expect("it was asked");
-    let signer = links::Signer::new("0123456789abcdef0123456789abcdef", "https://a.example").expect("a key");
-    let link = signer.link(asked, "ann").expect("a question");
     let now = later(outage.at);
     let metrics = Metrics::new().expect("metrics");
     let scraped = metrics.render(&outage.brain.status(now)).expect("metrics");
     is_plain("metrics", &String::from_utf8(scraped).expect("UTF-8"));
     let gate = Gate::new(998, Lists { linked: vec!["ann".into()], ..Lists::default() }).0;
-    let (_kept, signer) = watch::channel(Arc::new(signer));
     let desk = Arc::new(Desk { brain: Mutex::new(outage.brain), at: now });
-    let mut pages = links::router(desk, (signer, Arc::new(gate)), metrics, Arc::new(move || now.wall));
-    let path = link.strip_prefix("https://a.example").expect("under the url").to_owned();
+    let (mut pages, access) = super::brain::pages(desk, Arc::new(gate), metrics);
+    let line = access.invitation(asked, Some("ann")).expect("a question");
+    let path = line.strip_prefix("Answer as ann: https://a.example").expect("under the url");
     let mut request = axum::http::Request::builder().uri(path).body(axum::body::Body::empty()).expect("a request");
     request.extensions_mut().insert(std::net::SocketAddr::from(([127, 0, 0, 1], 1)));
     let Ok(response) = tower_service::Service::call(&mut pages, request).await;
     let body = axum::body::to_bytes(response.into_body(), 1 << 20).await.expect("a page");
     let page = String::from_utf8(body.into()).expect("UTF-8");
-    assert!(page.contains("Fail over by plan switch?"), "{page}");
+    assert!(page.contains("Approve as ann"), "{page}");
     is_markup_of_ours("the page of a link", &page);
 }
 

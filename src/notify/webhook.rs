@@ -35,6 +35,9 @@ pub struct NotifyWebhook {
     /// message templates, with `subject` and `body` as the audience reads them.
     #[serde(default)]
     pub json: Option<serde_json::Value>,
+    /// Send each notice as a CloudEvent 1.0 of the type `failoverd.KIND`, in structured mode. The body is its `data`.
+    #[serde(default)]
+    pub cloudevents: bool,
 }
 
 impl RouteParameters for NotifyWebhook {
@@ -85,6 +88,25 @@ impl Webhook {
     }
 }
 
+/// A notice that is delivered again has the same `id`, by which a receiver knows it.
+/// <https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md#required-attributes>
+fn cloud_event(notice: &Notice, daemon: &str, data: &[u8]) -> serde_json::Result<Vec<u8>> {
+    let hash = <sha2::Sha256 as sha2::Digest>::digest(serde_json::to_vec(notice)?);
+    let mut event = serde_json::json!({
+        "specversion": "1.0",
+        "id": hash.iter().take(16).map(|byte| format!("{byte:02x}")).collect::<String>(),
+        "source": format!("/failoverd/{}", url::form_urlencoded::byte_serialize(daemon.as_bytes()).collect::<String>()),
+        "type": format!("failoverd.{}", serde_json::to_value(notice.kind)?.as_str().unwrap_or_default()),
+        "time": notice.at,
+        "datacontenttype": "application/json",
+        "data": serde_json::from_slice::<serde_json::Value>(data)?,
+    });
+    if let Some(incident) = &notice.incident {
+        event["subject"] = incident.as_str().into();
+    }
+    serde_json::to_vec(&event)
+}
+
 /// `t=SECONDS,v1=HEX`: the HMAC-SHA-256 of `SECONDS.BODY`.
 fn signature(secret: &str, seconds: i64, body: &[u8]) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
@@ -108,6 +130,12 @@ impl Notifier for Webhook {
             None => serde_json::to_vec(notice).map_err(|error| error.to_string())?,
         };
         let mut headers = Vec::with_capacity(self.params.headers.len() + 1);
+        let body = if self.params.cloudevents {
+            headers.push(("content-type", "application/cloudevents+json".to_owned()));
+            cloud_event(notice, &self.daemon, &body).map_err(|error| error.to_string())?
+        } else {
+            body
+        };
         for (name, value) in &self.params.headers {
             headers.push((name.as_str(), delivery.secret(value)?));
         }

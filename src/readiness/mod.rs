@@ -84,6 +84,10 @@ impl Evaluator {
         let looks: Vec<_> = plan.steps.iter().map(|step| self.step(subject, step, status).boxed()).collect();
         let mut steps: Vec<StepReadiness> = futures::stream::iter(looks).buffered(AT_ONCE).collect().await;
         excuse_what_is_made_before(plan, &mut steps);
+        let mut scenarios = status.iter().flat_map(|status| &status.scenarios);
+        if scenarios.any(|scenario| scenario.incident.is_some() && scenario.plan.as_ref() == Some(&plan.name)) {
+            kernel::report::readiness::excuse_the_outage(plan, &mut steps);
+        }
         let lost = lost(plan, &subject.primaries, is_regional);
         let proof = prove(&self.needs(subject, plan).await, &lost, &subject.here, &subject.table.accepts);
         let mut found = PlanReadiness {
@@ -307,7 +311,8 @@ fn general(
     for scenario in of_plan {
         findings.extend(scenario.replication.iter().filter_map(|pair| foreign(pair, status)));
         findings.extend(scenario.replication.iter().filter_map(|pair| too_small(pair, status)));
-        let Some(rpo) = scenario.rpo else { continue };
+        // A standby falls behind a primary that is down. What that loses is the question's to say.
+        let Some(rpo) = scenario.rpo.filter(|_| !is_out(status, &scenario.name)) else { continue };
         for pair in &scenario.replication {
             let unsampled = LagHistory::default();
             let lag = lags.get(&pair.standby).unwrap_or(&unsampled);
@@ -324,6 +329,11 @@ fn general(
     findings
         .extend(ending.map(|view| Finding::not_ready(format!("probe {}", view.name), Aspect::Fresh, view.why.clone())));
     findings
+}
+
+/// Has this scenario an open incident?
+fn is_out(status: &StatusView, scenario: &kernel::model::ScenarioName) -> bool {
+    status.scenarios.iter().any(|view| view.incident.is_some() && view.name == *scenario)
 }
 
 /// A standby that is no copy of its primary: an address leads to another cluster.

@@ -81,9 +81,9 @@ fn certificates(file: &shape::File) -> Vec<(&'static str, PathBuf)> {
         [own, ("vantage_tls.ca_file", tls.ca_file.clone())]
     });
     let etcd = file.etcd.iter().filter_map(|etcd| etcd.tls.as_ref()?.certificate_file.clone());
-    let links = file.links.iter().filter_map(|links| Some(links.tls.as_ref()?.certificate_file.clone()));
+    let console = file.console.iter().filter_map(|console| Some(console.tls.as_ref()?.certificate_file.clone()));
     let etcd = etcd.map(|path| ("etcd.tls.certificate_file", path));
-    vantage.chain(etcd).chain(links.map(|path| ("links.tls.certificate_file", path))).collect()
+    vantage.chain(etcd).chain(console.map(|path| ("console.tls.certificate_file", path))).collect()
 }
 
 /// The host that a probe asks, where it stands in the file.

@@ -33,6 +33,8 @@ tests,benches  etcd-server                   etcd                               
 tests          bind9                         named                                         named
 tests          bind9-dnsutils                dig
 tests          bsdutils                      script
+tests          chromium                      chromium
+tests          fonts-dejavu-core             /usr/share/fonts/truetype/dejavu
 tests          exim4-daemon-light            exim4                                         exim4
 tests          faketime                      faketime
 tests          openssl                       openssl
@@ -135,3 +137,14 @@ done
 [[ ${#python[@]} -eq 0 ]] || pip_install "${python[@]}"
 left="$(missing)"
 [[ -z $left ]] || die "still missing after the installation:" $left
+
+# The tests of the console are Node programs.
+[[ $wanted == *tests* ]] || exit 0
+listed="$(dirname "$0")/../console/package.json"
+cmp -s "$listed" "$cache/node/installed.json" && exit 0
+node -e 'process.exit(parseInt(process.versions.node) >= 20 ? 0 : 1)' 2>/dev/null \
+  || die "the tests of the console need Node.js 20 or later, with npm"
+say "installing the packages of tests/console"
+install -D -m 644 "$listed" "$cache/node/package.json"
+npm install --prefix "$cache/node" --ignore-scripts --no-audit --no-fund --loglevel error >&2
+cp "$listed" "$cache/node/installed.json"

@@ -13,7 +13,9 @@ fn read(path: &str) -> String {
 
 #[test]
 fn prometheus_takes_the_alerts_and_they_fire_when_they_should() {
-    for arguments in [["check", "rules", "alerts.yml"], ["test", "rules", "alerts.test.yml"]] {
+    for arguments in
+        [["check", "rules", "alerts.yml"], ["check", "rules", "recording.yml"], ["test", "rules", "alerts.test.yml"]]
+    {
         let command = Command::new("promtool").args(arguments).current_dir(root().join("deploy/prometheus")).output();
         let output = command.expect("promtool (tests/fleet/install.sh installs the package `prometheus`)");
         let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
@@ -27,7 +29,7 @@ fn every_metric_that_is_alerted_on_is_exported() {
     let control = std::fs::read_dir(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/control")).unwrap();
     let files = control.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|e| e == "rs"));
     let source: String = files.map(|path| std::fs::read_to_string(path).unwrap()).collect();
-    let alerts = read("deploy/prometheus/alerts.yml");
+    let alerts = read("deploy/prometheus/alerts.yml") + &read("deploy/prometheus/recording.yml");
     let exprs = alerts.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
     let words = exprs.flat_map(|expr| expr.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
     let mut seen = 0;

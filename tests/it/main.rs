@@ -6,6 +6,7 @@ mod actions;
 mod audit;
 mod backtest;
 mod cli;
+mod console;
 mod dashboard;
 mod deploy;
 #[cfg(feature = "crash-points")]

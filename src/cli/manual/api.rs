@@ -2,7 +2,8 @@
 
 use super::super::pages::{Rows, Section};
 use super::Page;
-use crate::control::api::{ROUTES, command_name};
+use crate::control::api::command_name;
+use crate::control::openapi::{ROUTES, Route};
 use kernel::Command;
 use kernel::event::rights::rule_of;
 
@@ -12,7 +13,9 @@ pub(super) fn grade() -> Command {
 }
 
 pub(super) fn page() -> Page {
-    let routes = ROUTES.iter().map(|(method, path, answer)| vec![format!("`{method} {path}`"), (*answer).to_owned()]);
+    let routes = ROUTES
+        .iter()
+        .map(|Route { method, path, about: answer, .. }| vec![format!("`{method} {path}`"), (*answer).to_owned()]);
     let mut commands: Vec<Command> = super::commands::given();
     commands.push(Command::PauseRun { run: "RUN-20261221-001".into() });
     commands.push(Command::ResumeRun { run: "RUN-20261221-001".into() });
@@ -32,9 +35,9 @@ pub(super) fn page() -> Page {
         man: ("failoverd-api", "7"),
         title: "API",
         about: "The daemon answers HTTP/1.1 with JSON on its Unix socket (`daemon.socket`). The kernel tells it who calls, and \
-                `[control]` what they may do.\n\n\
-                Whatever is not a success is `{\"code\": \"…\", \"message\": \"…\"}`: 400 the request is wrong, 403 the role does \
-                not allow it, 404 there is no such thing, 409 a guard or the state of things forbids it now, 503 the daemon is \
+                `[control]` what they may do. With `[console]`, the same API is served over the network, to tokens and client certificates.\n\n\
+                Whatever is not a success is `{\"code\": \"…\", \"message\": \"…\"}`: 400 the request is wrong, 401 the token is not valid, 403 the role does \
+                not allow it, 404 there is no such thing, 409 a guard or the state of things forbids it now, 429 too many requests, 503 the daemon is \
                 shutting down, 504 it did not answer in time. New keys may be added to an answer; none is removed."
             .into(),
         sections: vec![

@@ -52,6 +52,13 @@ fn asks(verb: &str) -> Asks {
         },
         "drill" => Command::Drill { plan: "failover".into(), target: None },
         "grade" => return Asks::Gives(vec![super::api::grade()]),
+        "token create" => Command::TokenCreate {
+            name: "ci".into(),
+            role: Role::Viewer,
+            expires: kernel::model::HumanDuration::secs(3600),
+            hash: "…".into(),
+        },
+        "token revoke" => Command::TokenRevoke { name: "ci".into() },
         "hand-over" => Command::HandOver { to: None },
         "follow-up done" => Command::DutyDone { incident: incident(), duty: "post-mortem".into(), note: None },
         "step retry" => Command::StepRetry { run: None, all: false, step: "promote".into() },
@@ -82,6 +89,7 @@ pub(super) fn given() -> Vec<Command> {
 fn role(verb: &str) -> String {
     match asks(verb) {
         Asks::Nothing => String::new(),
+        Asks::View if verb == "token list" => format!("Role: {}.", Role::Operator),
         Asks::View => format!("Role: {}.", Role::Viewer),
         Asks::Gives(commands) => {
             let Some(rule) = commands.first().map(rule_of) else { return String::new() };

@@ -83,6 +83,9 @@ fn next(scenario: &ScenarioView, now: WallTime) -> String {
     let echo = |guard: &GuardView| scenario.truth != Truth::True && ["condition", "confirming"].contains(&&*guard.name);
     let failing: Vec<&GuardView> = scenario.guards.iter().filter(|guard| !guard.passes && !echo(guard)).collect();
     let names = || failing.iter().map(|guard| clean(&guard.name)).collect::<Vec<_>>().join(", ");
+    if let Some(remedy) = scenario.remedy() {
+        return format!("→ {remedy}");
+    }
     match (&scenario.decision, scenario.truth) {
         (Some(Decision::Act), _) => "→ It acts now.".into(),
         (Some(Decision::AskApproval { until }), _) => {

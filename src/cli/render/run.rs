@@ -101,11 +101,11 @@ fn waits_for_somebody(step: &StepView) -> bool {
 fn parked_hint(run: &RunView, step: &StepView, is_one_of_several: bool) -> String {
     let (name, named) = (&step.name, if is_one_of_several { format!(" {}", run.id) } else { String::new() });
     let of = if is_one_of_several { format!(" --run {}", run.id) } else { String::new() };
-    if step.kind == "approval" {
-        return format!("→ {name} waits for a yes: `failoverd step approve {name}{of}`, or `failoverd abort{named}`");
-    }
     let abort = format!(", `failoverd abort{named}`");
     let abort = if run.past_no_return || run.drill_on.is_some() { "" } else { &abort };
+    if step.kind == "approval" {
+        return format!("→ {name} waits for a yes: `failoverd step approve {name}{of}`{abort}");
+    }
     format!("→ {name} needs somebody: `failoverd step retry {name}{of}`, `failoverd step skip {name}{of}`{abort}")
 }
 
@@ -143,6 +143,9 @@ fn objective(run: &RunView, now: WallTime, style: &Style) -> String {
     let used = end.since(run.outage_start);
     let late = end > run.deadline;
     let words = match (run.ended, late) {
+        _ if run.result == Some(RunResult::Aborted) => {
+            return format!("not recovered by this run: aborted after {}", span(used));
+        }
         (Some(_), false) => format!("met: {} of {} used", span(used), span(rto)),
         (Some(_), true) => format!("MISSED by {}: took {} of {}", span(end.since(run.deadline)), span(used), span(rto)),
         (None, false) => format!("{} left of {}", whole_left(run.deadline, now), span(rto)),
@@ -278,7 +281,9 @@ pub fn render_runs(runs: &[RunView], now: WallTime, style: &Style) -> String {
     for run in runs {
         let (tone, state) = state(run);
         let end = run.ended.unwrap_or(now);
-        let (objective_tone, objective) = if end > run.deadline {
+        let (objective_tone, objective) = if run.result == Some(RunResult::Aborted) {
+            (Tone::Dim, "not recovered".into())
+        } else if end > run.deadline {
             (Tone::Bad, format!("missed by {}", span(end.since(run.deadline))))
         } else if run.ended.is_some() {
             (Tone::Good, format!("met, {} to spare", span(run.deadline.since(end))))
@@ -337,5 +342,13 @@ mod tests {
         run.outage_start = hence(100);
         assert!(!render_run(&run, NOW, &Style::default()).is_empty());
         assert_eq!(render_runs(&[], NOW, &Style::default()), "There was no run yet.\n");
+    }
+
+    #[test]
+    fn an_aborted_run_has_met_no_objective() {
+        let run = RunView { ended: Some(NOW), result: Some(RunResult::Aborted), ..crate::control::sample::run() };
+        for text in [render_run(&run, NOW, &Style::default()), render_runs(&[run], NOW, &Style::default())] {
+            assert!(text.contains("not recovered") && !text.contains("met"), "{text}");
+        }
     }
 }

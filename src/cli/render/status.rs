@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::run::render_active;
 use super::style::{Style, Tone, clean, lines};
 use super::time::{moment, relative, span, whole};
-use kernel::model::{Decision, Facts, Health, HoldReason, Readiness, Role, Truth, WallTime};
+use kernel::model::{Decision, Facts, Health, HoldReason, Readiness, Role, Truth, WallTime, said};
 use kernel::report::view::{ProbeView, ScenarioView, StatusView};
 
 /// So many services of a region are named in its line.
@@ -13,8 +13,11 @@ const NAMED: usize = 8;
 /// So many rows of a table are read; of more only those that are not well are shown.
 const READ: usize = 25;
 
-/// Everything at a glance: what is wrong first, then the run, the scenarios and the probes. Of very many only those
-/// that are not well.
+/// So many incidents fit on a small terminal with their questions.
+const ASKED: usize = 4;
+
+/// Everything at a glance: the tables first, then what is wrong, and the question last, where a terminal leaves it
+/// in sight. Of very many rows only those that are not well.
 pub fn render_status(view: &StatusView, now: WallTime, style: &Style) -> String {
     render(view, now, style, READ)
 }
@@ -36,6 +39,25 @@ fn render(view: &StatusView, now: WallTime, style: &Style, most: usize) -> Strin
         view.epoch,
         whole(now.since(view.started)),
     );
+    if view.vantages.len() > 1 {
+        let _ = write!(text, "\n{}", vantages(view, now, style));
+    }
+    if !view.probes.is_empty() {
+        let _ = write!(text, "\n{}", probes(view, now, style, most));
+    }
+    if !view.scenarios.is_empty() {
+        let _ = write!(text, "\n{}", scenarios(view, now, style, most));
+    }
+    text.push_str(&super::scorecard::slo_lines(&view.services, style));
+    if !view.active_runs().is_empty() {
+        let _ = write!(text, "\n{}", render_active(view.active_runs(), now, style));
+    }
+    let summary = summary(view, now, style, most);
+    style.wrap(&if summary.is_empty() { text } else { format!("{text}\n{summary}") })
+}
+
+fn summary(view: &StatusView, now: WallTime, style: &Style, most: usize) -> String {
+    let mut text = String::new();
     if now.since(view.at).as_secs() > 10 {
         let _ = writeln!(text, "{}", style.paint(Tone::Warn, &format!("! seen {}", moment(now, view.at))));
     }
@@ -72,19 +94,6 @@ fn render(view: &StatusView, now: WallTime, style: &Style, most: usize) -> Strin
             format!("! plan {}: {word}: {} (`failoverd readiness {}`)", plan.plan, plan.verdict.reason(), plan.plan);
         let _ = writeln!(text, "{}", style.paint(tone, &clean(&line)));
     }
-    if !view.active_runs().is_empty() {
-        let _ = write!(text, "\n{}", render_active(view.active_runs(), now, style));
-    }
-    if !view.scenarios.is_empty() {
-        let _ = write!(text, "\n{}", scenarios(view, now, style, most));
-    }
-    let mut hints = view.scenarios.iter().filter_map(|scenario| hint(scenario, now));
-    for hint in hints.by_ref().take(most) {
-        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &hint));
-    }
-    if let more @ 1.. = hints.count() {
-        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &format!("→ and {more} more: `failoverd incidents`")));
-    }
     for task in &view.tasks {
         let due = task.due.map(|due| match now < due {
             true => format!("due {}", relative(now, due)),
@@ -99,12 +108,14 @@ fn render(view: &StatusView, now: WallTime, style: &Style, most: usize) -> Strin
         let _ = writeln!(text, "{}", style.paint(Tone::Warn, &line));
     }
     text.push_str(&super::people::people(view, now, style));
-    text.push_str(&super::scorecard::slo_lines(&view.services, style));
-    if view.vantages.len() > 1 {
-        let _ = write!(text, "\n{}", vantages(view, now, style));
+    let mut open: Vec<&ScenarioView> = view.scenarios.iter().filter(|scenario| scenario.incident.is_some()).collect();
+    open.sort_by_key(|scenario| (!matches!(scenario.decision, Some(Decision::AskApproval { .. })), scenario.decide_by));
+    let shown = if most == READ { ASKED } else { most };
+    if let more @ 1.. = open.len().saturating_sub(shown) {
+        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &format!("→ and {more} more: `failoverd incidents`")));
     }
-    if !view.probes.is_empty() {
-        let _ = write!(text, "\n{}", probes(view, now, style, most));
+    for hint in open.iter().take(shown).rev().filter_map(|scenario| hint(scenario, now)) {
+        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &hint));
     }
     text
 }
@@ -150,7 +161,7 @@ fn scenarios(view: &StatusView, now: WallTime, style: &Style, most: usize) -> St
             loss(scenario, style),
         ]);
     }
-    lines(&table) + &more
+    style.fit(table, &[2, 5, 6, 1]) + &more
 }
 
 /// Of too many rows those that are not well, and a line on the rest.
@@ -191,9 +202,9 @@ pub fn decision(decision: Option<&Decision>, now: WallTime) -> String {
         Some(Decision::AskApproval { until }) => format!("waits for approval, last moment {}", relative(now, *until)),
         Some(Decision::Hold(reason)) => match hold_until(reason) {
             Some(until) if until > now => {
-                format!("hold: {}, over {}", reason.name().replace('_', " "), relative(now, until))
+                format!("hold: {}, over {}", reason.code().replace('_', " "), relative(now, until))
             }
-            Some(_) => format!("hold: {}, about to end", reason.name().replace('_', " ")),
+            Some(_) => format!("hold: {}, about to end", reason.code().replace('_', " ")),
             None => format!("hold: {reason}"),
         },
         Some(other @ (Decision::Alert | Decision::Act)) => other.to_string(),
@@ -252,15 +263,21 @@ fn hint(scenario: &ScenarioView, now: WallTime) -> Option<String> {
     let deadline = deadline.map(|at| format!(", RTO ends {}", relative(now, at))).unwrap_or_default();
     let extent =
         scenario.extent.as_ref().map(|extent| format!(", {} down", clean(&extent.brief()))).unwrap_or_default();
-    Some(match &scenario.decision {
-        Some(Decision::AskApproval { .. }) => {
-            format!("→ {incident}{extent}{deadline}: `failoverd approve {incident}` or `failoverd deny {incident}`")
+    let since = scenario.outage_start.map(|at| format!(" since {}", said::clock(now, at))).unwrap_or_default();
+    let action = match &scenario.decision {
+        Some(Decision::AskApproval { until }) => {
+            let to = scenario.fails_over_to.as_ref().map(|region| format!(" to {region}")).unwrap_or_default();
+            let otherwise = if scenario.acts_unanswered { "it fails over" } else { "nothing is done" };
+            format!(
+                "Fail over{to}? Answer by {}. No answer: {otherwise}.\n  `failoverd approve {incident}` or `failoverd deny {incident}`",
+                said::deadline(now, *until)
+            )
         }
-        _ => format!(
-            "→ {incident}{extent}{deadline}: `failoverd incidents {incident}`, `failoverd explain {}`",
-            scenario.name
-        ),
-    })
+        _ => scenario
+            .remedy()
+            .unwrap_or_else(|| format!("`failoverd incidents {incident}`, `failoverd explain {}`", scenario.name)),
+    };
+    Some(format!("→ {} {}{extent}{since}{deadline}\n  {action}", clean(&scenario.severity.0), scenario.name))
 }
 
 fn vantages(view: &StatusView, now: WallTime, style: &Style) -> String {
@@ -294,7 +311,7 @@ fn probes(view: &StatusView, now: WallTime, style: &Style, most: usize) -> Strin
             style.cell(Tone::Plain, detail(probe, now)),
         ]);
     }
-    lines(&table) + &more
+    style.fit(table, &[4, 5, 3, 1]) + &more
 }
 
 /// Its region, and its zone where it has one.
@@ -423,5 +440,16 @@ mod tests {
         let too_long: Vec<&str> =
             text.lines().filter(|line| line.starts_with(' ') && line.chars().count() > 80).collect();
         assert!(too_long.is_empty(), "{too_long:#?}\n{text}");
+    }
+
+    #[test]
+    fn a_small_terminal_ends_with_the_question_and_breaks_no_name_or_command() {
+        let mut view = outage();
+        view.probes = vec![view.probes[0].clone(); 20];
+        view.probes[0].name = "payments-database-primary".into();
+        let text = render_status(&view, NOW, &Style { colour: false, width: Some(80) });
+        assert!(text.lines().all(|line| line.chars().count() <= 80 && line.matches('`').count() % 2 == 0), "{text}");
+        assert!(text.contains("payments-database-primary") && text.contains(" regional-outage  "), "{text}");
+        assert!(text.ends_with("`failoverd deny INC-20260730-001`\n"), "{text}");
     }
 }

@@ -2,7 +2,10 @@
 
 use std::io::IsTerminal;
 
-use comfy_table::{Attribute, Cell, Color, ContentArrangement, Table, presets};
+use comfy_table::{Attribute, Cell, Color, ColumnConstraint, ContentArrangement, Table, presets};
+
+/// Some terminals say that they have no width at all.
+const NARROWEST: u16 = 60;
 
 /// How text is dressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,6 +72,54 @@ impl Style {
         }
     }
 
+    /// A finished table whose names stay whole: on a narrow terminal the `spare` columns give way, in this order.
+    pub fn fit(&self, mut table: Table, spare: &[usize]) -> String {
+        /// Sentences wrap, and need no more.
+        const SENTENCE: u16 = 28;
+        let Some(width) = self.width.map(|width| width.max(NARROWEST)) else { return lines(&table) };
+        let widths = table.column_max_content_widths();
+        let is_sentence = |place: usize| place > 0 && widths[place] > SENTENCE;
+        let needs = |place: usize| usize::from(if is_sentence(place) { SENTENCE } else { widths[place] }) + 2;
+        let mut shown: Vec<usize> = (0..widths.len()).collect();
+        for column in spare {
+            if shown.iter().copied().map(needs).sum::<usize>() > usize::from(width) {
+                shown.retain(|place| place != column);
+            }
+        }
+        for (place, column) in table.column_iter_mut().enumerate() {
+            if !shown.contains(&place) {
+                column.set_constraint(ColumnConstraint::Hidden);
+            } else if !is_sentence(place) {
+                column.set_constraint(ColumnConstraint::ContentWidth);
+            }
+        }
+        lines(&table)
+    }
+
+    /// Breaks long lines between words, and never inside a command in backticks.
+    pub fn wrap(&self, text: &str) -> String {
+        let Some(width) = self.width.map(|width| width.max(NARROWEST)) else { return text.to_owned() };
+        let mut wrapped = String::new();
+        for line in text.lines() {
+            let (mut used, mut is_quoted) = (0, false);
+            for word in line.split_inclusive(|c| {
+                is_quoted ^= c == '`';
+                c == ' ' && !is_quoted
+            }) {
+                let needs = visible(word.trim_end());
+                if needs > 0 && used > 2 && used + needs > usize::from(width) {
+                    wrapped.truncate(wrapped.trim_end().len());
+                    wrapped.push_str("\n  ");
+                    used = 2;
+                }
+                wrapped.push_str(word);
+                used += visible(word);
+            }
+            wrapped.push('\n');
+        }
+        wrapped
+    }
+
     /// An empty table with these headings.
     pub fn table(&self, headings: &[&str]) -> Table {
         let mut table = Table::new();
@@ -79,11 +130,22 @@ impl Style {
             table.enforce_styling();
         }
         match self.width {
-            Some(width) => table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width.max(60)),
+            Some(width) => table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width.max(NARROWEST)),
             None => table.set_content_arrangement(ContentArrangement::Disabled),
         };
         table
     }
+}
+
+/// Its length without the codes of colours.
+fn visible(text: &str) -> usize {
+    let mut parts = text.split('\x1b');
+    let first = parts.next();
+    first
+        .into_iter()
+        .chain(parts.filter_map(|part| Some(part.split_once('m')?.1)))
+        .map(|part| part.chars().count())
+        .sum()
 }
 
 /// A finished table, without the blanks that fill the last column.

@@ -4,12 +4,12 @@
 //! could be made of it, so that the checks behind it go on and all faults are told at once.
 
 pub mod conditions;
+pub mod console;
 pub mod counts;
 pub mod daemon;
 pub mod drills;
 pub mod handed;
 pub mod health_switch;
-pub mod links;
 pub mod members;
 pub mod notify;
 pub mod objectives;
@@ -99,7 +99,7 @@ pub fn all(
     daemon::check(file, &names, report);
     health_switch::check(file, report);
     notify::check(file, report);
-    links::check(file, report);
+    console::check(file, report);
     services::audit(file, report);
     counts::check(file, report);
     readiness::check(file, &names, report);

@@ -368,7 +368,7 @@ fn what_others_may_write_is_refused_where_it_is_named() {
     }
     let text = format!(
         "[daemon]\nstate = \"sqlite:{}\"\n[vantage_tls]\nca_file = {:?}\ncertificate_file = {:?}\nkey_file = {:?}\n\
-         [links]\nurl = \"https://a.example\"\nlisten = \"127.0.0.1:9798\"\nkey = {{ file = {:?} }}\n",
+         [console]\nurl = \"https://a.example\"\nlisten = \"127.0.0.1:9798\"\nkey = {{ file = {:?} }}\n",
         place("state/state.db"),
         place("ca.pem"),
         place("own.pem"),
@@ -402,7 +402,7 @@ fn what_others_may_write_is_refused_where_it_is_named() {
 
 #[test]
 fn a_secret_in_the_place_of_its_reference_is_not_repeated() {
-    let links = |key: &str| format!("[links]\nurl = \"https://a.example\"\nlisten = \"127.0.0.1:1\"\nkey = {key}\n");
+    let links = |key: &str| format!("[console]\nurl = \"https://a.example\"\nlisten = \"127.0.0.1:1\"\nkey = {key}\n");
     for text in [links("\"canary-1\""), "[notify.x]\nopsgenie = { key = 987654 }\n".to_owned()] {
         let faults = Folder::new(&text).faults();
         let said = faults.render(false) + &faults.to_json().to_string();

@@ -23,6 +23,10 @@ confirm_for = "30s"
 ask_replicas = false
 lower_layers_first = { grace = "90s", layer = "RDS Multi-AZ" }
 plan = "sw"
+[links]
+url = "https://a.example"
+listen = "127.0.0.1:9798"
+key = { env = "PATH" }
 "#;
 
 fn told(faults: &Faults, code: &str) -> Vec<String> {

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use kernel::model::HumanDuration;
 
-/// Who may send commands to the daemon through its socket. Root and the daemon's own user may do everything.
+/// Who may send commands to the daemon through its socket or the console. Root and the daemon's own user may do
+/// everything. For the console, an entry can also be `"oidc:GROUP"` or `"certificate:COMMON-NAME"`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Control {

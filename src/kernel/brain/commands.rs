@@ -71,6 +71,10 @@ impl Brain {
             Command::DutyDone { incident, duty, note } => {
                 self.decider.journal.duty_done(now, by, &incident, &duty, note)
             }
+            Command::TokenCreate { name, role, expires, hash } => {
+                self.decider.journal.create_token(now, by, name, (role, expires), hash)
+            }
+            Command::TokenRevoke { name } => self.decider.journal.revoke_token(now, by, name),
             Command::HandOver { to } => self.runs.hand_over(&mut self.decider, to),
             Command::Grade { incident, grade, note } => self.decider.journal.grade(now, by, &incident, grade, note),
             Command::StepDone { run, step, note } => {

@@ -14,6 +14,7 @@ pub mod replay;
 pub(crate) mod rights;
 pub(crate) mod second;
 pub mod tape;
+mod tokens;
 pub(crate) mod views;
 pub(crate) mod views_people;
 

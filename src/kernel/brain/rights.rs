@@ -50,6 +50,7 @@ impl Brain {
                 let acts = acts || journal.ledger.active_runs().next().is_some();
                 acts.then(|| format!("{who} paused, and without the pause the daemon may act by itself"))
             }
+            Command::TokenCreate { role: Role::Approver, .. } => Some("the token is for an approver".to_owned()),
             Command::ResumeRun { run } => {
                 let who = journal.ledger.runs.get(run)?.paused.as_ref().filter(|who| !is_same_person(who, by))?;
                 Some(format!("{who} paused run {run}"))

@@ -244,10 +244,15 @@ impl Decider {
         let loss = self.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
         let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings.plan(plan));
         let service = self.monitor.settings.services.iter().find(|service| service.name == scenario.service);
+        let region = crate::plan::home_region(&self.monitor.settings, scenario);
+        let new = incident.and_then(|_| crate::plan::new_region(&self.monitor.settings, scenario));
         ScenarioView {
             name: scenario.name.clone(),
             service: Some(scenario.service.clone()),
-            region: crate::plan::home_region(&self.monitor.settings, scenario),
+            fails_over_to: new.filter(|new| region.as_ref() != Some(new)),
+            acts_unanswered: scenario.on_no_answer == crate::model::OnNoAnswer::Failover
+                && !self.scenarios[index].is_alone,
+            region,
             after: service.map(|service| service.after.clone()).unwrap_or_default(),
             severity: scenario.severity.clone(),
             mode: self.journal.mode_of(scenario),
@@ -329,7 +334,9 @@ impl Runs {
             ended: run.ended.map(|(_, at)| at),
             result: run.ended.map(|(result, _)| result),
             aborting_by: run.aborting.as_ref().map(|(by, _)| by.clone()),
-            past_no_return: run.past_no_return(),
+            paused_by: run.paused.clone(),
+            point_of_no_return: run.plan.point_of_no_return.clone(),
+            past_no_return: run.past_no_return() || driver.is_some_and(|driver| driver.found_past(run)),
             last_look: driver.is_some_and(|driver| matches!(driver.precheck, Precheck::Looking(_))),
             steps: (0..run.steps.len()).map(|index| self.step_view(decider, now, run, index)).collect(),
             split: split(run, run.opened, now.wall),

@@ -2,6 +2,7 @@
 
 use crate::decide::decider::Decider;
 use crate::journal::book::Journal;
+use crate::model::said::dated;
 use crate::model::{Importance, NoticeKind, Now, ScenarioSettings, Truth};
 
 impl Decider {
@@ -18,7 +19,9 @@ impl Decider {
                 let subject = format!(
                     "{} {}: {probe} goes up and down again and again; nothing is done until it is steady ({until} at \
                      the earliest), and no incident that comes of it pages meanwhile",
-                    scenario.severity, scenario.name
+                    scenario.severity,
+                    scenario.name,
+                    until = dated(until)
                 );
                 self.journal.notify(now, NoticeKind::Flapping, Importance::Page, None, subject);
             }

@@ -1,5 +1,6 @@
 //! From verdicts to decisions: scenarios, the predicted loss, consent, the guards.
 
+mod asking;
 pub(crate) mod consent;
 pub(crate) mod correlate;
 pub(crate) mod decider;

@@ -8,8 +8,8 @@ use crate::detect::fallback::Outage;
 use crate::journal::book::Journal;
 use crate::journal::incident::Incident;
 use crate::model::{
-    AskedFor, Decision, Entry, HoldReason, Importance, IncidentId, NoticeKind, Now, OnNoAnswer, ProbeName,
-    ScenarioSettings, Trigger, Truth, WallTime,
+    Decision, Entry, HoldReason, Importance, IncidentId, NoticeKind, Now, OnNoAnswer, ProbeName, ScenarioSettings,
+    Trigger, Truth,
 };
 
 /// At the earliest after this long without sight a person is told, whatever `confirm_for` says.
@@ -100,7 +100,11 @@ impl Decider {
                 let begins =
                     matches!(reason, HoldReason::Inconclusive { .. }) && self.monitor.grace(now).holds.is_some();
                 if reason.pages() && !begins {
-                    let subject = || format!("{} {} holds: {reason}", scenario.severity, scenario.name);
+                    let acts = self.journal.mode_of(scenario) != crate::model::Mode::AlertOnly;
+                    let subject = || {
+                        let remedy = reason.remedy(id).filter(|_| acts).map(|remedy| format!(". {remedy}"));
+                        format!("{} {} holds: {reason}{}", scenario.severity, scenario.name, remedy.unwrap_or_default())
+                    };
                     self.journal.notice_once(now, index, id, (reason.name(), NoticeKind::Holding), subject);
                 }
             }
@@ -234,41 +238,8 @@ impl Decider {
     }
 
     /// Why there is no quorum, where there is none.
-    fn without_quorum(&self, now: Now, index: usize, scenario: &ScenarioSettings) -> Option<String> {
+    pub(super) fn without_quorum(&self, now: Now, index: usize, scenario: &ScenarioSettings) -> Option<String> {
         self.scenarios[index].is_alone.then(|| self.monitor.why_no_quorum(&scenario.when, now.mono))
-    }
-
-    fn ask(&mut self, now: Now, index: usize, scenario: &ScenarioSettings, id: &IncidentId, until: WallTime) {
-        let (incident, epoch) = (&self.journal.ledger.incidents[id], self.journal.ledger.epoch.next());
-        let Some(plan_hash) = self.plan_hash(scenario).cloned() else { return };
-        let asked = incident.asked.as_ref().is_some_and(|asked| {
-            asked.plan_hash == plan_hash && self.journal.ledger.is_next_of(&scenario.service, asked.epoch)
-        });
-        // Where it was answered and is asked all the same, the answer is not valid any more; unless others
-        // have to answer too.
-        let is_partial = !self.valid_approvals(now, scenario, incident).is_empty();
-        if asked && (incident.answered.is_none() || is_partial) {
-            return;
-        }
-        let incident = incident.clone();
-        let why = self.without_quorum(now, index, scenario);
-        let asked = Entry::ApprovalAsked {
-            incident: id.clone(),
-            plan_hash: plan_hash.clone(),
-            epoch,
-            until,
-            without_quorum: why.clone(),
-        };
-        if self.journal.commit(now, asked) {
-            let subject = self.question(now, scenario, &incident, until, why.as_deref());
-            self.journal.notify(now, NoticeKind::ApprovalAsked, Importance::Page, Some(&incident), subject);
-            let stakes = self.stakes(now, scenario, incident.outage_start);
-            if let Some(crate::Effect::Notify(notice)) = self.journal.effects.last_mut() {
-                let plan = format!("plan {} ({})", plan_name(scenario), plan_hash.short());
-                notice.body = format!("{}\n{plan}\n{}", stakes.join("\n"), notice.body);
-                notice.approval = Some(AskedFor { plan_hash, epoch, until });
-            }
-        }
     }
 }
 

@@ -20,6 +20,7 @@ impl Decider {
         let loss = match (self.monitor.loss_now(scenario, now.mono), scenario.rpo) {
             (Some(loss), Some(rpo)) => format!("loses {loss} of writes, where the RPO is {rpo}"),
             (Some(loss), None) => format!("loses {loss} of writes"),
+            (None, _) if !scenario.replication.is_empty() => "loses an unknown amount of writes".to_owned(),
             (None, _) => "moves no data that is measured".to_owned(),
         };
         format!("failing over: down for about {takes} more; {loss}")

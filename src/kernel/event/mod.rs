@@ -4,6 +4,7 @@ pub mod rights;
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::access::Role;
@@ -143,7 +144,7 @@ pub struct PeerVoteOf {
 }
 
 /// What an operator can ask for.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", tag = "command")]
 pub enum Command {
     /// Start nothing new: no run, no step.
@@ -319,6 +320,22 @@ pub enum Command {
         #[serde(default)]
         note: Option<String>,
     },
+    /// Create an API token.
+    TokenCreate {
+        /// Its name: letters, digits, `-`, `_` and `.`.
+        name: String,
+        /// What it may do; no more than who creates it.
+        role: Role,
+        /// For how long it is valid.
+        expires: HumanDuration,
+        /// The SHA-256 of its secret, in hexadecimal.
+        hash: String,
+    },
+    /// Revoke an API token.
+    TokenRevoke {
+        /// Its name.
+        name: String,
+    },
     /// Answer an `approval` step with yes.
     StepApprove {
         /// The run; `None` is the active one.
@@ -355,12 +372,14 @@ impl Command {
             Self::DutyDone { .. } => "duty_done",
             Self::Grade { .. } => "grade",
             Self::HandOver { .. } => "hand_over",
+            Self::TokenCreate { .. } => "token_create",
+            Self::TokenRevoke { .. } => "token_revoke",
         }
     }
 }
 
 /// The answer to a command.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Answer {
     /// One line for people.
     pub text: String,
@@ -370,7 +389,7 @@ pub struct Answer {
 }
 
 /// Why a command was not carried out.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, JsonSchema)]
 #[error("{message}")]
 pub struct Refusal {
     /// For programs: `not_found`, `not_now`, `guard`, `point_of_no_return`, …

@@ -27,7 +27,7 @@ const CHANGES: &str = "it changes what a scenario with `approvals` changes";
 
 /// Every command. What holds the daemon back, or says what was done, is for operators; what could lead to an act is
 /// for approvers.
-pub const RULES: [Rule; 22] = [
+pub const RULES: [Rule; 24] = [
     rule("pause", Role::Operator, "", ""),
     rule(
         "resume",
@@ -60,6 +60,8 @@ pub const RULES: [Rule; 22] = [
     rule("duty_done", Role::Operator, "", ""),
     rule("grade", Role::Operator, "", ""),
     rule("hand_over", Role::Operator, "", ""),
+    rule("token_create", Role::Operator, "the token is for an approver", ""),
+    rule("token_revoke", Role::Operator, "", ""),
 ];
 
 /// The rule of a command. One that is not in the table is for approvers.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::ledger::Ledger;
@@ -17,7 +18,7 @@ pub const ENOUGH: usize = 3;
 const DRAWS: u32 = 2000;
 
 /// Measured times, by the nearest rank: each is one that was really seen.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Quantiles {
     /// How many.
     pub count: usize,
@@ -45,7 +46,7 @@ impl Quantiles {
 }
 
 /// Where a figure is from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
     /// Real runs.
@@ -81,7 +82,7 @@ pub(crate) fn samples<'a>(
 }
 
 /// What is known of a step's time.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepEvidence {
     /// Which.
     pub step: StepName,
@@ -96,7 +97,7 @@ pub struct StepEvidence {
 }
 
 /// How long a plan takes, and whether that is quick enough for one scenario.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Budget {
     /// For this scenario.
     pub scenario: ScenarioName,

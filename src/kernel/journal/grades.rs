@@ -14,7 +14,7 @@ pub struct WouldAct {
 }
 
 /// What a person said of it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Graded {
     /// Would it have been right?
     pub grade: Grade,

@@ -7,6 +7,7 @@ use crate::journal::kept::Keyed;
 use crate::journal::run::RunLedger;
 use crate::journal::told::{NotificationState, outlives};
 use crate::model::access::is_same_person;
+use crate::model::said::dated;
 use crate::model::{
     Choice, Decision, Declared, Entry, Epoch, Extent, HumanDuration, IncidentId, LossShown, Objectives, PlanHash,
     ReplicationEvidence, RunId, ScenarioName, ServiceName, Severity, StepEnd, WallTime,
@@ -261,7 +262,7 @@ impl Incident {
                 self.answered = None;
                 self.approvals.clear();
                 let why = without_quorum.as_ref().map(|why| format!(", without a quorum: {why}")).unwrap_or_default();
-                format!("approval asked for plan {} until {until}{why}", plan_hash.short())
+                format!("approval asked for plan {} until {until}{why}", plan_hash.short(), until = dated(*until))
             }
             Entry::ApprovalAnswered {
                 by, approved, plan_hash, epoch, allow_data_loss, loss_shown, predicted, ..

@@ -15,6 +15,7 @@ use crate::journal::index::{self, Index};
 use crate::journal::kept::Kept;
 use crate::journal::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::token::{Token, TokenChange};
 use crate::model::{
     ActionKind, DrillTarget, Entry, Epoch, IncidentId, Mode, PlanName, Record, RunId, ScenarioName, ServiceName,
     StepEnd, StepName, Term, Trigger, VantageId, WallTime,
@@ -73,6 +74,9 @@ pub struct Ledger {
     /// The scenarios whose plan fits into their objective no longer.
     #[serde(default)]
     pub out_of_reach: BTreeSet<ScenarioName>,
+    /// The API tokens that were not revoked, by their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tokens: BTreeMap<String, Token>,
     /// The runs that have not ended, those that gave way among them.
     under_way: BTreeSet<RunId>,
     /// The run that moves each service now.
@@ -199,7 +203,17 @@ impl Ledger {
                 self.index.note_start(seq, version);
                 Ok(())
             }
-            Entry::Command { .. } => Ok(()),
+            Entry::Command { command, result, .. } => {
+                match TokenChange::read(command, result) {
+                    Some(TokenChange::Created(token)) => {
+                        self.tokens.retain(|_, known| at < known.expires);
+                        self.tokens.insert(token.name.clone(), token);
+                    }
+                    Some(TokenChange::Revoked(name)) => drop(self.tokens.remove(&name)),
+                    None => {}
+                }
+                Ok(())
+            }
             Entry::LeaderChanged { member, term, epoch, more } => self.change_leader(member, *term, (*epoch, *more)),
             Entry::ModeSet { mode, by, bound } => {
                 self.mode_is_bound = *bound;

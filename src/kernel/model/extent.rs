@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ids::{ProbeName, RegionName, ScenarioName, ZoneName};
@@ -13,7 +14,7 @@ const NAMED: usize = 8;
 pub(crate) const KEPT: usize = 100;
 
 /// How far an outage reaches, as far as the verdicts tell.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Extent {
     /// Single services, a zone, or the region.
     pub reach: Reach,
@@ -35,7 +36,7 @@ fn is_zero(number: &usize) -> bool {
 }
 
 /// What is down as a whole.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Reach {
     /// Nothing as a whole.
@@ -114,7 +115,7 @@ impl fmt::Display for Extent {
 }
 
 /// Why one scenario comes before another that holds at the same time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Preference {
     /// It wants down more of what is down.
@@ -136,7 +137,7 @@ impl fmt::Display for Preference {
 }
 
 /// That a scenario was chosen among those that hold, and why.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Choice {
     /// What is down of what it wants down.
     pub explains: Vec<ProbeName>,

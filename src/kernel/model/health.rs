@@ -109,7 +109,7 @@ impl Observation {
 }
 
 /// Why an attempt did not see Up. The detail is for people and holds no secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Cause {
     /// The kind, for machines (a metric label).
     pub kind: CauseKind,

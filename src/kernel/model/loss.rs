@@ -2,13 +2,14 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ids::ProbeName;
 use super::time::{HumanDuration, WallTime};
 
 /// How much was written, as far as the source tells.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Writes {
     /// Bytes of the source's log (PostgreSQL's WAL, Redis' replication stream); not of its tables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,7 +85,7 @@ impl fmt::Display for PredictedLoss {
 }
 
 /// What an old primary has that the one which was promoted in its place lacks.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Divergence {
     /// The probe of the old primary.
     pub old: ProbeName,

@@ -38,6 +38,7 @@ pub mod syntax;
 pub mod terms;
 pub mod text;
 pub mod time;
+pub mod token;
 pub mod touch;
 pub mod vote;
 pub mod window;

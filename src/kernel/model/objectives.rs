@@ -1,5 +1,6 @@
 //! What an incident is measured against, and what a decision was expected to come to.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ids::{IncidentId, PlanName, RegionName, ServiceName};
@@ -32,7 +33,7 @@ pub struct Objectives {
 }
 
 /// What carrying out the plan would have come to at the moment of a decision.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Outlook {
     /// The outage until then, and the plan's critical path after it: to be compared with the RTO.
     pub total: HumanDuration,

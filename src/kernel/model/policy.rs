@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::drill::DrillTerms;
 use super::extent::{Preference, names};
-use super::ids::{ProbeName, RunId, ScenarioName, ServiceName};
+use super::ids::{IncidentId, ProbeName, RunId, ScenarioName, ServiceName};
 use super::loss::Divergence;
+use super::said::{allowance, dated, span};
 use super::time::{HumanDuration, WallTime};
 
 /// Who pulls the trigger. The order is from the freest to the most careful.
@@ -82,7 +83,7 @@ impl fmt::Display for Severity {
 }
 
 /// What policy says now.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Decision {
     /// Not yet, or not at all; the reason says which, and until when.
@@ -103,14 +104,14 @@ impl fmt::Display for Decision {
         match self {
             Self::Hold(reason) => write!(f, "hold: {reason}"),
             Self::Alert => f.write_str("alert only: it would act now"),
-            Self::AskApproval { until } => write!(f, "waiting for approval until {until}"),
+            Self::AskApproval { until } => write!(f, "waiting for approval until {until}", until = dated(*until)),
             Self::Act => f.write_str("act"),
         }
     }
 }
 
 /// Why the daemon does not act. Each has a stable name ([`HoldReason::name`]) for metrics.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", tag = "reason")]
 pub enum HoldReason {
     /// The primary looks down to us, and a replica hears it still: it is the network between it and us,
@@ -335,6 +336,24 @@ impl HoldReason {
         }
     }
 
+    /// What a person can type to end this hold; `None` where no command does.
+    pub fn remedy(&self, incident: &IncidentId) -> Option<String> {
+        let approve = format!("failoverd approve {incident}");
+        Some(match self {
+            Self::LagAboveRpo { predicted, .. } => {
+                let (loss, allowed) = (span(predicted.get()), allowance(predicted.get()));
+                format!("To accept losing {loss} of writes: `{approve} --allow-data-loss {allowed}`")
+            }
+            Self::LagUnknown { .. } => {
+                format!("To accept a loss of unknown size: `{approve} --allow-data-loss 1h`")
+            }
+            Self::NoAnswer => format!("To fail over now: `{approve}`"),
+            Self::Denied { .. } => format!("To fail over after all: `{approve}`"),
+            Self::Paused { .. } => "To end the pause: `failoverd resume`".to_owned(),
+            _ => return None,
+        })
+    }
+
     /// Does a person have to look? A hold that time alone ends does not page.
     pub fn pages(&self) -> bool {
         !matches!(
@@ -365,11 +384,14 @@ impl fmt::Display for HoldReason {
             Self::ReplicaStreams { standby, primary, heard } => write!(
                 f,
                 "{primary} is down for us, but its replica {standby} heard from it at {heard}: \
-                 it is the network between, or its listener"
+                 it is the network between, or its listener",
+                heard = dated(*heard)
             ),
-            Self::Flapping { probe, until } => write!(f, "{probe} flaps; if it is steady now, until {until}"),
+            Self::Flapping { probe, until } => {
+                write!(f, "{probe} flaps; if it is steady now, until {until}", until = dated(*until))
+            }
             Self::NoQuorum { why } => write!(f, "no quorum: {why}; only a person can decide to act without one"),
-            Self::Confirming { until } => write!(f, "confirming until {until}"),
+            Self::Confirming { until } => write!(f, "confirming until {until}", until = dated(*until)),
             Self::Inconclusive { why } => write!(f, "inconclusive: {why}"),
             Self::Quiet { condition } => write!(f, "it does not hold: {condition}"),
             Self::Vetoed { condition } => write!(f, "vetoed: {condition}"),
@@ -383,13 +405,17 @@ impl fmt::Display for HoldReason {
             Self::LagAboveRpo { probe, predicted, rpo } => {
                 write!(f, "would lose {predicted} of data, above the RPO of {rpo} (probe {probe})")
             }
-            Self::StartupGrace { until } => write!(f, "start-up grace until {until}"),
+            Self::StartupGrace { until } => write!(f, "start-up grace until {until}", until = dated(*until)),
             Self::Paused { by } => write!(f, "paused by {by}"),
-            Self::CoolDown { until } => write!(f, "cool-down until {until}"),
+            Self::CoolDown { until } => write!(f, "cool-down until {until}", until = dated(*until)),
             Self::LooksInVain { times, until } => {
-                write!(f, "{times} last looks in a row did not find the primary down; the next one not before {until}")
+                write!(
+                    f,
+                    "{times} last looks in a row did not find the primary down; the next one not before {until}",
+                    until = dated(*until)
+                )
             }
-            Self::FailoverLimit { until } => write!(f, "failover limit reached until {until}"),
+            Self::FailoverLimit { until } => write!(f, "failover limit reached until {until}", until = dated(*until)),
             Self::TooManyAtOnce { most } => {
                 write!(f, "{most} services are moving, and policy.failovers_at_once lets no more at a time")
             }
@@ -404,13 +430,21 @@ impl fmt::Display for HoldReason {
             }
             Self::NoAnswer => f.write_str("nobody answered, and on_no_answer is \"hold\""),
             Self::Denied { by } => write!(f, "denied by {by}"),
-            Self::Tilt { until } => write!(f, "tilt until {until}: the clock jumped or the loop stalled"),
-            Self::LowerLayersFirst { layer, until } => write!(f, "{layer} may mend it by itself until {until}"),
+            Self::Tilt { until } => {
+                write!(f, "tilt until {until}: the clock jumped or the loop stalled", until = dated(*until))
+            }
+            Self::LowerLayersFirst { layer, until } => {
+                write!(f, "{layer} may mend it by itself until {until}", until = dated(*until))
+            }
             Self::ExplainedBy { scenario, why, down } => {
                 write!(f, "explained by {scenario}, which {why} ({})", names(down))
             }
             Self::Correlating { probe, until } => {
-                write!(f, "correlating until {until}: {probe} is in doubt, and a broader scenario wants it down")
+                write!(
+                    f,
+                    "correlating until {until}: {probe} is in doubt, and a broader scenario wants it down",
+                    until = dated(*until)
+                )
             }
             Self::NoPlan => f.write_str("the scenario names no plan"),
             Self::StateInDoubt { what } => write!(f, "state in doubt: {what}"),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ids::{ActionKind, PlanHash, PlanName, RegionName, StepName};
@@ -10,7 +11,7 @@ use super::step::Observed;
 use super::time::{HumanDuration, WallTime};
 
 /// What is asked of a thing that a plan touches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Aspect {
     /// It is there, and can be looked at.
@@ -51,7 +52,7 @@ impl fmt::Display for Aspect {
 }
 
 /// Three-valued: what could not be looked at is never ready.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 pub enum Readiness {
     /// It was looked at, and is as it should be.
@@ -88,7 +89,7 @@ impl Readiness {
 }
 
 /// What was found of one thing in one respect.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// The thing, in one line without a secret.
     pub subject: String,
@@ -226,7 +227,7 @@ impl fmt::Display for Place {
 }
 
 /// What was looked at of a step.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Looked {
     /// These were found.
@@ -256,7 +257,7 @@ impl Looked {
 }
 
 /// A step, looked at.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StepReadiness {
     /// Which.
     pub step: StepName,
@@ -267,7 +268,7 @@ pub struct StepReadiness {
 }
 
 /// A plan, looked at.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanReadiness {
     /// Which.
     pub plan: PlanName,
@@ -314,7 +315,7 @@ impl PlanReadiness {
 }
 
 /// A fact that is not what it was when the plan was last ready.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Drift {
     /// Of which step.
     pub step: Option<StepName>,

@@ -44,6 +44,19 @@ pub fn deadline(now: WallTime, at: WallTime) -> String {
     format!("{} ({})", clock(now, at), span(Duration::from_secs(whole)))
 }
 
+/// A moment in a text that is read later, too: `24 Dec 21:48:07 UTC`.
+pub fn dated(at: WallTime) -> String {
+    at.timestamp().strftime("%-d %b %H:%M:%S UTC").to_string()
+}
+
+/// What a person types to accept this loss of data: rounded up, since it may still grow while they read.
+pub fn allowance(loss: Duration) -> String {
+    match loss.as_secs() {
+        seconds @ 0..55 => format!("{}s", (seconds / 5 + 1) * 5),
+        seconds => format!("{}m", seconds / 60 + 1),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::facts::Lag;
@@ -27,7 +28,7 @@ pub struct Vote {
 }
 
 /// A vote as written into the journal beside the trip that it carried (S4).
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VoteEvidence {
     /// The probe.
     pub probe: ProbeName,
@@ -70,7 +71,7 @@ impl Verdict {
 }
 
 /// What was known of a standby's data when an incident opened, or when its primary fell after that.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicationEvidence {
     /// The probe of the standby.
     pub standby: ProbeName,

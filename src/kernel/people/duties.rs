@@ -10,6 +10,7 @@ use crate::event::{Answer, Refusal};
 use crate::journal::book::Journal;
 use crate::journal::incident::Incident;
 use crate::journal::told::DutyLedger;
+use crate::model::said::dated;
 use crate::model::{DutyFrom, DutyName, Entry, Importance, IncidentId, MonoTime, NoticeKind, Now, Severity, WallTime};
 use crate::report::view::DutyView;
 
@@ -65,7 +66,11 @@ impl Journal {
                 return;
             }
             let overdue = at <= now.wall;
-            let left = if overdue { format!("OVERDUE since {at}") } else { format!("due {at}") };
+            let left = if overdue {
+                format!("OVERDUE since {at}", at = dated(at))
+            } else {
+                format!("due {at}", at = dated(at))
+            };
             let subject = format!(
                 "{} {}: duty {} is open, {left}: {} (failoverd follow-up done {id} {})",
                 incident.severity, incident.scenario, duty.name, duty.message, duty.name

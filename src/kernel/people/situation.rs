@@ -4,6 +4,7 @@ use crate::journal::book::Journal;
 use crate::journal::incident::Incident;
 use crate::journal::run::{RunLedger, StepState};
 use crate::model::said::clock;
+use crate::model::said::dated;
 use crate::model::{Decision, Now, RegionName, RunResult, Situation, Stage};
 
 impl Journal {
@@ -88,7 +89,7 @@ fn doing(now: Now, incident: &Incident, run: Option<&RunLedger>) -> String {
         _ if incident.closed.is_some() => "nothing more".to_owned(),
         Some(Decision::Hold(reason)) => format!("nothing yet: {reason}"),
         Some(Decision::Alert) => "nothing by itself (alert-only)".to_owned(),
-        Some(Decision::AskApproval { until }) => format!("a person is asked until {until}"),
+        Some(Decision::AskApproval { until }) => format!("a person is asked until {until}", until = dated(*until)),
         Some(Decision::Act) => "it acts".to_owned(),
         None if incident.declared.is_some() => "people work on it".to_owned(),
         None => "it is looked at".to_owned(),

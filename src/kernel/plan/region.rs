@@ -1,12 +1,13 @@
 //! What the loss of a region comes to, by the settings alone: in how many waves its services come back, and when.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{HumanDuration, RegionName, ScenarioName, ServiceName, Settings};
 use crate::plan::{Back, RecoveryBudget, back_together, home_region, recovery_budget, shared_regions};
 
 /// The loss of a region.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RegionOutlook {
     /// Which.
     pub region: RegionName,
@@ -19,7 +20,7 @@ pub struct RegionOutlook {
 }
 
 /// Services that come back side by side.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Wave {
     /// Which.
     pub services: Vec<ServiceName>,
@@ -28,7 +29,7 @@ pub struct Wave {
 }
 
 /// The service that misses its objective first.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Tightest {
     /// What fails it over.
     pub scenario: ScenarioName,

@@ -1,5 +1,6 @@
 //! Votes and steps over time, as lanes of spans: what the pages draw.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::incident::Incident;
@@ -11,7 +12,7 @@ use crate::report::incident::Linked;
 const MOST_LANES: usize = 60;
 
 /// Lanes over the time of an incident.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Chart {
     /// Where it begins.
     pub from: WallTime,
@@ -26,7 +27,7 @@ pub struct Chart {
 }
 
 /// One lane.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Lane {
     /// Of whom.
     pub name: String,
@@ -37,7 +38,7 @@ pub struct Lane {
 }
 
 /// What a lane shows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LaneKind {
     /// The votes of one vantage on one probe.
@@ -47,7 +48,7 @@ pub enum LaneKind {
 }
 
 /// A length of time.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Span {
     /// From then.
     pub from: WallTime,
@@ -60,7 +61,7 @@ pub struct Span {
 }
 
 /// How a span is drawn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Tone {
     /// A vote for up.
@@ -80,7 +81,7 @@ pub enum Tone {
 }
 
 /// A moment.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Mark {
     /// When.
     pub at: WallTime,

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::incident::Incident;
@@ -31,7 +32,7 @@ pub struct Linked {
 }
 
 /// All that is known of one incident.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Report {
     /// The incident.
     pub id: IncidentId,
@@ -80,7 +81,7 @@ pub struct Report {
 }
 
 /// An objective, and what came of it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Measured {
     /// Its short name: `RTO`, `RPO`.
     pub name: String,
@@ -97,7 +98,7 @@ pub struct Measured {
 }
 
 /// A decision with its reason.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Decided {
     /// When.
     pub at: WallTime,
@@ -112,7 +113,7 @@ pub struct Decided {
 }
 
 /// A question to a person, or an answer.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Approval {
     /// When.
     pub at: WallTime,
@@ -131,7 +132,7 @@ pub struct Approval {
 }
 
 /// A run of the incident.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunReport {
     /// Its id.
     pub id: RunId,
@@ -156,7 +157,7 @@ pub struct RunReport {
 }
 
 /// A step of a run.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepReport {
     /// Its name.
     pub name: StepName,
@@ -181,7 +182,7 @@ pub struct StepReport {
 }
 
 /// A record of the journal.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditLine {
     /// Its number.
     pub seq: u64,

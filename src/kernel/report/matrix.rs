@@ -4,6 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::evidence::{Budget, Quantiles, Source, budget};
@@ -16,7 +17,7 @@ use crate::model::{
 use crate::plan::{RegionOutlook, outlooks};
 
 /// What is known of all plans.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct EvidenceView {
     /// The daemon's name.
     pub name: String,
@@ -34,7 +35,7 @@ pub struct EvidenceView {
 }
 
 /// One scenario in the matrix.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MatrixRow {
     /// The scenario.
     pub scenario: ScenarioName,
@@ -62,7 +63,7 @@ pub struct MatrixRow {
 }
 
 /// What recoveries took, as a whole.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Measured {
     /// Of runs: from the first bad observation. Of drills: from their start.
     pub source: Source,
@@ -72,7 +73,7 @@ pub struct Measured {
 }
 
 /// A drill that was judged.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LastDrill {
     /// Its run.
     pub run: RunId,
@@ -89,7 +90,7 @@ pub struct LastDrill {
 }
 
 /// How a scenario stands.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
     /// It alerts only: there is no plan that could be measured.
@@ -137,7 +138,7 @@ impl fmt::Display for Standing {
 }
 
 /// A drill of the configuration.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DrillView {
     /// Of this plan.
     pub plan: PlanName,

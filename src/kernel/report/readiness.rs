@@ -93,6 +93,20 @@ pub fn excuse_what_is_made_before(plan: &Plan, steps: &mut [StepReadiness]) {
     }
 }
 
+/// During its outage, a plan's steps on the lost side cannot be reached. Where the run goes on without them, that is no
+/// finding.
+pub fn excuse_the_outage(plan: &Plan, steps: &mut [StepReadiness]) {
+    let is_on_lost_side = |step: &Step| {
+        let fences = step.work.action().is_some_and(|spec| spec.effect == EffectKind::Fence);
+        step.terms.only_in == Some(crate::model::RunKind::Graceful) || (fences && is_dispensable(step))
+    };
+    for step in steps.iter_mut().filter(|looked| plan.step(&looked.step).is_some_and(is_on_lost_side)) {
+        if step.looked.findings().iter().any(|finding| finding.verdict != Readiness::Ready) {
+            step.looked = Looked::Later { why: "the primary is down, and the run goes on without this step".into() };
+        }
+    }
+}
+
 /// What has changed since the plan was last ready. What could not be looked at now has not changed, as far
 /// as anybody knows.
 pub fn drift(now: &PlanReadiness, good: &PlanReadiness) -> Vec<Drift> {

@@ -3,6 +3,7 @@
 
 use std::ops::Bound::{Excluded, Unbounded};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::event::rights::Allowed;
@@ -17,7 +18,7 @@ use crate::report::view::Page;
 const MOST_ROWS: usize = 10_000;
 
 /// The scorecard.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Scorecard {
     /// The incidents in which it would have acted, the newest first: all, or those that were asked for.
     pub rows: Vec<ScorecardRow>,
@@ -33,7 +34,7 @@ pub struct Scorecard {
 }
 
 /// An incident in which it would have acted.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScorecardRow {
     /// The incident.
     pub incident: IncidentId,
@@ -62,7 +63,7 @@ pub struct ScorecardRow {
 }
 
 /// How many incidents of a scenario have a grade: for metrics.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GradeCount {
     /// The scenario.
     pub scenario: ScenarioName,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::book::Journal;
@@ -23,7 +24,7 @@ pub struct Burnt {
 }
 
 /// How a service stands against its objective.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceLevel {
     /// The service.
     pub service: ServiceName,

@@ -1,5 +1,6 @@
 //! What people and programs are shown of the brain: plain data, made from it on demand.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::evidence::Budget;
@@ -16,7 +17,7 @@ pub use crate::report::view_members::{MemberView, MembershipView};
 pub use crate::report::view_people::{DeclaredView, DutyView, EscalationView, NoticeState, NoticeView};
 
 /// Everything at a glance.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StatusView {
     /// The daemon's name.
     pub name: String,
@@ -89,7 +90,7 @@ pub struct StatusView {
 }
 
 /// Several services that fell together in one region.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EventView {
     /// Its first incident.
     pub id: IncidentId,
@@ -104,7 +105,7 @@ pub struct EventView {
 }
 
 /// Where a service runs after a failover.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MovedView {
     /// The service.
     pub service: ServiceName,
@@ -121,7 +122,7 @@ pub struct MovedView {
 }
 
 /// Everything that was looked at for readiness.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadinessView {
     /// How many rounds over all plans were ended in this life of the daemon; 0: nothing is known yet.
     pub rounds: u64,
@@ -132,14 +133,14 @@ pub struct ReadinessView {
 }
 
 /// Somebody has asked for a round.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadinessAsked {
     /// The round that will tell: [`ReadinessView::rounds`] once it has ended.
     pub round: u64,
 }
 
 /// Whether a plan could be carried out.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanReadinessView {
     /// Which.
     pub plan: PlanName,
@@ -184,7 +185,7 @@ impl StatusView {
 }
 
 /// One vantage, and what it says.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VantageView {
     /// Its name.
     pub name: VantageId,
@@ -205,7 +206,7 @@ pub struct VantageView {
 }
 
 /// A task that is open although its run has ended.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TaskView {
     /// Its run.
     pub run: RunId,
@@ -218,7 +219,7 @@ pub struct TaskView {
 }
 
 /// One probe.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProbeView {
     /// Its name.
     pub name: ProbeName,
@@ -252,7 +253,7 @@ pub struct ProbeView {
 }
 
 /// One scenario.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScenarioView {
     /// Its name.
     pub name: ScenarioName,
@@ -262,6 +263,12 @@ pub struct ScenarioView {
     /// Where that is at home, as far as its probes name one region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<RegionName>,
+    /// During an incident: the region that its plan moves the service to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fails_over_to: Option<RegionName>,
+    /// Is the plan carried out if nobody answers?
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub acts_unanswered: bool,
     /// The services that have to be back before it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<ServiceName>,
@@ -316,8 +323,18 @@ pub struct ScenarioView {
     pub decide_by: Option<WallTime>,
 }
 
+impl ScenarioView {
+    /// What a person can type to let it act.
+    pub fn remedy(&self) -> Option<String> {
+        match &self.decision {
+            Some(Decision::Hold(reason)) if self.mode != Mode::AlertOnly => reason.remedy(self.incident.as_ref()?),
+            _ => None,
+        }
+    }
+}
+
 /// One guard of a scenario.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct GuardView {
     /// Its stable name.
     pub name: String,
@@ -330,7 +347,7 @@ pub struct GuardView {
 }
 
 /// One incident.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IncidentView {
     /// Its id.
     pub id: IncidentId,
@@ -367,7 +384,7 @@ pub struct IncidentView {
 }
 
 /// Which part of a list, the newest first; all of it where nothing is said.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Page {
     /// Only what comes after this id in the list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -381,7 +398,7 @@ pub struct Page {
 }
 
 /// A question to a person.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ApprovalView {
     /// What would be carried out.
     pub plan_hash: PlanHash,
@@ -402,7 +419,7 @@ fn one() -> u32 {
 }
 
 /// One line of a timeline.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TimelineView {
     /// When.
     pub at: WallTime,
@@ -411,7 +428,7 @@ pub struct TimelineView {
 }
 
 /// One run.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunView {
     /// Its id.
     pub id: RunId,
@@ -451,6 +468,12 @@ pub struct RunView {
     pub result: Option<RunResult>,
     /// Who or what aborts it.
     pub aborting_by: Option<String>,
+    /// Who paused it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_by: Option<String>,
+    /// The step that cannot be undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub point_of_no_return: Option<StepName>,
     /// Is it past its point of no return?
     pub past_no_return: bool,
     /// Does it wait for the last look at the primary?
@@ -471,7 +494,7 @@ pub struct RunView {
 }
 
 /// Where the time of a run went.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SplitView {
     /// From the first bad observation to the incident.
     pub detect: HumanDuration,
@@ -484,7 +507,7 @@ pub struct SplitView {
 }
 
 /// One step of a run.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepView {
     /// Its name.
     pub name: StepName,
@@ -511,7 +534,7 @@ pub struct StepView {
 }
 
 /// Where a step stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StepStateView {
     /// Waits for those before it.

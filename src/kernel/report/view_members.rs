@@ -1,11 +1,12 @@
 //! What is shown of several daemons.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{FailureDomain, Term, VantageId, WallTime};
 
 /// Who leads, and who is there, as one member sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MembershipView {
     /// Who leads; `None` where nobody does, as far as is known.
     pub leader: Option<VantageId>,
@@ -21,7 +22,7 @@ pub struct MembershipView {
 }
 
 /// One member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberView {
     /// Its name.
     pub name: VantageId,

@@ -1,5 +1,6 @@
 //! What people and programs are shown of who was told what, and of what is left to do.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
@@ -7,7 +8,7 @@ use crate::model::{
 };
 
 /// An open incident whose severity is declared: who was told, and who has answered.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct EscalationView {
     /// The incident.
     pub incident: IncidentId,
@@ -34,7 +35,7 @@ pub struct EscalationView {
 }
 
 /// An open incident that a person declared.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DeclaredView {
     /// The incident.
     pub incident: IncidentId,
@@ -51,7 +52,7 @@ pub struct DeclaredView {
 }
 
 /// A duty that is open.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DutyView {
     /// Its incident.
     pub incident: IncidentId,
@@ -64,7 +65,7 @@ pub struct DutyView {
 }
 
 /// A notice that has not reached its route.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NoticeView {
     /// Its number in the outbox.
     pub id: i64,
@@ -89,7 +90,7 @@ pub struct NoticeView {
 }
 
 /// Where a notice stands that has not reached its route.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NoticeState {
     /// It is tried on.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::decide::decider::Decider;
 use crate::journal::book::Journal;
+use crate::model::said::dated;
 use crate::model::{DrillSettings, Entry, HumanDuration, Importance, MonoTime, NoticeKind, Now, WallTime};
 use crate::run::Runs;
 
@@ -69,7 +70,9 @@ impl Runs {
                 let takes = HumanDuration(crate::run::drill::expected(drill));
                 let subject = format!(
                     "a drill of {} on {} begins at {at}, and is expected to take {takes}",
-                    drill.plan.name, drill.terms.target
+                    drill.plan.name,
+                    drill.terms.target,
+                    at = dated(at)
                 );
                 decider.journal.notify_of_drill(now, drill, Importance::Info, subject);
             }
@@ -119,7 +122,8 @@ impl Runs {
 impl Journal {
     fn miss(&mut self, now: Now, drill: &DrillSettings, due: WallTime, why: String) {
         let (plan, target) = (drill.plan.name.clone(), drill.terms.target.clone());
-        let subject = format!("the drill of {plan} on {target} that was due at {due} was not begun: {why}");
+        let subject =
+            format!("the drill of {plan} on {target} that was due at {due} was not begun: {why}", due = dated(due));
         if self.commit(now, Entry::DrillMissed { plan, target, due, why }) {
             self.notify_of_drill(now, drill, Importance::Info, subject);
         }

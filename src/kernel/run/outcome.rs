@@ -230,8 +230,10 @@ impl Journal {
         let parked = Entry::StepParked { run: driver.run.clone(), step: step.clone(), reason: reason.clone() };
         if self.commit(now, parked) {
             let id = driver.run.clone();
+            let run = &self.ledger.runs[&id];
+            let abort = if run.past_no_return() || driver.found_past(run) { "" } else { ", or abort" };
             let subject = format!(
-                "run {id} is parked at step {step}: {reason} (failoverd step retry {step} --run {id}, or step skip, or abort)"
+                "run {id} is parked at step {step}: {reason} (failoverd step retry {step} --run {id}, or step skip{abort})"
             );
             self.notify_run(now, NoticeKind::RunParked, Importance::Page, &id, subject);
         }

@@ -116,6 +116,9 @@ pub struct Asked {
     pub id: String,
     /// Who asked, as the member that took it knows.
     pub by: String,
+    /// What they may do at most: a token may have a lower role than its owner.
+    #[serde(default)]
+    pub role: kernel::model::access::Role,
     /// What for.
     pub errand: Errand,
 }

@@ -54,6 +54,38 @@ async fn a_command_to_any_member_is_carried_out_by_the_leader_and_audited() -> R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_follows_serves_the_console_and_a_token_keeps_its_role_there() -> Result<()> {
+    let mut team = team(&[("mode = \"auto\"", "mode = \"approve\"")]).await?;
+    let leader = team.leader().await?;
+    let (follower, listen) = ((leader + 1) % 3, format!("127.0.0.1:{}", crate::fleet::port()?));
+    let (url, http) = (format!("http://{listen}"), crate::fleet::http());
+    for (key, value) in [("URL", url.as_str()), ("LISTEN", &listen), ("KEY__ENV", "CONSOLE_KEY")] {
+        team.set_env_of(follower, &format!("FAILOVERD__CONSOLE__{key}"), value);
+    }
+    team.set_env_of(follower, "CONSOLE_KEY", "0123456789abcdef0123456789abcdef");
+    team.kill9(follower);
+    team.life(follower, None)?;
+    let (_, said) = say(&team, leader, &["token", "create", "ci", "--role", "operator"]).await?;
+    let token = said.lines().next().context("a token")?;
+    let shows = async |text: &str| {
+        eventually(PATIENCE, text, async || {
+            let page = http.get(&url).bearer_auth(token).send().await?.text().await?;
+            ensure!(page.contains(text), "{page}");
+            Ok(())
+        })
+        .await
+    };
+    shows(&format!("{} leads", NAMES[leader])).await?;
+    let give = |command| http.post(format!("{url}/v1/command")).bearer_auth(token).json(&command).send();
+    let freer = give(Command::Mode { mode: Some(kernel::model::Mode::Auto) }).await?;
+    ensure!(freer.status() == 403, "its owner may, and the token may not: {}", freer.text().await?);
+    ensure!(give(Command::Pause).await?.status() == 200);
+    shows("Paused by root (token ci").await?;
+    say(&team, leader, &["token", "revoke", "ci"]).await?;
+    shows("Sign in").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
 async fn who_has_no_role_at_a_member_that_follows_is_in_the_journal_of_all() -> Result<()> {
     use std::os::unix::fs::PermissionsExt;

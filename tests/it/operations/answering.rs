@@ -66,7 +66,7 @@ async fn two_persons_approve_from_their_phones() -> Result<()> {
         ensure!(page.headers()["cache-control"] == "no-store");
         let text = page.text().await?;
         ensure!(text.contains("Approve as alice") && text.contains(incident.id.as_str()), "{text}");
-        ensure!(text.contains("Waiting: down for") && text.contains("2 persons have to say yes"), "{text}");
+        ensure!(text.contains("Downtime") && text.contains("2 persons have to say yes"), "{text}");
     }
     ensure!(shop.commands()?.is_empty(), "to look is not to answer");
 

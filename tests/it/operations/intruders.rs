@@ -105,7 +105,7 @@ async fn what_is_there_to_look_at_changes_nothing() -> Result<()> {
                 let request = http().request(method.clone(), format!("http://{at}{path}"));
                 let answer = request.header("content-type", kind).body(body).send().await?;
                 let status = answer.status().as_u16();
-                let fine = looks.contains(method) || [400, 404, 405].contains(&status);
+                let fine = looks.contains(method) || [400, 401, 404, 405, 429].contains(&status);
                 ensure!(fine, "{method} {at}{path}: {status}");
                 tried += 1;
             }

@@ -38,6 +38,8 @@ async fn twenty_runs_survive_a_kill_together_and_none_begins_twice() -> Result<(
     // Longer than the gauges may lag behind: what they say is refreshed once a second at least.
     let shop = Shop::open(Sketch { more: &config("4s"), ..Sketch::default() }).await?;
     let mut daemon = shop.start().await?;
+    // The shop's own run is quick, and has to be counted too.
+    shop.hooks.hold("/prepare");
     shop.break_api();
     shop.sees("all runs to be active", |status| status.runs.len() > SERVICES).await?;
     // The gauges follow the status.
@@ -48,6 +50,7 @@ async fn twenty_runs_survive_a_kill_together_and_none_begins_twice() -> Result<(
         Ok(())
     };
     eventually(SOON, "the runs to be counted", counted).await?;
+    shop.hooks.release("/prepare");
     daemon.kill9();
     drop(daemon);
     let _daemon = shop.up_again().await?;

@@ -255,3 +255,32 @@ fn a_clock_that_is_set_moves_neither_the_last_moment_to_decide_nor_the_age_of_an
     desk.run_for(10);
     assert_eq!((desk.decision().as_str(), desk.runs().len()), ("ask_approval", 0), "the answer is old all the same");
 }
+
+#[test]
+fn an_open_question_keeps_reminding_although_it_was_acknowledged() {
+    let mut settings = asking(OnNoAnswer::Hold);
+    settings.scenarios[0].rto = HumanDuration::secs(900);
+    let mut desk = Desk::in_outage(settings, 20);
+    desk.command(Command::Ack { incident: desk.incident() }).unwrap();
+    desk.run_for(600);
+    let asked = desk.notices_of(NoticeKind::ApprovalAsked);
+    assert_eq!(asked.len(), 3, "the question, and 10 and 5 minutes before its deadline");
+    assert!(asked[2].subject.starts_with("Reminder: ") && asked[2].approval == asked[0].approval, "{asked:?}");
+    desk.command(Command::Deny { incident: desk.incident() }).unwrap();
+    desk.run_for(300);
+    assert_eq!(desk.notices_of(NoticeKind::ApprovalAsked).len(), 3, "an answer ends it");
+}
+
+#[test]
+fn one_person_is_one_whichever_way_they_come_and_a_foreign_name_gives_no_right() {
+    let mut settings = asking(OnNoAnswer::Hold);
+    settings.scenarios[0].approvals = 2;
+    settings.approvers = Some(vec!["ann".into(), "root".into(), "oidc:sre".into()]);
+    let mut desk = Desk::in_outage(settings, 20);
+    for by in ["ann (uid 7)", "ann (token ci, uid 7)", "ann@shop.example (oidc:sre)", "root (oidc:guests)"] {
+        desk.command_of(by, approve(&desk)).unwrap();
+        assert!(desk.runs().is_empty(), "{by}");
+    }
+    desk.command_of("bob@shop.example (oidc:sre)", approve(&desk)).unwrap();
+    assert_eq!(desk.runs().len(), 1);
+}

@@ -397,7 +397,7 @@ fn a_scheduled_drill_is_announced_and_begun() {
     assert!(subjects(&desk).is_empty());
     desk.run_for(100);
     assert_eq!(subjects(&desk).len(), 1);
-    assert!(subjects(&desk)[0].starts_with("a drill of regional on staging begins at 2026-01-05T00:05:00.000Z"));
+    assert!(subjects(&desk)[0].starts_with("a drill of regional on staging begins at 5 Jan 00:05:00 UTC"));
     desk.run_for(40);
     assert_eq!(verdict(&desk), Some(DrillVerdict::Passed));
     assert_eq!(the_drill(&desk).trigger.to_string(), "drill on staging by schedule");
@@ -429,7 +429,7 @@ fn one_that_was_due_while_no_daemon_was_there_is_told_and_not_made_up_for() {
     desk.move_to(end);
     desk.restart(desk.durable.len());
     let told = subjects(&desk).into_iter().find(|told| told.contains("was not begun")).unwrap_or_default();
-    assert!(told.contains("due at 2026-01-05T00:10:00.000Z") && told.contains("as 4 before it"), "{told}");
+    assert!(told.contains("due at 5 Jan 00:10:00 UTC") && told.contains("as 4 before it"), "{told}");
     assert!(desk.runs().is_empty());
     desk.run_for(130);
     assert_eq!(the_drill(&desk).started.to_string(), "2026-01-05T00:12:00.000Z", "the next one is held");

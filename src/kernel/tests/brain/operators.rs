@@ -273,3 +273,25 @@ fn how_long_somebody_was_waited_for_is_written_down() {
     let took = desk.run().steps[0].took.expect("it has ended");
     assert!((7..20).contains(&took.as_secs()), "{took:?}");
 }
+
+#[test]
+fn a_page_offers_abort_only_while_it_is_possible() {
+    for (step, possible) in [("fence", true), ("route", false)] {
+        let desk = parked_at(step);
+        assert_eq!(desk.notices_of(NoticeKind::RunParked)[0].subject.contains("abort"), possible, "{step}");
+    }
+}
+
+#[test]
+fn nobody_creates_a_token_above_their_own_role() {
+    let mut desk = Desk::settled(settings());
+    let mut create = |name: &str, role| {
+        let command =
+            Command::TokenCreate { name: name.into(), role, expires: HumanDuration::secs(60), hash: "a".repeat(64) };
+        desk.command_as("olga", access::Role::Operator, command).err().map(|refusal| refusal.code)
+    };
+    assert_eq!(create("ci", access::Role::Approver).as_deref(), Some("role"));
+    assert_eq!(create("ci, root", access::Role::Operator).as_deref(), Some("bad_text"));
+    assert_eq!(create("ci", access::Role::Operator), None);
+    assert_eq!(create("ci", access::Role::Viewer).as_deref(), Some("not_now"));
+}

@@ -1,0 +1,49 @@
+//! `--remote URL`: a daemon on another host. Credentials come from the environment, so that `ps` does not show them.
+
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
+
+use super::exit::Failure;
+use crate::clients::http::is_private;
+use crate::control::Client;
+
+/// A client for the daemon at this URL.
+pub(super) fn client(url: &str) -> Result<Client, Failure> {
+    let url = url::Url::parse(url).ok().filter(|url| is_private(url) && url.path() == "/");
+    let url = url.ok_or_else(|| Failure::usage("--remote takes the console's https URL, without a path"))?;
+    let mut http =
+        reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).retry(reqwest::retry::never());
+    if url.scheme() == "http" {
+        http = http.no_proxy();
+    }
+    let token = std::env::var("FAILOVERD_TOKEN").ok().filter(|token| !token.trim().is_empty());
+    match (token, file("FAILOVERD_CERTIFICATE_FILE", reqwest::Identity::from_pem)?) {
+        (Some(token), _) => {
+            let value = HeaderValue::from_str(&format!("Bearer {}", token.trim()));
+            let mut value = value.map_err(|_| Failure::usage("FAILOVERD_TOKEN holds more than a token"))?;
+            value.set_sensitive(true);
+            http = http.default_headers(HeaderMap::from_iter([(AUTHORIZATION, value)]));
+        }
+        (None, Some(identity)) => http = http.identity(identity),
+        (None, None) => {
+            return Err(Failure::usage(
+                "--remote needs FAILOVERD_TOKEN (from `failoverd token create` on the daemon's host), or \
+                 FAILOVERD_CERTIFICATE_FILE (a client certificate and its key, PEM)",
+            ));
+        }
+    }
+    if let Some(authorities) = file("FAILOVERD_CA_FILE", reqwest::Certificate::from_pem_bundle)? {
+        http = http.tls_certs_only(authorities);
+    }
+    let http = http
+        .build()
+        .map_err(|error| Failure::usage(format!("--remote: {}", crate::clients::failure::causes(&error))))?;
+    Ok(Client::remote(&url, http))
+}
+
+/// What is in the file that this variable names.
+fn file<T>(variable: &str, parse: fn(&[u8]) -> reqwest::Result<T>) -> Result<Option<T>, Failure> {
+    let Some(path) = std::env::var_os(variable).filter(|path| !path.is_empty()) else { return Ok(None) };
+    let wrong = |why: String| Failure::usage(format!("{variable}: {}: {why}", path.display()));
+    let pem = std::fs::read(&path).map_err(|error| wrong(error.to_string()))?;
+    parse(&pem).map(Some).map_err(|error| wrong(crate::clients::failure::causes(&error)))
+}

@@ -1,0 +1,158 @@
+//! `[console]`, and the routes to approvers.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use crate::config::shape::{Console, File, Oidc};
+use crate::settings::common::{file_is_there, not_empty, not_zero};
+use crate::settings::path::Path;
+use crate::settings::report::Report;
+use crate::settings::secrets::{reference, secret_file};
+use crate::settings::trust::{self, Matter};
+use kernel::model::access::is_remote;
+
+/// Tells what is wrong with the console.
+pub fn check(file: &File, report: &mut Report<'_>) {
+    if let Some(console) = &file.console {
+        table(console, report);
+    }
+    let mut people: BTreeMap<&str, usize> = BTreeMap::new();
+    for (name, route) in &file.notify {
+        let Some(person) = &route.approver else { continue };
+        let at = Path::of(&["notify"]).key(name).key("approver");
+        not_empty(report, &at, person);
+        if person.contains(['(', ')']) {
+            let fix = "write the person's name as it is in /etc/passwd";
+            report.error(
+                "bad_name",
+                &at,
+                "a person's name has no brackets: what follows one is how somebody came",
+                fix,
+            );
+        }
+        if file.console.is_none() && !report.touches_broken(&Path::of(&["console"])) {
+            report.error(
+                "no_links",
+                &at,
+                format!("nothing signs links for {person}"),
+                "add [console] with `url`, `listen` and `key`, or leave `approver` out",
+            );
+        }
+        *people.entry(person).or_default() += 1;
+    }
+    enough_people(file, &people, report);
+    remote_entries(file, report);
+}
+
+fn table(console: &Console, report: &mut Report<'_>) {
+    let at = Path::of(&["console"]);
+    let url = url::Url::parse(&console.url);
+    let is_plain =
+        |url: &url::Url| matches!(url.scheme(), "https" | "http") && url.path() == "/" && url.query().is_none();
+    let host = url.as_ref().ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
+    let local = matches!(host.as_str(), "localhost" | "127.0.0.1" | "[::1]");
+    if !url.as_ref().is_ok_and(is_plain) {
+        let message = format!("`{}` is not an address without a path", console.url);
+        report.error("bad_url", &at.key("url"), message, "write it as `https://failoverd.example`");
+    } else if !console.url.starts_with("https://") && !local {
+        report.error(
+            "not_secret",
+            &at.key("url"),
+            "a link is a person's credential, and this sends it readable through the network",
+            "write `https://…`",
+        );
+    }
+    reference(report, &at.key("key"), &console.key);
+    not_zero(report, &at.key("session"), Some(console.session));
+    if let Some(oidc) = &console.oidc {
+        provider(oidc, &at.key("oidc"), report);
+    }
+    if let Some(tls) = &console.tls {
+        let at = at.key("tls");
+        file_is_there(report, &at.key("certificate_file"), Some(&tls.certificate_file));
+        secret_file(report, &at.key("key_file"), &tls.key_file);
+        if let Some(path) = &tls.client_ca_file {
+            file_is_there(report, &at.key("client_ca_file"), Some(path));
+            trust::check(report, &at.key("client_ca_file"), path, Matter::Decision);
+        }
+    }
+    match console.listen.parse::<SocketAddr>() {
+        Err(_) => {
+            let message = format!("`{}` is no address and port", console.listen);
+            report.error("bad_address", &at.key("listen"), message, "write `127.0.0.1:9798`");
+        }
+        Ok(address) if !address.ip().is_loopback() && console.tls.is_none() => report.error(
+            "not_secret",
+            &at.key("listen"),
+            "links are credentials, and would be served without TLS to the network",
+            "listen on 127.0.0.1 behind a proxy that speaks TLS, or add `tls = { certificate_file = …, key_file = … }`",
+        ),
+        Ok(_) => {}
+    }
+}
+
+/// A scenario that takes more persons than links lead to is not wrong: there is the socket as well.
+fn enough_people(file: &File, people: &BTreeMap<&str, usize>, report: &mut Report<'_>) {
+    for (name, scenario) in &file.scenarios {
+        let Some(needed) = scenario.approvals else { continue };
+        let at = Path::of(&["scenarios"]).key(name).key("approvals");
+        if !(1..=5).contains(&needed) {
+            report.error("out_of_range", &at, format!("{needed} persons"), "write a number from 1 to 5");
+            continue;
+        }
+        let socket = file.control.approvers.len();
+        let grouped = file.control.approvers.iter().any(|who| who.starts_with('@') || who.starts_with("oidc:"));
+        // Root, and the daemon's user, are one more.
+        if needed > 1 && !grouped && people.len() + socket + 1 < needed as usize {
+            report.warn(
+                "too_few_approvers",
+                &at,
+                format!("{needed} persons have to approve, and there are fewer: the approvers of [control] and of links, and root"),
+                "add approvers to [control], or routes with `approver`",
+            );
+        }
+    }
+}
+
+fn provider(oidc: &Oidc, at: &Path, report: &mut Report<'_>) {
+    if !url::Url::parse(&oidc.issuer).is_ok_and(|url| crate::clients::http::is_private(&url)) {
+        report.error(
+            "bad_url",
+            &at.key("issuer"),
+            "the issuer is not an https URL",
+            "write it as `https://login.example`",
+        );
+    }
+    not_empty(report, &at.key("client_id"), &oidc.client_id);
+    file_is_there(report, &at.key("ca_file"), oidc.ca_file.as_deref());
+    if let Some(secret) = &oidc.client_secret {
+        reference(report, &at.key("client_secret"), secret);
+    }
+}
+
+/// The entries of `[control]` that are for the console.
+fn remote_entries(file: &File, report: &mut Report<'_>) {
+    let (control, console) = (&file.control, file.console.as_ref());
+    for (list, entries) in
+        [("viewers", &control.viewers), ("operators", &control.operators), ("approvers", &control.approvers)]
+    {
+        for (place, entry) in entries.iter().enumerate().filter(|(_, entry)| is_remote(entry)) {
+            let (setting, is_set) = match entry.starts_with("oidc:") {
+                true => ("console.oidc", console.is_some_and(|console| console.oidc.is_some())),
+                false => {
+                    let tls = console.and_then(|console| console.tls.as_ref());
+                    ("console.tls.client_ca_file", tls.is_some_and(|tls| tls.client_ca_file.is_some()))
+                }
+            };
+            if !is_set && !report.touches_broken(&Path::of(&["console"])) {
+                let at = Path::of(&["control", list]).index(place);
+                report.warn(
+                    "no_sign_in",
+                    &at,
+                    format!("nobody can sign in here as `{entry}`"),
+                    format!("set {setting}"),
+                );
+            }
+        }
+    }
+}

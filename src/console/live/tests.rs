@@ -1,0 +1,101 @@
+use std::sync::Arc;
+
+use super::*;
+use crate::control::Role;
+use crate::control::sample::{self, NOW, ago, hence};
+use kernel::model::{Decision, HoldReason, HumanDuration, Truth};
+use kernel::report::view::{EventView, MovedView};
+
+fn seen(status: StatusView, role: Role, link: Option<&Claim>) -> Live {
+    let snapshot = Snapshot { status: Arc::new(status), incidents: vec![sample::incident()], runs: Vec::new() };
+    Scene::new(&snapshot, NOW, &Identity { by: "ann".into(), role }, link.map(|link| &link.incident), link).live()
+}
+
+fn asked() -> StatusView {
+    let mut status = sample::outage();
+    let scenario = &mut status.scenarios[0];
+    (scenario.service, scenario.plan_hash) = (Some("shop".into()), Some("abc".into()));
+    (scenario.region, scenario.fails_over_to) = (Some("us-east-1".into()), Some("us-west-2".into()));
+    status
+}
+
+fn link(incident: &str, hash: &str, until: WallTime) -> Claim {
+    Claim { person: "ann".into(), incident: incident.into(), plan_hash: Some(hash.into()), epoch: None, until }
+}
+
+fn labels(live: &Live) -> Vec<&str> {
+    live.buttons().map(|button| button.label).collect()
+}
+
+#[test]
+fn the_words_of_each_situation() {
+    let (mut region, mut lossy, mut moved) = (asked(), asked(), asked());
+    let other =
+        ScenarioView { service: Some("pay".into()), incident: Some("INC-2".into()), ..region.scenarios[0].clone() };
+    region.scenarios.push(other);
+    let incidents = region.scenarios.iter().filter_map(|scenario| scenario.incident.clone()).collect();
+    region.events =
+        vec![EventView { id: "INC-2".into(), region: None, since: ago(48), services: Vec::new(), incidents }];
+    let (predicted, rpo) = (HumanDuration::secs(167), HumanDuration::secs(60));
+    lossy.scenarios[0].predicted_loss = Some(predicted);
+    lossy.scenarios[0].guards.clear();
+    lossy.scenarios[0].decision =
+        Some(Decision::Hold(HoldReason::LagAboveRpo { probe: "standby".into(), predicted, rpo }));
+    moved.scenarios[0].decision = Some(Decision::Hold(HoldReason::AlreadyRun { run: "RUN-1".into(), left: false }));
+    moved.moved = vec![MovedView {
+        service: "shop".into(),
+        scenario: "regional-outage".into(),
+        region: Some("us-west-2".into()),
+        since: ago(5),
+        run: "RUN-1".into(),
+        failback: false,
+    }];
+    let tags = regex::Regex::new(r"(?s)<h2>Regions.*|<[^>]*>").unwrap();
+    let pages = [sample::quiet(), asked(), region, lossy, sample::failing_over(), moved].map(|status| {
+        let live = minijinja::value::Serde(seen(status, Role::Approver, None));
+        let html = crate::console::render::part("live", minijinja::context! { live, person => "ann" });
+        let text = tags.replace_all(&html, " ");
+        let lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
+        lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
+    });
+    insta::assert_snapshot!(pages.join("\n\n"));
+}
+
+#[test]
+fn no_button_is_shown_that_would_be_refused() {
+    let of = |role| seen(sample::failing_over(), role, None);
+    assert!(labels(&of(Role::Viewer)).is_empty());
+    assert_eq!(labels(&of(Role::Operator)), ["Acknowledge", "Pause everything", "Pause this run", "Retry"]);
+    assert!(labels(&of(Role::Approver)).contains(&"Skip"));
+    let mut status = sample::failing_over();
+    status.run.as_mut().unwrap().past_no_return = false;
+    status.paused_by = Some("bob".into());
+    assert_eq!(labels(&seen(status, Role::Operator, None)), ["Acknowledge", "Pause this run", "Abort", "Retry"]);
+    assert!(!seen(asked(), Role::Operator, None).question.unwrap().may_answer);
+}
+
+#[test]
+fn nothing_is_green_that_is_not_known() {
+    assert_eq!(seen(sample::quiet(), Role::Viewer, None).tone, Tone::Good);
+    let mut unknown = sample::quiet();
+    unknown.scenarios[0].truth = Truth::Unknown;
+    for status in [
+        unknown,
+        StatusView { at: ago(12), ..sample::quiet() },
+        StatusView { scenarios: Vec::new(), ..sample::quiet() },
+    ] {
+        assert_eq!(seen(status, Role::Viewer, None).tone, Tone::Warn);
+    }
+}
+
+#[test]
+fn a_link_is_for_its_incident_its_plan_and_its_time() {
+    let answers =
+        |link: Claim| seen(asked(), Role::Approver, Some(&link)).question.is_some_and(|question| question.may_answer);
+    assert!(answers(link("INC-20260730-001", "abc", hence(1))));
+    assert!(!answers(link("INC-20260730-001", "abc", ago(1))));
+    assert!(!answers(link("INC-20260730-001", "old", hence(1))));
+    assert!(!answers(link("INC-20260729-001", "abc", hence(1))));
+    let foreign = seen(sample::failing_over(), Role::Approver, Some(&link("INC-20260729-001", "abc", hence(1))));
+    assert!(labels(&foreign).is_empty() && foreign.runs.is_empty() && foreign.timeline.is_empty());
+}

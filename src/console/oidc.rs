@@ -1,0 +1,183 @@
+//! OpenID Connect: the authorization code flow with PKCE. The provider is asked at each sign-in and at no other time, so that
+//! a session outlives its outage and a new signing key is known at once.
+//! <https://openid.net/specs/openid-connect-core-1_0.html#CodeFlowAuth>
+
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use url::{Url, form_urlencoded};
+
+use crate::clients::{Clients, http};
+use crate::config::shape::Oidc;
+
+/// For each request to the provider.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) struct Provider<'a> {
+    settings: &'a Oidc,
+    http: reqwest::Client,
+    metadata: Value,
+    callback: String,
+}
+
+impl<'a> Provider<'a> {
+    /// `url`: that of the console.
+    pub(super) async fn discover(settings: &'a Oidc, url: &str, clients: &Clients) -> Result<Self, String> {
+        let http = clients.http(settings.ca_file.as_deref()).map_err(|failure| failure.reason)?;
+        let address = format!("{}/.well-known/openid-configuration", settings.issuer.trim_end_matches('/'));
+        let metadata = fetch("its configuration", http.get(address)).await?;
+        if metadata["issuer"] != settings.issuer {
+            return Err(format!("it calls itself {}: write that as console.oidc.issuer", metadata["issuer"]));
+        }
+        Ok(Self { settings, http, metadata, callback: format!("{url}/login/callback") })
+    }
+
+    fn endpoint(&self, name: &str) -> Result<Url, String> {
+        let url = self.metadata[name].as_str().and_then(|url| Url::parse(url).ok());
+        url.filter(http::is_private).ok_or_else(|| format!("its {name} is not an https URL"))
+    }
+
+    /// Where the browser goes to sign in.
+    pub(super) fn authorization(&self, nonce: &str, verifier: &str) -> Result<Url, String> {
+        let mut url = self.endpoint("authorization_endpoint")?;
+        url.query_pairs_mut().extend_pairs([
+            ("response_type", "code"),
+            ("client_id", &self.settings.client_id),
+            ("redirect_uri", &self.callback),
+            ("scope", format!("openid {}", self.settings.scopes.join(" ")).trim_end()),
+            ("state", nonce),
+            ("nonce", nonce),
+            ("code_challenge", &URL_SAFE_NO_PAD.encode(Sha256::digest(verifier))),
+            ("code_challenge_method", "S256"),
+        ]);
+        Ok(url)
+    }
+
+    /// The name and the groups of who came back with this code.
+    pub(super) async fn person(
+        &self,
+        code: &str,
+        nonce: &str,
+        verifier: &str,
+    ) -> Result<(String, Vec<String>), String> {
+        let tokens = fetch("its token endpoint", self.token_request(code, verifier)?).await?;
+        let keys = fetch("its keys", self.http.get(self.endpoint("jwks_uri")?)).await?;
+        let mut claims = verify(self.settings, tokens["id_token"].as_str().unwrap_or_default(), &keys, nonce)?;
+        let Oidc { name_claim, groups_claim, .. } = self.settings;
+        // By section 5.4, what scopes ask for is at the UserInfo endpoint; many providers put it into the token too.
+        if (claims[name_claim].is_null() || claims[groups_claim].is_null())
+            && let Ok(endpoint) = self.endpoint("userinfo_endpoint")
+        {
+            let request = self.http.get(endpoint).bearer_auth(tokens["access_token"].as_str().unwrap_or_default());
+            let more = fetch("its UserInfo endpoint", request).await?;
+            if more["sub"] != claims["sub"] {
+                return Err("its UserInfo endpoint describes another person".into());
+            }
+            for claim in [name_claim, groups_claim, "email_verified"] {
+                if claims[claim].is_null() {
+                    claims[claim] = more[claim].clone();
+                }
+            }
+        }
+        if name_claim == "email" && (claims["email_verified"] == false || claims["email_verified"] == "false") {
+            return Err("it has not verified your e-mail address".into());
+        }
+        let name = claims[name_claim].as_str().filter(|name| !name.trim().is_empty());
+        let name =
+            name.ok_or_else(|| format!("it sends no claim {name_claim}: set console.oidc.name_claim or scopes"))?;
+        let groups = &claims[groups_claim];
+        let groups = groups.as_array().map_or(std::slice::from_ref(groups), Vec::as_slice);
+        Ok((name.to_owned(), groups.iter().filter_map(Value::as_str).map(str::to_owned).collect()))
+    }
+
+    fn token_request(&self, code: &str, verifier: &str) -> Result<reqwest::RequestBuilder, String> {
+        let (mut request, id) = (self.http.post(self.endpoint("token_endpoint")?), &self.settings.client_id);
+        let mut form = form_urlencoded::Serializer::new(String::new());
+        form.extend_pairs([
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", &self.callback),
+            ("code_verifier", verifier),
+        ]);
+        match &self.settings.client_secret {
+            // Every server has to take this form, with both parts encoded: RFC 6749, section 2.3.1.
+            Some(secret) => {
+                let secret = secret.read().map_err(|error| format!("console.oidc.client_secret: {error}"))?;
+                let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+                request = request.basic_auth(encoded(id), Some(encoded(secret.trim())));
+            }
+            None => {
+                form.append_pair("client_id", id);
+            }
+        }
+        Ok(request.header("content-type", "application/x-www-form-urlencoded").body(form.finish()))
+    }
+}
+
+async fn fetch(what: &str, request: reqwest::RequestBuilder) -> Result<Value, String> {
+    let answer = http::send(what, Instant::now() + TIMEOUT, request).await.map_err(|failure| failure.reason)?;
+    let body: Value = serde_json::from_str(&answer.body).unwrap_or_default();
+    if answer.is_success() && body.is_object() {
+        return Ok(body);
+    }
+    Err(format!("{what}: status {}: {:.40}", answer.status, body["error"].as_str().unwrap_or("no JSON object")))
+}
+
+/// The claims of an ID token that is for us and for this sign-in: section 3.1.3.7.
+fn verify(settings: &Oidc, token: &str, keys: &Value, nonce: &str) -> Result<Value, String> {
+    let invalid = |error: jsonwebtoken::errors::Error| format!("its ID token is not valid: {error}");
+    let header = jsonwebtoken::decode_header(token).map_err(invalid)?;
+    let keys = keys["keys"].as_array().into_iter().flatten().filter(|key| key["use"] != "enc");
+    let keys = keys.filter_map(|key| serde_json::from_value::<Jwk>(key.clone()).ok());
+    let mut named = keys.filter(|key| header.kid.is_none() || key.common.key_id == header.kid);
+    // A secret key that is published proves nothing.
+    let key =
+        named.find_map(|key| DecodingKey::from_jwk(&key).ok().filter(|key| key.family() != AlgorithmFamily::Hmac));
+    let key = key.ok_or("its ID token is signed with none of its public keys")?;
+    let mut validation = Validation::new_for_family(key.family());
+    validation.set_issuer(&[&settings.issuer]);
+    validation.set_audience(&[&settings.client_id]);
+    validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
+    let claims: serde_json::Map<String, Value> =
+        jsonwebtoken::decode(token, &key, &validation).map_err(invalid)?.claims;
+    let claims = Value::Object(claims);
+    if claims["nonce"] != nonce || claims.get("azp").is_some_and(|party| *party != settings.client_id) {
+        return Err("its ID token is of another sign-in".into());
+    }
+    Ok(claims)
+}
+
+#[cfg(test)]
+mod tests {
+    use jsonwebtoken::{Algorithm, EncodingKey, Header};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_token_of_this_provider_for_us_and_for_this_sign_in_counts() {
+        let settings = serde_json::from_value(json!({ "issuer": "https://id.example", "client_id": "us" })).unwrap();
+        let [own, foreign] =
+            [(); 2].map(|()| EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der()));
+        let keys = json!({ "keys": [{ "kty": "unknown" }, Jwk::from_encoding_key(&own, Algorithm::ES256).unwrap()] });
+        let good =
+            json!({ "iss": "https://id.example", "aud": "us", "sub": "1", "nonce": "n", "exp": 99_999_999_999_u64 });
+        let check = |claims: &Value, key| {
+            verify(&settings, &jsonwebtoken::encode(&Header::new(Algorithm::ES256), claims, key).unwrap(), &keys, "n")
+        };
+        assert_eq!(check(&good, &own), Ok(good.clone()));
+        assert!(check(&good, &foreign).is_err());
+        for (claim, value) in
+            [("iss", json!("x")), ("aud", json!("x")), ("azp", json!("x")), ("nonce", json!("x")), ("exp", json!(1))]
+        {
+            let mut claims = good.clone();
+            claims[claim] = value;
+            assert!(check(&claims, &own).is_err(), "{claim}");
+        }
+    }
+}

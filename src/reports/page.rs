@@ -1,0 +1,104 @@
+//! The report as Markdown, and as one page of HTML that needs nothing else: no script, no other file, no
+//! network.
+
+use minijinja::value::Serde;
+use minijinja::{AutoEscape, Environment, UndefinedBehavior, context};
+
+use super::chart;
+use crate::outside::markup;
+use kernel::report::incident::Report;
+
+const MARKDOWN: &str = include_str!("report.md.j2");
+const HTML: &str = include_str!("report.html.j2");
+const STYLE: &str = include_str!("report.css");
+
+/// A template of ours is wrong.
+#[derive(Debug, thiserror::Error)]
+#[error("the template: {0:#}")]
+pub struct TemplateError(minijinja::Error);
+
+/// As Markdown.
+///
+/// # Errors
+/// [`TemplateError`] where the template is wrong, which a test sees first.
+pub fn markdown(report: &Report) -> Result<String, TemplateError> {
+    let drawn = chart::text(&report.chart);
+    render("report.md", MARKDOWN, report, context! { chart => drawn })
+}
+
+/// As a page of HTML.
+///
+/// # Errors
+/// As [`markdown`].
+pub fn html(report: &Report) -> Result<String, TemplateError> {
+    let drawn = chart::drawing(&report.chart);
+    render("report.html", HTML, report, context! { chart => Serde(drawn), style => STYLE })
+}
+
+fn render(name: &str, template: &str, report: &Report, more: minijinja::Value) -> Result<String, TemplateError> {
+    let mut environment = Environment::new();
+    environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
+    environment.set_formatter(markup::value);
+    // Of HTML everything is escaped that was not written here; Markdown has a filter for it.
+    environment.set_auto_escape_callback(|name| match name.rsplit('.').next() {
+        Some("html") => AutoEscape::Html,
+        _ => AutoEscape::None,
+    });
+    environment.add_filter("cell", |text: String| markup::markdown(&text));
+    environment.add_filter("clock", |time: String| time.get(11..23).map_or_else(|| time.clone(), str::to_owned));
+    environment.add_filter("day", |time: String| time.get(..10).map_or_else(|| time.clone(), str::to_owned));
+    environment.add_filter("short", |hash: String| hash.get(..12).map_or_else(|| hash.clone(), str::to_owned));
+    let template = without_block_lines(template);
+    environment.add_template(name, &template).map_err(TemplateError)?;
+    let made_by = env!("CARGO_PKG_VERSION");
+    let values = context! { report => Serde(report), made_by => made_by, ..more };
+    environment.get_template(name).and_then(|template| template.render(values)).map_err(TemplateError)
+}
+
+/// A line that is nothing but a block leaves no line behind.
+fn without_block_lines(template: &str) -> String {
+    let is_block = |line: &str| line.starts_with("{%") && line.ends_with("%}");
+    template.lines().fold(String::with_capacity(template.len()), |mut text, line| {
+        text.push_str(line);
+        if !is_block(line) {
+            text.push('\n');
+        }
+        text
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::chart::tests::report;
+    use super::*;
+
+    #[test]
+    fn the_markdown_is_as_it_was_seen_to_be_good() {
+        insta::assert_snapshot!(markdown(&report("the listener answers 500")).expect("rendered"));
+    }
+
+    #[test]
+    fn the_page_is_as_it_was_seen_to_be_good() {
+        insta::assert_snapshot!(html(&report("the listener answers 500")).expect("rendered"));
+    }
+
+    #[test]
+    fn the_json_is_as_it_was() {
+        insta::assert_snapshot!(serde_json::to_string_pretty(&report("the listener answers 500")).expect("written"));
+    }
+
+    #[test]
+    fn what_came_from_outside_is_text() {
+        let report = report("<script src=\"http://evil.example\">|`x`\n# head");
+        let page = html(&report).expect("rendered");
+        assert!(!page.contains("<script") && page.contains("&lt;script"), "{page}");
+        assert!(!page.contains("href=") && !page.contains("src=\""), "{page}");
+        let text = markdown(&report).expect("rendered");
+        assert!(!text.contains("<script") && !text.contains("\n# head") && text.contains("\\|\\`x\\`"), "{text}");
+    }
+
+    #[test]
+    fn equal_journals_make_equal_reports() {
+        assert_eq!(html(&report("x")).expect("rendered"), html(&report("x")).expect("rendered"));
+    }
+}
