@@ -2,10 +2,6 @@
 # docker build -f deploy/Dockerfile -t failoverd .
 
 FROM rust:1.95-bookworm AS build
-# The interface of etcd is compiled from its definition.
-RUN apt-get update \
-    && apt-get install -y --no-install-recommends protobuf-compiler libprotobuf-dev \
-    && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
 use failoverd::vantage::certs::{authority, issue};
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -204,11 +203,13 @@ impl Etcd {
 
     /// Takes no writes any more, as where its quota is used up, until `alarm disarm`.
     pub async fn fill(&self) -> Result<()> {
-        let mut client = etcd_client::Client::connect([format!("127.0.0.1:{}", self.nodes[0].client)], None).await?;
-        let member = client.status().await?.header().context("no header")?.member_id();
-        let mut options = AlarmOptions::new();
-        options.with_member(member);
-        client.alarm(AlarmAction::Activate, AlarmType::Nospace, Some(options)).await?;
+        let post = |path: &str, body: serde_json::Value| {
+            http().post(format!("http://127.0.0.1:{}/v3/maintenance/{path}", self.port(0))).json(&body).send()
+        };
+        let status: serde_json::Value = post("status", serde_json::json!({})).await?.json().await?;
+        let alarm =
+            serde_json::json!({ "action": "ACTIVATE", "alarm": "NOSPACE", "memberID": status["header"]["member_id"] });
+        post("alarm", alarm).await?.error_for_status()?;
         Ok(())
     }
 

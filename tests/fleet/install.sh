@@ -12,8 +12,6 @@ venv="$cache/venv"
 # must exist, a file or a program (- of Python); and the service that would otherwise hold a well-known port.
 things='
 all            build-essential               gcc
-all            protobuf-compiler             protoc
-all            libprotobuf-dev               /usr/include/google/protobuf/empty.proto
 all            ca-certificates               /etc/ssl/certs/ca-certificates.crt
 all            postgresql-15                 /usr/lib/postgresql/15/bin/postgres           postgresql
 all            redis-server                  redis-server                                  redis-server

@@ -3,11 +3,10 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp, TxnOpResponse};
-
 use super::keeper::Shared;
 use super::remote::Unreachable;
 use super::roll::{row_text, tail_text};
+use super::wire::{Compare, Op, Outcome, Txn};
 use crate::ports::{Authority, Denied, Journal, JournalError};
 use crate::state::chain::{Row, Tail};
 use crate::state::crash;
@@ -98,20 +97,14 @@ async fn append(shared: &Shared, rows: &[Row], tail: &Tail) -> Result<(), String
         let term = shared.may_act().map_err(|why| format!("{why}"))?;
         let known = shared.tail_revision();
         let transaction = transaction(shared, term, known, rows, tail);
-        let sent = shared
-            .remote
-            .call(|mut client| {
-                let transaction = transaction.clone();
-                async move { client.txn(transaction).await }
-            })
-            .await;
+        let sent = shared.remote.txn(transaction).await;
         match sent {
-            Ok(answer) if answer.succeeded() => {
-                let revision = answer.header().map_or(known, etcd_client::ResponseHeader::revision);
+            Ok(answer) if answer.succeeded => {
+                let revision = answer.revision();
                 shared.set_tail(tail.clone(), revision);
                 return Ok(());
             }
-            Ok(answer) => return settled(shared, &answer.op_responses(), tail),
+            Ok(answer) => return settled(shared, answer, tail),
             // An earlier sending may have been written all the same: then it is read again as the cluster has it.
             Err(why @ Unreachable::Full(_)) => return Err(why.to_string()),
             Err(why) => {
@@ -125,34 +118,28 @@ async fn append(shared: &Shared, rows: &[Row], tail: &Tail) -> Result<(), String
 }
 
 /// The transaction did not hold: because an earlier sending of it did, or because this member leads no more.
-fn settled(shared: &Shared, found: &[TxnOpResponse], tail: &Tail) -> Result<(), String> {
-    let value = |place: usize| match found.get(place) {
-        Some(TxnOpResponse::Get(answer)) => answer.kvs().first().cloned(),
-        _ => None,
-    };
+fn settled(shared: &Shared, outcome: Outcome, tail: &Tail) -> Result<(), String> {
+    let found: Vec<_> = outcome.found().collect();
+    let value = |place: usize| found.get(place)?.first();
     if let Some(end) = value(0)
-        && end.value() == tail_text(tail).as_bytes()
+        && end.value == tail_text(tail).as_bytes()
     {
-        shared.set_tail(tail.clone(), end.mod_revision());
+        shared.set_tail(tail.clone(), end.mod_revision);
         return Ok(());
     }
-    let leader = value(1).map_or("nobody".to_owned(), |key| String::from_utf8_lossy(key.value()).into_owned());
+    let leader = value(1).map_or("nobody".to_owned(), |key| String::from_utf8_lossy(&key.value).into_owned());
     Err(format!("{leader} leads, by the cluster"))
 }
 
 fn transaction(shared: &Shared, term: Term, known: i64, rows: &[Row], tail: &Tail) -> Txn {
     let keys = &shared.keys;
     let leader = i64::try_from(term.0).unwrap_or(i64::MAX);
-    let holds = vec![
-        Compare::create_revision(keys.leader(), CompareOp::Equal, leader),
-        Compare::mod_revision(keys.tail(), CompareOp::Equal, known),
-    ];
+    let holds = vec![Compare::created(keys.leader(), leader), Compare::modified(keys.tail(), known)];
     let seq = |row: &Row| u64::try_from(row.seq).unwrap_or(0);
-    let mut writes: Vec<TxnOp> =
-        rows.iter().map(|row| TxnOp::put(keys.record(seq(row)), row_text(row), None::<PutOptions>)).collect();
-    writes.push(TxnOp::put(keys.tail(), tail_text(tail), None));
-    let looks = vec![TxnOp::get(keys.tail(), None), TxnOp::get(keys.leader(), None)];
-    Txn::new().when(holds).and_then(writes).or_else(looks)
+    let mut writes: Vec<Op> = rows.iter().map(|row| Op::put(keys.record(seq(row)), row_text(row))).collect();
+    writes.push(Op::put(keys.tail(), tail_text(tail)));
+    let looks = vec![Op::get(keys.tail()), Op::get(keys.leader())];
+    Txn { when: holds, then: writes, otherwise: looks }
 }
 
 /// Who may call, for a member: the one that leads, in the first half of its lease, under the highest epoch.

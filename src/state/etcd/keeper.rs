@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use etcd_client::KeyValue;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -254,7 +253,7 @@ impl Keeper {
         }
         lock(&self.shared.lease).lost();
         if let Some((id, _)) = self.lease.take() {
-            let revoked = self.shared.remote.call(|mut client| async move { client.lease_revoke(id).await }).await;
+            let revoked = self.shared.remote.revoke(id).await;
             if let Err(why) = revoked {
                 tracing::warn!(%why, "the lease could not be given back: another member takes over when it is over");
             }
@@ -319,9 +318,9 @@ impl Keeper {
             self.free_since = None;
         }
         match &seen.leader {
-            Some(leader) if leader.lease() == lease => {
-                let term = Term(u64::try_from(leader.create_revision()).unwrap_or(0));
-                let end = seen.tail.as_ref().map_or(Some(0), |tail| tail_seq(tail.value()));
+            Some(leader) if leader.lease == lease => {
+                let term = Term(u64::try_from(leader.create_revision).unwrap_or(0));
+                let end = seen.tail.as_ref().map_or(Some(0), |tail| tail_seq(&tail.value));
                 if self.told_term == Some(term) && end.is_some_and(|end| end < known_end) {
                     // Restored while it led: its lease was in the older copy too.
                     self.is_over("the state store was set back to an older copy").await;
@@ -341,7 +340,7 @@ impl Keeper {
                 self.tell(StoreEvent::Elected(term)).await;
             }
             Some(leader) => {
-                let name = VantageId::from(&*String::from_utf8_lossy(leader.value()));
+                let name = VantageId::from(&*String::from_utf8_lossy(&leader.value));
                 self.is_over(&format!("{name} leads, by the cluster")).await;
                 self.catch_up(&seen).await?;
                 self.tell_leader(Some(name)).await;
@@ -378,15 +377,7 @@ impl Keeper {
             self.is_over("no renewal was answered in the half of the lease in which its holder may act").await;
         }
         if let Some((id, _)) = self.lease {
-            let kept = |mut client: etcd_client::Client| async move {
-                match client.lease_keep_alive(id).await {
-                    Ok(_) => Ok(true),
-                    // Said of a lease that is not there any more.
-                    Err(etcd_client::Error::LeaseKeepAliveError(_)) => Ok(false),
-                    Err(error) => Err(error),
-                }
-            };
-            if self.shared.remote.call(kept).await? {
+            if self.shared.remote.keep(id).await? {
                 // Of the member whose term goes on it counts at once, whatever the rest of the round comes to.
                 if let Some(term) = self.told_term {
                     self.renewed(term, sent);
@@ -399,8 +390,7 @@ impl Keeper {
         }
         let sent = now();
         let ttl = i64::try_from(self.shared.ttl.as_secs()).unwrap_or(i64::MAX).max(1);
-        let granted = self.shared.remote.call(|mut client| async move { client.lease_grant(ttl, None).await }).await?;
-        let id = granted.id();
+        let id = self.shared.remote.grant(ttl).await?;
         requests::put_card(&self.shared, &self.shared.card(), id).await?;
         self.lease = Some((id, sent));
         Ok((id, sent))
@@ -436,7 +426,7 @@ impl Keeper {
     /// would be one that nobody knows.
     async fn campaign(&mut self, seen: &Look, lease: i64) -> Result<(), Unreachable> {
         let is_heir = match &seen.heir {
-            Some(heir) if heir.value() == self.shared.me.name.as_str().as_bytes() => true,
+            Some(heir) if heir.value == self.shared.me.name.as_str().as_bytes() => true,
             Some(_) => return Ok(()),
             None => false,
         };
@@ -453,7 +443,7 @@ impl Keeper {
 
     /// Reads what the leader wrote, up to the end that was seen, and says which record that is.
     async fn catch_up(&mut self, seen: &Look) -> Result<u64, RollError> {
-        let end = seen.tail.as_ref().map_or(Some(0), |tail| tail_seq(tail.value()));
+        let end = seen.tail.as_ref().map_or(Some(0), |tail| tail_seq(&tail.value));
         let mut tail = lock(&self.shared.tail).0.clone();
         let diverged = |seq, reason: &str| RollError::Diverged { seq, reason: reason.to_owned() };
         let Some(end) = end else { return Err(diverged(tail.seq, "the key of its end says nothing")) };
@@ -469,9 +459,9 @@ impl Keeper {
             lock(&self.shared.tail).0 = tail.clone();
             self.tell(StoreEvent::Records(records)).await;
         }
-        let revision = seen.tail.as_ref().map_or(0, KeyValue::mod_revision);
+        let revision = seen.tail.as_ref().map_or(0, |tail| tail.mod_revision);
         if tail.seq == end {
-            let same = seen.tail.as_ref().is_none_or(|found| found.value() == roll::tail_text(&tail).as_bytes());
+            let same = seen.tail.as_ref().is_none_or(|found| found.value == roll::tail_text(&tail).as_bytes());
             if !same {
                 return Err(diverged(end, "its checksum in the cluster is another one"));
             }

@@ -1,9 +1,8 @@
 //! One look at everything that decides who leads, at one instant of the cluster.
 
-use etcd_client::{GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
-
 use super::keys::Keys;
 use super::remote::{Remote, Unreachable};
+use super::wire::{KeyValue, Op, Txn};
 use super::{Asked, MemberCard};
 
 /// So many commands that were handed on are taken at one go.
@@ -35,32 +34,27 @@ pub struct Look {
 /// # Errors
 /// [`Unreachable`].
 pub async fn look(remote: &Remote, keys: &Keys) -> Result<Look, Unreachable> {
-    let below = |limit| Some(GetOptions::new().with_prefix().with_limit(limit));
-    let reads = Txn::new().and_then(vec![
-        TxnOp::get(keys.leader(), None),
-        TxnOp::get(keys.heir(), None),
-        TxnOp::get(keys.tail(), None),
-        TxnOp::get(keys.schema(), None),
-        TxnOp::get(keys.members(), below(MEMBERS)),
-        TxnOp::get(keys.asks(), below(ASKED)),
-    ]);
-    let answer = remote
-        .call(|mut client| {
-            let reads = reads.clone();
-            async move { client.txn(reads).await }
-        })
-        .await?;
-    let revision = answer.header().map_or(0, etcd_client::ResponseHeader::revision);
-    let mut found = answer.op_responses().into_iter().map(|response| match response {
-        TxnOpResponse::Get(mut answer) => answer.take_kvs(),
-        _ => Vec::new(),
-    });
+    let reads = Txn::new(
+        Vec::new(),
+        vec![
+            Op::get(keys.leader()),
+            Op::get(keys.heir()),
+            Op::get(keys.tail()),
+            Op::get(keys.schema()),
+            Op::below(keys.members(), MEMBERS),
+            Op::below(keys.asks(), ASKED),
+        ],
+    );
+    let answer = remote.txn(reads).await?;
+    let revision = answer.revision();
+    let mut found = answer.found();
     let mut next = || found.next().unwrap_or_default();
     let (leader, heir, tail) = (next().pop(), next().pop(), next().pop());
     let schema = next().pop();
-    let schema = schema.map(|key| key.value_str().ok().and_then(|text| text.parse().ok()).unwrap_or(u32::MAX));
+    let schema =
+        schema.map(|key| std::str::from_utf8(&key.value).ok().and_then(|text| text.parse().ok()).unwrap_or(u32::MAX));
     // What is not understood is of another version, and no member and no command of ours.
-    let members = next().iter().filter_map(|key| serde_json::from_slice(key.value()).ok()).collect();
-    let asked = next().iter().filter_map(|key| serde_json::from_slice(key.value()).ok()).collect();
+    let members = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
+    let asked = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
     Ok(Look { leader, heir, tail, schema, members, asked, revision })
 }

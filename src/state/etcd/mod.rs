@@ -20,6 +20,7 @@ mod put_back;
 mod remote;
 mod requests;
 mod roll;
+mod wire;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -4,14 +4,13 @@
 //! leader writes to the cluster, then to its own copy, and acts only after both: so the newest of *all* copies has all
 //! that anybody acted on, and its epochs are granted once.
 
-use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
-
 use super::MemberCard;
 use super::journal::{BYTES, ROWS, lock};
 use super::keeper::Shared;
 use super::look::Look;
 use super::remote::Unreachable;
 use super::roll::{row_text, tail_seq, tail_text};
+use super::wire::{Compare, KeyValue, Op, Txn};
 use crate::state::SqliteJournal;
 use crate::state::chain::{Row, Tail};
 use kernel::model::VantageId;
@@ -32,28 +31,21 @@ pub async fn put_back(shared: &Shared, copy: &SqliteJournal, seen: &Look) -> Res
     if known == 0 || seen.revision < known {
         return Ok(None);
     }
-    let (first, mut revision) = (end.seq + 1, seen.tail.as_ref().map_or(0, KeyValue::mod_revision));
+    let (first, mut revision) = (end.seq + 1, seen.tail.as_ref().map_or(0, |tail| tail.mod_revision));
     while end.seq < own.seq {
         // What is in the archive already, or does not follow, is for a person.
         let Ok(Some((rows, next))) = copy.behind(&end, (ROWS, BYTES)) else { return Ok(None) };
         let keys = &shared.keys;
-        let holds = vec![
-            Compare::create_revision(keys.leader(), CompareOp::Equal, 0),
-            Compare::mod_revision(keys.tail(), CompareOp::Equal, revision),
-        ];
-        let record = |row: &Row| TxnOp::put(keys.record(u64::try_from(row.seq).unwrap_or(0)), row_text(row), None);
-        let mut writes: Vec<TxnOp> = rows.iter().map(record).collect();
-        writes.push(TxnOp::put(keys.tail(), tail_text(&next), None));
-        let transaction = Txn::new().when(holds).and_then(writes);
-        let sent = |mut client: etcd_client::Client| {
-            let transaction = transaction.clone();
-            async move { client.txn(transaction).await }
-        };
-        let answer = shared.remote.call(sent).await?;
-        if !answer.succeeded() {
+        let holds = vec![Compare::created(keys.leader(), 0), Compare::modified(keys.tail(), revision)];
+        let record = |row: &Row| Op::put(keys.record(u64::try_from(row.seq).unwrap_or(0)), row_text(row));
+        let mut writes: Vec<Op> = rows.iter().map(record).collect();
+        writes.push(Op::put(keys.tail(), tail_text(&next)));
+        let transaction = Txn::new(holds, writes);
+        let answer = shared.remote.txn(transaction).await?;
+        if !answer.succeeded {
             return Ok(None);
         }
-        revision = answer.header().map_or(0, etcd_client::ResponseHeader::revision);
+        revision = answer.revision();
         end = next;
     }
     Ok(Some((first, own.seq)))
@@ -62,8 +54,8 @@ pub async fn put_back(shared: &Shared, copy: &SqliteJournal, seen: &Look) -> Res
 /// Where the cluster's journal ends; `None` where the key does not say it.
 fn end_of(tail: Option<&KeyValue>) -> Option<Tail> {
     let Some(tail) = tail else { return Some(Tail::default()) };
-    let checksum = std::str::from_utf8(tail.value()).ok()?.split_once(' ')?.1.to_owned();
-    Some(Tail { seq: tail_seq(tail.value())?, checksum, ..Tail::default() })
+    let checksum = std::str::from_utf8(&tail.value).ok()?.split_once(' ')?.1.to_owned();
+    Some(Tail { seq: tail_seq(&tail.value)?, checksum, ..Tail::default() })
 }
 
 /// Has every member said how much it has, and none more than this one? Of several that have as much, the first by name.

@@ -1,16 +1,20 @@
 //! Calls to the cluster: each bounded in time, and made to another member of it where one does not answer.
 
-use std::future::Future;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
+use prost::Message;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
+use tonic::{Request, Status};
 
 use super::EtcdSettings;
+use super::wire::{LeaseRequest, Leased, LoggedIn, Login, Outcome, Txn};
+use crate::clients::failure::causes;
 use crate::config::shape::EtcdUser;
 
 /// Certificates for the cluster.
@@ -61,6 +65,33 @@ enum Link {
     Open(Box<Client>),
 }
 
+#[derive(Clone)]
+struct Client {
+    channel: Channel,
+    token: Option<AsciiMetadataValue>,
+}
+
+impl Client {
+    /// One message and its answer. A stream, such as that of renewals, is used for one of each too.
+    async fn call<A: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        message: impl Message + 'static,
+    ) -> Result<A, Status> {
+        let mut request = Request::new(message);
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        let mut grpc = tonic::client::Grpc::new(self.channel.clone()).max_decoding_message_size(LONGEST_ANSWER);
+        grpc.ready().await.map_err(|error| Status::unavailable(causes(&error)))?;
+        let path = tonic::codegen::http::uri::PathAndQuery::from_static(path);
+        Ok(grpc.unary(request, path, tonic_prost::ProstCodec::default()).await?.into_inner())
+    }
+}
+
+/// A page of the journal with large plans in it is longer than gRPC's usual 4 MiB.
+const LONGEST_ANSWER: usize = 128 << 20;
+
 /// How long a connection may take, with its login.
 const OPENING: Duration = Duration::from_secs(5);
 
@@ -81,18 +112,41 @@ impl Remote {
         }
     }
 
+    pub async fn txn(&self, transaction: Txn) -> Result<Outcome, Unreachable> {
+        self.call("/etcdserverpb.KV/Txn", transaction).await
+    }
+
+    /// The id of a new lease.
+    pub async fn grant(&self, seconds: i64) -> Result<i64, Unreachable> {
+        self.call("/etcdserverpb.Lease/LeaseGrant", LeaseRequest { number: seconds })
+            .await
+            .map(|lease: Leased| lease.id)
+    }
+
+    /// `false` where the lease is not there any more.
+    pub async fn keep(&self, id: i64) -> Result<bool, Unreachable> {
+        self.call("/etcdserverpb.Lease/LeaseKeepAlive", LeaseRequest { number: id })
+            .await
+            .map(|lease: Leased| lease.ttl > 0)
+    }
+
+    pub async fn revoke(&self, id: i64) -> Result<(), Unreachable> {
+        self.call("/etcdserverpb.Lease/LeaseRevoke", LeaseRequest { number: id }).await
+    }
+
     /// Makes a call, to each member of the cluster in turn until one answers. Only for what may be done twice.
     ///
     /// # Errors
     /// [`Unreachable`], with what the last one said: whether it was carried out is not known.
-    pub async fn call<T, F>(&self, call: impl Fn(Client) -> F) -> Result<T, Unreachable>
-    where
-        F: Future<Output = Result<T, etcd_client::Error>>,
-    {
+    async fn call<A: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        message: impl Message + Clone + 'static,
+    ) -> Result<A, Unreachable> {
         let mut last = Unreachable::Unknown("there is no endpoint".to_owned());
         for _ in 0..self.endpoints.len() {
             let place = self.current.load(Ordering::Relaxed) % self.endpoints.len();
-            match self.call_one(&self.endpoints[place], &call).await {
+            match self.call_one(&self.endpoints[place], path, message.clone()).await {
                 Ok(answer) => return Ok(answer),
                 Err(why) => {
                     last = why;
@@ -103,17 +157,19 @@ impl Remote {
         Err(last)
     }
 
-    async fn call_one<T, F>(&self, endpoint: &Endpoint, call: &impl Fn(Client) -> F) -> Result<T, Unreachable>
-    where
-        F: Future<Output = Result<T, etcd_client::Error>>,
-    {
+    async fn call_one<A: Message + Default + 'static>(
+        &self,
+        endpoint: &Endpoint,
+        path: &'static str,
+        message: impl Message + 'static,
+    ) -> Result<A, Unreachable> {
         let unreachable = |why: String| Unreachable::Unknown(format!("{}: {why}", endpoint.address));
         let late = |_| unreachable(format!("no answer within {:?}", self.patience));
         let client = match timeout(self.patience, self.connected(endpoint)).await.map_err(late)? {
             Ok(client) => client,
             Err(why) => return Err(unreachable(why)),
         };
-        match timeout(self.patience, call(client)).await {
+        match timeout(self.patience, client.call(path, message)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) if is_full(&error) => Err(Unreachable::Full(endpoint.address.clone())),
             Ok(Err(error)) => {
@@ -143,30 +199,41 @@ impl Remote {
     }
 
     fn open(&self, address: String) -> Result<JoinHandle<Result<Client, String>>, String> {
-        let mut options = ConnectOptions::new()
-            .with_connect_timeout(2 * self.patience)
-            .with_keep_alive(Duration::from_secs(5), self.patience);
-        if let Some(user) = &self.user {
-            // Another one since the last time is found.
-            let password = user.password.read().map_err(|error| format!("etcd.user.password: {error}"))?;
-            options = options.with_user(user.name.clone(), password);
-        }
+        let mut endpoint = Channel::from_shared(address)
+            .map_err(|error| error.to_string())?
+            .connect_timeout(2 * self.patience)
+            .http2_keep_alive_interval(Duration::from_secs(5))
+            .keep_alive_timeout(self.patience)
+            .keep_alive_while_idle(true);
         if let Some(tls) = &self.tls {
-            options = options.with_tls(tls.options().map_err(|error| error.to_string())?);
+            let options = tls.options().map_err(|error| format!("etcd.tls: {error}"))?;
+            endpoint = endpoint.tls_config(options).map_err(|error| format!("etcd.tls: {}", causes(&error)))?;
         }
-        Ok(tokio::spawn(async move {
-            match timeout(OPENING, Client::connect([address], Some(options))).await {
-                Ok(client) => client.map_err(|error| describe(&error)),
-                Err(_) => Err(format!("no connection within {OPENING:?}")),
+        // Another password since the last time is found.
+        let login = self
+            .user
+            .as_ref()
+            .map(|user| user.password.read().map(|password| Login { name: user.name.clone(), password }));
+        let login = login.transpose().map_err(|error| format!("etcd.user.password: {error}"))?;
+        let opening = async move {
+            let mut client = Client { channel: endpoint.connect().await.map_err(|error| causes(&error))?, token: None };
+            if let Some(login) = login {
+                let answer: LoggedIn =
+                    client.call("/etcdserverpb.Auth/Authenticate", login).await.map_err(|error| describe(&error))?;
+                client.token = answer.token.parse().ok();
             }
+            Ok(client)
+        };
+        Ok(tokio::spawn(async move {
+            timeout(OPENING, opening).await.unwrap_or_else(|_| Err(format!("no connection within {OPENING:?}")))
         }))
     }
 }
 
 impl EtcdTls {
     /// Reads the files.
-    fn options(&self) -> std::io::Result<TlsOptions> {
-        let mut options = TlsOptions::new();
+    fn options(&self) -> std::io::Result<ClientTlsConfig> {
+        let mut options = ClientTlsConfig::new();
         options = match &self.ca_file {
             Some(file) => options.ca_certificate(Certificate::from_pem(std::fs::read(file)?)),
             None => options.with_native_roots(),
@@ -180,14 +247,11 @@ impl EtcdTls {
 
 /// Told apart by its words alone: too many requests have the same code.
 /// <https://github.com/etcd-io/etcd/blob/release-3.5/api/v3rpc/rpctypes/error.go>
-fn is_full(error: &etcd_client::Error) -> bool {
-    matches!(error, etcd_client::Error::GRpcStatus(status) if status.message().contains("database space exceeded"))
+fn is_full(status: &Status) -> bool {
+    status.message().contains("database space exceeded")
 }
 
-/// One line, with the cause at its end. What etcd answers holds no password.
-fn describe(error: &etcd_client::Error) -> String {
-    match error {
-        etcd_client::Error::GRpcStatus(status) => format!("{}: {}", status.code(), status.message()),
-        other => crate::clients::failure::causes(other),
-    }
+/// One line. What etcd answers holds no password.
+fn describe(status: &Status) -> String {
+    format!("{}: {}", status.code(), status.message())
 }

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp};
-
 use super::keeper::Shared;
 use super::look::Look;
 use super::remote::Unreachable;
+use super::wire::{Compare, Op, Txn};
 use super::{Asked, MemberCard, Reply};
 use kernel::Refusal;
 use kernel::model::{Term, VantageId};
@@ -21,14 +20,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Was the condition met?
 async fn transact(shared: &Shared, transaction: Txn) -> Result<bool, Unreachable> {
-    let answer = shared
-        .remote
-        .call(|mut client| {
-            let transaction = transaction.clone();
-            async move { client.txn(transaction).await }
-        })
-        .await?;
-    Ok(answer.succeeded())
+    let answer = shared.remote.txn(transaction).await?;
+    Ok(answer.succeeded)
 }
 
 fn revision(term: Term) -> i64 {
@@ -38,29 +31,28 @@ fn revision(term: Term) -> i64 {
 /// Says that this member is there, as long as its lease is.
 pub async fn put_card(shared: &Shared, me: &MemberCard, lease: i64) -> Result<(), Unreachable> {
     let (key, card) = (shared.keys.member(me.name.as_str()), serde_json::to_vec(me).unwrap_or_default());
-    let put = TxnOp::put(key, card, Some(PutOptions::new().with_lease(lease)));
-    transact(shared, Txn::new().and_then(vec![put])).await.map(drop)
+    let put = Op::put_leased(key, card, lease);
+    transact(shared, Txn::new(Vec::new(), vec![put])).await.map(drop)
 }
 
 /// Takes the lead where nobody has it.
 pub async fn campaign(shared: &Shared, name: &VantageId, lease: i64) -> Result<(), Unreachable> {
-    let nobody = Compare::create_revision(shared.keys.leader(), CompareOp::Equal, 0);
-    let put = TxnOp::put(shared.keys.leader(), name.as_str(), Some(PutOptions::new().with_lease(lease)));
-    transact(shared, Txn::new().when(vec![nobody]).and_then(vec![put])).await.map(drop)
+    let nobody = Compare::created(shared.keys.leader(), 0);
+    let put = Op::put_leased(shared.keys.leader(), name.as_str(), lease);
+    transact(shared, Txn::new(vec![nobody], vec![put])).await.map(drop)
 }
 
 /// Gives the lead of this term back; `heir` shall have it.
 pub async fn resign(shared: &Shared, term: Term, heir: Option<&VantageId>) -> Result<(), Unreachable> {
-    let ours = Compare::create_revision(shared.keys.leader(), CompareOp::Equal, revision(term));
-    let mut changes = vec![TxnOp::delete(shared.keys.leader(), None)];
+    let ours = Compare::created(shared.keys.leader(), revision(term));
+    let mut changes = vec![Op::delete(shared.keys.leader())];
     if let Some(heir) = heir {
         // It goes by itself where the heir does not come.
         let ttl = i64::try_from(shared.ttl.as_secs()).unwrap_or(1).max(1);
-        let granted = shared.remote.call(|mut client| async move { client.lease_grant(ttl, None).await }).await?;
-        let options = PutOptions::new().with_lease(granted.id());
-        changes.push(TxnOp::put(shared.keys.heir(), heir.as_str(), Some(options)));
+        let granted = shared.remote.grant(ttl).await?;
+        changes.push(Op::put_leased(shared.keys.heir(), heir.as_str(), granted));
     }
-    transact(shared, Txn::new().when(vec![ours]).and_then(changes)).await.map(drop)
+    transact(shared, Txn::new(vec![ours], changes)).await.map(drop)
 }
 
 /// Raises the version of the journal to what every member that is there can read.
@@ -70,16 +62,16 @@ pub async fn raise_schema(shared: &Shared, term: Term, seen: &Look) -> Result<()
     if seen.schema.is_some_and(|known| known >= common) {
         return Ok(());
     }
-    let ours = Compare::create_revision(shared.keys.leader(), CompareOp::Equal, revision(term));
-    let put = TxnOp::put(shared.keys.schema(), common.to_string(), None);
-    transact(shared, Txn::new().when(vec![ours]).and_then(vec![put])).await.map(drop)
+    let ours = Compare::created(shared.keys.leader(), revision(term));
+    let put = Op::put(shared.keys.schema(), common.to_string());
+    transact(shared, Txn::new(vec![ours], vec![put])).await.map(drop)
 }
 
 /// Takes a command that was handed on: `false` where it is gone.
 pub async fn claim(shared: &Shared, id: &str) -> Result<bool, Unreachable> {
-    let there = Compare::version(shared.keys.ask(id), CompareOp::Greater, 0);
-    let delete = TxnOp::delete(shared.keys.ask(id), None);
-    transact(shared, Txn::new().when(vec![there]).and_then(vec![delete])).await
+    let there = Compare::exists(shared.keys.ask(id));
+    let delete = Op::delete(shared.keys.ask(id));
+    transact(shared, Txn::new(vec![there], vec![delete])).await
 }
 
 /// Says what became of a command that was handed on.
@@ -91,9 +83,9 @@ pub async fn answer(shared: &Shared, id: &str, reply: &Reply) {
 }
 
 async fn put_for_a_while(shared: &Shared, key: String, value: Vec<u8>) -> Result<(), Unreachable> {
-    let granted = shared.remote.call(|mut client| async move { client.lease_grant(KEPT, None).await }).await?;
-    let put = TxnOp::put(key, value, Some(PutOptions::new().with_lease(granted.id())));
-    transact(shared, Txn::new().and_then(vec![put])).await.map(drop)
+    let granted = shared.remote.grant(KEPT).await?;
+    let put = Op::put_leased(key, value, granted);
+    transact(shared, Txn::new(Vec::new(), vec![put])).await.map(drop)
 }
 
 /// Hands a command on to the leader, and waits for what becomes of it.
@@ -134,16 +126,10 @@ async fn ask(shared: &Shared, asked: &Asked) -> Result<Reply, Unreachable> {
     loop {
         tokio::time::sleep(PAUSE).await;
         let key = shared.keys.answer(&asked.id);
-        let found = shared
-            .remote
-            .call(|mut client| {
-                let key = key.clone();
-                async move { client.get(key, None).await }
-            })
-            .await;
+        let found = shared.remote.txn(Txn::new(Vec::new(), vec![Op::get(key)])).await;
         // It was put: from here on, what cannot be read is not known.
         let Ok(found) = found else { continue };
-        if let Some(reply) = found.kvs().first().and_then(|key| serde_json::from_slice(key.value()).ok()) {
+        if let Some(reply) = found.found().flatten().find_map(|key| serde_json::from_slice(&key.value).ok()) {
             return Ok(reply);
         }
     }

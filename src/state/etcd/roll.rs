@@ -1,11 +1,8 @@
 //! The journal as it lies in the cluster: a row for each record, in the same chain as in the embedded store.
 
-use std::sync::Arc;
-
-use etcd_client::{GetOptions, KeyValue, SortOrder, SortTarget};
-
 use super::keys::Keys;
 use super::remote::{Remote, Unreachable};
+use super::wire::{KeyValue, Op, Txn};
 use crate::state::chain::{Row, Tail, check};
 use kernel::model::Record;
 
@@ -64,18 +61,11 @@ fn row(seq: u64, value: &[u8]) -> Result<Row, String> {
 /// [`RollError`]; then nothing was taken.
 pub async fn next_page(remote: &Remote, keys: &Keys, tail: &Tail) -> Result<(Vec<Record>, Tail), RollError> {
     let (from, end) = (keys.record(tail.seq + 1), keys.records_end());
-    let options = GetOptions::new().with_range(end).with_limit(PAGE).with_sort(SortTarget::Key, SortOrder::Ascend);
-    let arguments = Arc::new((from, options));
-    let answer = remote
-        .call(|mut client| {
-            let arguments = Arc::clone(&arguments);
-            async move { client.get(arguments.0.clone(), Some(arguments.1.clone())).await }
-        })
-        .await?;
-    let mut records = Vec::with_capacity(answer.kvs().len());
+    let answer = remote.txn(Txn::new(Vec::new(), vec![Op::between(from, end, PAGE)])).await?;
+    let mut records = Vec::new();
     let mut tail = tail.clone();
-    for found in answer.kvs() {
-        let (record, next) = take(keys, &tail, found)?;
+    for found in answer.found().flatten() {
+        let (record, next) = take(keys, &tail, &found)?;
         records.push(record);
         tail = next;
     }
@@ -85,10 +75,10 @@ pub async fn next_page(remote: &Remote, keys: &Keys, tail: &Tail) -> Result<(Vec
 fn take(keys: &Keys, tail: &Tail, found: &KeyValue) -> Result<(Record, Tail), RollError> {
     let seq = tail.seq + 1;
     let diverged = |reason: String| RollError::Diverged { seq, reason };
-    if found.key() != keys.record(seq).as_bytes() {
-        let key = String::from_utf8_lossy(found.key()).into_owned();
+    if found.key != keys.record(seq).as_bytes() {
+        let key = String::from_utf8_lossy(&found.key).into_owned();
         return Err(diverged(format!("it is missing: {key} comes next")));
     }
-    let row = row(seq, found.value()).map_err(diverged)?;
+    let row = row(seq, &found.value).map_err(diverged)?;
     check(tail, &row).map_err(|(seq, reason)| RollError::Diverged { seq, reason })
 }
