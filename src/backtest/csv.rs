@@ -69,9 +69,14 @@ impl<R: BufRead> Reader<R> {
             split(&line, separator, &mut fields).map_err(|(column, what)| reader.wrong(column, what))?;
         }
         let known: Vec<&str> = needed.iter().chain(optional).copied().collect();
+        if !fields.iter().any(|field| known.iter().any(|name| field.text.trim().eq_ignore_ascii_case(name))) {
+            let what =
+                format!("this line names no column: remove what stands above the headings, {}", needed.join(","));
+            return Err(reader.wrong(1, &what));
+        }
         let mut places = vec![None; known.len()];
         for (place, field) in fields.iter().enumerate() {
-            let heading = field.text.trim().to_ascii_lowercase();
+            let heading = field.text.trim().to_ascii_lowercase().replace([' ', '-'], "_");
             if heading.is_empty() {
                 continue;
             }
@@ -117,13 +122,20 @@ impl<R: BufRead> Reader<R> {
             if read == 0 {
                 return Ok(false);
             }
+            if self.line == 1 && matches!(self.buffer[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..]) {
+                return Err(self.wrong(1, "this file is UTF-16: save it as \"CSV UTF-8\""));
+            }
+            if self.line == 1 && self.buffer.trim_ascii_end().contains(&b'\r') {
+                return Err(self.wrong(1, "its lines end with CR alone (\"CSV Macintosh\"): save it as \"CSV UTF-8\""));
+            }
             if read > LONGEST_LINE {
                 return Err(self.wrong(1, &format!("this line is longer than {LONGEST_LINE} bytes")));
             }
             let text = std::str::from_utf8(&self.buffer).map_err(|_| self.wrong(1, "this line is not UTF-8"))?;
             let text = if self.line == 1 { text.trim_start_matches('\u{feff}') } else { text };
             let text = text.trim_end_matches(['\n', '\r']);
-            if text.trim().is_empty() {
+            // A spreadsheet writes an empty row as its separators.
+            if text.chars().all(|c| c.is_whitespace() || matches!(c, ',' | ';')) {
                 continue;
             }
             split(text, self.separator, fields).map_err(|(column, what)| self.wrong(column, what))?;
@@ -314,6 +326,10 @@ mod tests {
         assert_eq!(wrong("from,note\n"), "x.csv:1:1: the column `to` is missing; the first line has to name from,to");
         assert_eq!(wrong("from,to,from\n"), "x.csv:1:9: the column `from` is there twice");
         assert_eq!(wrong("from,to\n1,2\n1\n"), "x.csv:3:1: there are 1 fields, and the first line has 2");
+        assert!(wrong("Outages of July\nfrom,to\n").contains("remove what stands above the headings"));
+        assert!(wrong("from,to\r1,2\r").contains("CR alone"));
+        assert!(wrong("f\0r\0").contains("UTF-16"));
+        assert!(wrong("from,to\n,,,\n1\n").starts_with("x.csv:3:"), "an empty row is none");
         assert!(wrong("").contains("this is empty"));
         assert!(wrong(&format!("from,to\n{}\n", "x".repeat(70_000))).contains("x.csv:2:1: this line is longer"));
     }

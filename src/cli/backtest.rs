@@ -19,10 +19,8 @@ use crate::backtest::{Wrong, labels, moment, page, source_csv, source_own, sourc
 use crate::clients::prometheus_range::Server;
 use crate::clients::{Clients, Failure as ClientFailure};
 use crate::config::{LoadOptions, Loaded};
+use crate::settings::text_file;
 use crate::state::{history_path, read_history};
-
-/// A token is shorter than that.
-const LONGEST_TOKEN: u64 = 64 * 1024;
 
 impl From<Wrong> for Failure {
     fn from(wrong: Wrong) -> Self {
@@ -146,10 +144,7 @@ fn own(
 fn token(path: Option<&Path>) -> Result<Option<String>, Failure> {
     let Some(path) = path else { return Ok(None) };
     let unread = |what: String| Failure::usage(format!("--token-file {}: {what}", path.display()));
-    let file = std::fs::File::open(path).map_err(|error| unread(error.to_string()))?;
-    let mut text = String::new();
-    std::io::Read::read_to_string(&mut std::io::Read::take(file, LONGEST_TOKEN), &mut text)
-        .map_err(|error| unread(error.to_string()))?;
+    let text = text_file::read(path).map_err(|error| unread(error.to_string()))?;
     match text.trim() {
         "" => Err(unread("there is nothing in it".into())),
         token if token.chars().all(|c| c.is_ascii_graphic()) => Ok(Some(token.to_owned())),

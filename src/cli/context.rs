@@ -1,6 +1,6 @@
 //! What the verbs that talk to the daemon share.
 
-use std::io::{IsTerminal, Read, Write};
+use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use super::args::{DEFAULT_CONFIG, Global};
@@ -8,13 +8,11 @@ use super::exit::{Exit, Failure};
 use super::render::Style;
 use crate::config::{self, LoadOptions};
 use crate::control::Client;
+use crate::settings::text_file;
 use kernel::model::WallTime;
 
 /// Where the socket is when nobody says anything.
 const DEFAULT_SOCKET: &str = "/run/failoverd/failoverd.sock";
-
-/// A configuration that is longer is none.
-const LONGEST_CONFIG: u64 = 4 * 1024 * 1024;
 
 /// What the verbs that talk to the daemon share.
 pub struct Context {
@@ -82,8 +80,7 @@ fn configured_socket(config: &Path) -> Option<PathBuf> {
 }
 
 fn socket_in(file: &Path) -> Option<PathBuf> {
-    let mut text = String::new();
-    std::fs::File::open(file).ok()?.take(LONGEST_CONFIG).read_to_string(&mut text).ok()?;
+    let text = text_file::read(file).ok()?;
     let (table, _faults) = toml::de::DeTable::parse_recoverable(&text);
     Some(table.get_ref().get("daemon")?.get_ref().get("socket")?.get_ref().as_str()?.into())
 }

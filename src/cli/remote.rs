@@ -5,6 +5,7 @@ use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use super::exit::Failure;
 use crate::clients::http::is_private;
 use crate::control::Client;
+use crate::settings::text_file;
 
 /// A client for the daemon at this URL.
 pub(super) fn client(url: &str) -> Result<Client, Failure> {
@@ -44,6 +45,6 @@ pub(super) fn client(url: &str) -> Result<Client, Failure> {
 fn file<T>(variable: &str, parse: fn(&[u8]) -> reqwest::Result<T>) -> Result<Option<T>, Failure> {
     let Some(path) = std::env::var_os(variable).filter(|path| !path.is_empty()) else { return Ok(None) };
     let wrong = |why: String| Failure::usage(format!("{variable}: {}: {why}", path.display()));
-    let pem = std::fs::read(&path).map_err(|error| wrong(error.to_string()))?;
-    parse(&pem).map(Some).map_err(|error| wrong(crate::clients::failure::causes(&error)))
+    let pem = text_file::read(&path).map_err(|error| wrong(error.to_string()))?;
+    parse(pem.as_bytes()).map(Some).map_err(|error| wrong(crate::clients::failure::causes(&error)))
 }

@@ -8,6 +8,7 @@ use reqwest::redirect::Policy;
 use super::CONNECT_TIMEOUT;
 use super::failure::{Failure, causes};
 use super::proxy::PROXIES;
+use crate::settings::text_file;
 
 /// The longest body that is read, in bytes; the rest is not looked at.
 pub const BODY_BYTES: usize = 64 * 1024;
@@ -50,7 +51,7 @@ pub(super) fn client(ca_file: Option<&Path>) -> Result<reqwest::Client, Failure>
         .connect_timeout(CONNECT_TIMEOUT);
     if let Some(path) = ca_file {
         let failed = |reason: String| Failure::refused(format!("ca_file {}: {reason}", path.display()));
-        let pem = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+        let pem = text_file::read(path).map(String::into_bytes).map_err(|error| failed(error.to_string()))?;
         let certificates = reqwest::Certificate::from_pem_bundle(&pem).map_err(|error| failed(causes(&error)))?;
         if certificates.is_empty() {
             return Err(failed("no certificate in it".into()));

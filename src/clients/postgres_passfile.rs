@@ -1,6 +1,7 @@
 //! The password file of PostgreSQL's own programs: `~/.pgpass`, or what `PGPASSFILE` or `passfile` names.
 //! <https://www.postgresql.org/docs/current/libpq-pgpass.html>
 
+use crate::settings::text_file;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -27,7 +28,7 @@ pub(super) fn password(named: Option<&str>, login: Login<'_>) -> Option<String> 
 fn read(file: &Path) -> Option<String> {
     let about = std::fs::metadata(file).ok()?;
     let is_private = about.is_file() && about.mode() & 0o077 == 0 && about.len() <= MOST_BYTES;
-    is_private.then(|| std::fs::read_to_string(file).ok()).flatten()
+    is_private.then(|| text_file::read(file).ok()).flatten()
 }
 
 /// The first line that fits decides.

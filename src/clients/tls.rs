@@ -14,6 +14,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme};
 
 use super::Failure;
+use crate::settings::text_file;
 
 /// How the server's certificate is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +95,9 @@ impl Trust {
 fn read_file(path: &Path) -> Result<RootCertStore, TlsError> {
     let error = |reason: String| TlsError { field: "ca_file", reason: format!("{}: {reason}", path.display()) };
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(path).map_err(|e| error(e.to_string()))? {
+    for certificate in
+        CertificateDer::pem_slice_iter(text_file::read(path).map_err(|e| error(e.to_string()))?.as_bytes())
+    {
         let certificate = certificate.map_err(|e| error(e.to_string()))?;
         roots.add(certificate).map_err(|e| error(e.to_string()))?;
     }
@@ -137,9 +140,12 @@ pub fn server(
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let error =
         |field, path: &Path, reason: String| TlsError { field, reason: format!("{}: {reason}", path.display()) };
-    let chain = CertificateDer::pem_file_iter(certificate_file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let read = |field, path| text_file::read(path).map_err(|e| error(field, path, e.to_string()));
+    let chain: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(read("certificate_file", certificate_file)?.as_bytes()).collect();
     let chain = chain.map_err(|e| error("certificate_file", certificate_file, e.to_string()))?;
-    let key = PrivateKeyDer::from_pem_file(key_file).map_err(|e| error("key_file", key_file, e.to_string()))?;
+    let key = PrivateKeyDer::from_pem_slice(read("key_file", key_file)?.as_bytes())
+        .map_err(|e| error("key_file", key_file, e.to_string()))?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let clients = match client_ca_file {
         None => WebPkiClientVerifier::no_client_auth(),

@@ -12,6 +12,7 @@ use crate::settings::fault::{Fault, Faults, Level};
 use crate::settings::layers::{EMBEDDED, Layers, PREFIX, Variable};
 use crate::settings::path::Path;
 use crate::settings::report::{Report, file_fault, text_faults};
+use crate::settings::text_file;
 use crate::settings::{layers, suggest, trust};
 use kernel::model::{ProbeName, ProbeSettings, Settings};
 
@@ -184,7 +185,7 @@ fn read_file(layers: &mut Layers, file: &FilePath, options: &LoadOptions, found:
     if options.inspect {
         found.0.extend(trust::of_the_configuration(file, options.user));
     }
-    match std::fs::read_to_string(file) {
+    match text_file::read(file) {
         Ok(text) => take_text(layers, Some(file), &text, found),
         Err(error) => found.0.push(unreadable(file, &error)),
     }

@@ -27,6 +27,7 @@ use crate::ports::{AnyNotifier, Notifier};
 use crate::settings::common::{file_is_there, not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
+use crate::settings::text_file;
 use crate::settings::{SecretText, secrets};
 use kernel::model::{Audience, Importance, Notice, NoticeKind};
 
@@ -225,7 +226,9 @@ impl Email {
         let mut builder = TlsParameters::builder(self.params.host.clone());
         if let Some(file) = &self.params.ca_file {
             let shown = file.display();
-            let pem = std::fs::read(file).map_err(|error| format!("email: ca_file {shown}: {error}"))?;
+            let pem = text_file::read(file)
+                .map(String::into_bytes)
+                .map_err(|error| format!("email: ca_file {shown}: {error}"))?;
             let certificate = Certificate::from_pem(&pem)
                 .map_err(|_| format!("email: ca_file {shown}: holds no certificate in PEM"))?;
             builder = builder.certificate_store(CertificateStore::None).add_root_certificate(certificate);

@@ -287,11 +287,12 @@ async fn own_certificates(subject: &Subject) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (setting, path) in &subject.certificates {
         let name = format!("certificate of {setting} ({})", path.display());
-        let finding = match tokio::fs::read(path).await.map(|pem| CertificateDer::from_pem_slice(&pem)) {
-            Ok(Ok(certificate)) => lasts(name, &certificate, limits(subject).certificate_left),
-            Ok(Err(_)) => Finding::not_ready(name, Aspect::Exists, "it holds no certificate in PEM"),
-            Err(error) => Finding::not_ready(name, Aspect::Exists, error.to_string()),
-        };
+        let finding =
+            match crate::settings::text_file::read(path).map(|pem| CertificateDer::from_pem_slice(pem.as_bytes())) {
+                Ok(Ok(certificate)) => lasts(name, &certificate, limits(subject).certificate_left),
+                Ok(Err(_)) => Finding::not_ready(name, Aspect::Exists, "it holds no certificate in PEM"),
+                Err(error) => Finding::not_ready(name, Aspect::Exists, error.to_string()),
+            };
         findings.push(finding);
     }
     findings

@@ -16,6 +16,7 @@ pub mod secret;
 pub mod secrets;
 pub mod server_name;
 pub mod suggest;
+pub mod text_file;
 pub mod trust;
 
 pub use cluster::KubernetesCluster;

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
 use crate::outside::secrets;
+use crate::settings::text_file;
 
 /// Where a secret is. Exactly one of the fields is set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -56,7 +57,7 @@ impl Secret {
         // As people save them: editors put a mark before the text, and a line break behind it.
         let bare = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']).to_owned();
         let from_file = |path: PathBuf| {
-            std::fs::read_to_string(&path)
+            text_file::read(&path)
                 .map(bare)
                 .map_err(|error| SecretError::File { path: path.display().to_string(), reason: error.to_string() })
         };

@@ -10,6 +10,7 @@ use url::Url;
 use super::path::Path;
 use super::report::Report;
 use super::secret::Secret;
+use crate::settings::text_file;
 
 /// The longest address, in bytes.
 const LONGEST: u64 = 64 * 1024;
@@ -78,7 +79,7 @@ pub fn url_in(file: &FilePath) -> Result<String, String> {
     if std::fs::metadata(file).map_err(refused)?.len() > LONGEST {
         return Err(format!("{} is too long for an address", file.display()));
     }
-    let text = std::fs::read_to_string(file).map_err(refused)?;
+    let text = text_file::read(file).map_err(refused)?;
     Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
 }
 

@@ -14,6 +14,7 @@ use rustls::{RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use crate::config::shape::VantageTls;
+use crate::settings::text_file;
 use kernel::model::{FailureDomain, VantageId};
 
 /// Why a vantage has no identity. Never holds a key.
@@ -91,7 +92,9 @@ impl Identity {
     /// [`IdentityError`], which names the file and says what to do.
     pub fn load(files: &VantageTls) -> Result<Self, IdentityError> {
         let read = |field: &'static str, path: &Path| {
-            std::fs::read(path).map_err(|error| IdentityError::new(field, format!("{}: {error}", path.display())))
+            text_file::read(path)
+                .map(String::into_bytes)
+                .map_err(|error| IdentityError::new(field, format!("{}: {error}", path.display())))
         };
         let ca_pem = read("ca_file", &files.ca_file)?;
         let chain_pem = read("certificate_file", &files.certificate_file)?;

@@ -1,11 +1,11 @@
 //! Rendered manifests, read from a file or a folder.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
 use crate::clients::Failure;
+use crate::settings::text_file;
 
 /// The most objects: each look asks twice for each of them, within ten seconds and the rate limit.
 const MOST_OBJECTS: usize = 80;
@@ -124,10 +124,8 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Failure> {
 }
 
 fn read(file: &Path, left: &mut u64) -> Result<String, Failure> {
-    let mut text = String::new();
-    std::fs::File::open(file)
-        .and_then(|open| open.take(*left + 1).read_to_string(&mut text))
-        .map_err(|error| Failure::refused(format!("cannot read {}: {error}", file.display())))?;
+    let text =
+        text_file::read(file).map_err(|error| Failure::refused(format!("cannot read {}: {error}", file.display())))?;
     let read = u64::try_from(text.len()).unwrap_or(u64::MAX);
     *left = left
         .checked_sub(read)

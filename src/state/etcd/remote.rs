@@ -16,6 +16,7 @@ use super::EtcdSettings;
 use super::wire::{LeaseRequest, Leased, LoggedIn, Login, Outcome, Txn};
 use crate::clients::failure::causes;
 use crate::config::shape::EtcdUser;
+use crate::settings::text_file;
 
 /// Certificates for the cluster.
 #[derive(Clone, Debug)]
@@ -235,11 +236,11 @@ impl EtcdTls {
     fn options(&self) -> std::io::Result<ClientTlsConfig> {
         let mut options = ClientTlsConfig::new();
         options = match &self.ca_file {
-            Some(file) => options.ca_certificate(Certificate::from_pem(std::fs::read(file)?)),
+            Some(file) => options.ca_certificate(Certificate::from_pem(text_file::read(file)?)),
             None => options.with_native_roots(),
         };
         if let Some((certificate, key)) = &self.identity {
-            options = options.identity(Identity::from_pem(std::fs::read(certificate)?, std::fs::read(key)?));
+            options = options.identity(Identity::from_pem(text_file::read(certificate)?, text_file::read(key)?));
         }
         Ok(options)
     }
