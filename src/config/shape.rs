@@ -232,6 +232,9 @@ pub struct Daemon {
     pub manual_scenario: Option<String>,
     /// How long the daemon waits for a running step before it exits after SIGTERM. The next start continues the run.
     pub shutdown_grace: HumanDuration,
+    /// Reload without a signal when the file or `conf.d` has changed, as a mounted ConfigMap does (default false).
+    #[serde(default)]
+    pub reload_on_change: bool,
 }
 
 /// Defaults for probes and steps.

@@ -32,7 +32,7 @@ use crate::readiness::Subject;
 use crate::state::etcd::StoreEvent;
 use crate::vantage::ask;
 use kernel::model::access::Role;
-use kernel::model::{Notice, Record, WallTime};
+use kernel::model::{Importance, Notice, NoticeKind, Record, WallTime};
 use kernel::report::view::StatusView;
 use kernel::{Answer, Brain, Command, Effect, Event, Refusal};
 
@@ -132,6 +132,7 @@ impl Loop {
         let mut beat = tokio::time::interval(BEAT.min(self.systemd.watchdog_interval().unwrap_or(BEAT)));
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            inputs.signals.watch(&self.reloader.options.file, self.reloader.on_change);
             let gathered = self.brain.is_pending().then_some(self.gathers_until);
             // What becomes due while much is thought about is thought about together.
             let due = self.brain.next_wake().map(|at| self.clock.instant(at).max(self.gathers_until));
@@ -388,16 +389,26 @@ impl Loop {
         let taken = self.reloader.load().await.and_then(|loaded| {
             // A disk that was full, or a template that failed, leaves an empty file that is good by itself.
             let forgets = loaded.settings.scenarios.is_empty() && !self.brain.settings().scenarios.is_empty();
+            let new = super::edits::InForce::of(&loaded);
+            let in_outage = self.brain.ledger().open_incidents().next().is_some();
+            if let Some(file) = self.reloader.in_force.cut_off(&new).filter(|_| in_outage && !forgets) {
+                let fix = "if it is meant, add a comment at its end";
+                return Err(format!("{} looks cut off, and an incident is open; {fix}", file.display()));
+            }
             match forgets {
                 true => {
                     Err("it has no scenario any more: nothing would be watched for; restart failoverd if it is meant"
                         .into())
                 }
-                false => Ok(loaded),
+                false => Ok((loaded, new)),
             }
         });
         match taken {
-            Ok(loaded) => {
+            Ok((loaded, new)) => {
+                let changes = self.reloader.in_force.changes(&new);
+                self.reloader.in_force = new;
+                self.reloader.on_change = loaded.file.daemon.reload_on_change;
+                self.reloader.refused = None;
                 let vantages_taken = self.reload_vantages(&loaded);
                 self.metrics.config_reload(vantages_taken);
                 self.readiness.replace(Subject::of(&loaded));
@@ -410,15 +421,29 @@ impl Loop {
                 loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
                 self.warm();
                 let but = if vantages_taken { "" } else { ", but for the certificates, of which the former ones hold" };
-                tracing::info!(hash = %loaded.hash, "configuration reloaded{but}; what is running keeps its plan");
+                tracing::info!(hash = %loaded.hash, "configuration reloaded{but}; what is running keeps its plan: {changes}");
             }
             Err(error) => {
                 self.metrics.config_reload(false);
                 tracing::error!("the configuration was not reloaded, the old one holds:\n{error}");
+                self.page_refusal(error)?;
             }
         }
         self.systemd.ready(&self.summary());
         Ok(())
+    }
+
+    /// Whoever changed the file may believe that it holds, and the next start will read it. Once for each reason, which stays
+    /// in the log: it quotes the file.
+    fn page_refusal(&mut self, why: String) -> Result<(), JournalError> {
+        if self.reloader.refused.replace(why) == self.reloader.refused {
+            return Ok(());
+        }
+        let name = &self.brain.settings().name;
+        let subject = format!(
+            "{name} refused its new configuration and keeps the old one. Correct it before the next restart: the log says why"
+        );
+        self.tell_people(Notice::of_daemon(self.clock.now().wall, NoticeKind::Daemon, Importance::Page, subject))
     }
 
     /// Readies what a run will need.

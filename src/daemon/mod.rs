@@ -11,6 +11,7 @@ mod clock;
 mod console;
 mod counts;
 mod digest;
+mod edits;
 mod executor;
 mod handle;
 mod history;

@@ -35,6 +35,11 @@ pub(super) struct Reloader {
     pub(super) counts: Counts,
     /// Who gets into the console; a reload changes it.
     pub(super) console: Option<tokio::sync::watch::Sender<Arc<crate::console::Access>>>,
+    pub(super) in_force: super::edits::InForce,
+    /// `daemon.reload_on_change`.
+    pub(super) on_change: bool,
+    /// The refusal that people were paged for.
+    pub(super) refused: Option<String>,
     /// What only a restart can change.
     pub(super) fixed: Fixed,
 }

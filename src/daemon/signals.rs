@@ -18,6 +18,8 @@ pub(super) struct Signals {
     user2: Signal,
     terminate: Signal,
     interrupt: Signal,
+    /// With `daemon.reload_on_change`, an edit is as good as SIGHUP.
+    edits: Option<tokio::sync::mpsc::Receiver<()>>,
 }
 
 impl Signals {
@@ -28,16 +30,25 @@ impl Signals {
             user2: signal(SignalKind::user_defined2())?,
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
+            edits: None,
         })
     }
 
     pub(super) async fn next(&mut self) -> SignalAction {
         tokio::select! {
+            Some(()) = async { self.edits.as_mut()?.recv().await } => SignalAction::Reload,
             _ = self.hangup.recv() => SignalAction::Reload,
             _ = self.user1.recv() => SignalAction::Failover,
             _ = self.user2.recv() => SignalAction::TogglePause,
             _ = self.terminate.recv() => SignalAction::End,
             _ = self.interrupt.recv() => SignalAction::End,
+        }
+    }
+
+    /// Begins or ends to watch the configuration.
+    pub(super) fn watch(&mut self, file: &std::path::Path, wanted: bool) {
+        if wanted != self.edits.is_some() {
+            self.edits = wanted.then(|| super::edits::watch(file.to_owned()));
         }
     }
 }

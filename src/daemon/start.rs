@@ -179,6 +179,9 @@ async fn live(loaded: Loaded, options: RunOptions) -> Result<(), StartError> {
             }
         };
     tracing::info!(version = env!("CARGO_PKG_VERSION"), hash = %loaded.hash, "{}", the_loop.summary());
+    if loaded.settings.probes.is_empty() {
+        tracing::warn!("nothing is watched: the configuration has no probe; `failoverd init` writes one");
+    }
     the_loop.systemd.ready(&the_loop.summary());
     the_loop.warm();
     // What the adapters were built from is of no use to them any more, and with thousands of probes it is large.
@@ -295,6 +298,9 @@ async fn set_up(
         switches,
         builder,
         fixed: Fixed::of(file),
+        in_force: super::edits::InForce::of(loaded),
+        on_change: file.daemon.reload_on_change,
+        refused: None,
         counts: Counts::start(file.counts.clone(), stop),
         console: None,
     };

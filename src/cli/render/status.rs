@@ -122,6 +122,9 @@ fn summary(view: &StatusView, now: WallTime, style: &Style, most: usize) -> Stri
 
 fn warnings(view: &StatusView, now: WallTime) -> Vec<String> {
     let mut all = Vec::new();
+    if view.probes.is_empty() {
+        all.push("NOTHING IS WATCHED: the configuration has no probe. `failoverd init` writes one.".to_owned());
+    }
     if let Some(what) = &view.in_doubt {
         all.push(format!("IN DOUBT: {what}. Nothing new is started."));
     }

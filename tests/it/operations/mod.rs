@@ -8,6 +8,7 @@ mod canaries;
 mod declared;
 mod disk;
 mod drills;
+mod edits;
 mod execute;
 mod files;
 mod health_switch;
