@@ -20,6 +20,7 @@
 //! | [`probing`] | when targets are looked at, and whose fault a failure is |
 //! | [`services`] | one folder for each outside service: its parameters, actions and probes |
 //! | [`notify`] | routes to people |
+//! | [`discovery`] | what is there already, for a first configuration |
 //! | [`config`] | from text to checked settings |
 //! | [`state`] | the journal on disk, or in etcd |
 //! | [`rights`] | what a configuration has to be permitted |
@@ -41,6 +42,7 @@ pub mod config;
 pub mod console;
 pub mod control;
 pub mod daemon;
+pub mod discovery;
 #[doc(hidden)]
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

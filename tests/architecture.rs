@@ -12,7 +12,7 @@ use regex::Regex;
 const LONGEST: usize = 600;
 
 /// The folders in which a client of somebody else's protocol may be named.
-const ADAPTERS: [&str; 4] = ["clients", "probing", "services", "notify"];
+const ADAPTERS: [&str; 5] = ["discovery", "clients", "probing", "services", "notify"];
 
 /// What makes a decision depend on anything but its events: pattern, and what it would bring in.
 const BANNED_IN_KERNEL: [(&str, &str); 8] = [
@@ -137,7 +137,7 @@ fn complain(what: &str, found: &[String]) {
 
 #[test]
 fn each_folder_imports_only_what_stands_above_it() {
-    for (package, folders) in [(daemon(), 18), (kernel(), 10)] {
+    for (package, folders) in [(daemon(), 19), (kernel(), 10)] {
         assert_eq!(package.order().len(), folders, "the table of {}/lib.rs: {:?}", package.root, package.order());
         complain("imports that make a circle of folders", &package.upward(imported));
     }

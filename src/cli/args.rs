@@ -63,6 +63,8 @@ pub struct Global {
 /// What to do.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Verb {
+    /// Write a first configuration, from your answers or from what is there
+    Init(super::init::InitArgs),
     /// Run the daemon
     Run {
         /// Run in alert-only mode, whatever the configuration says: alert, but never run a plan
@@ -88,6 +90,9 @@ pub enum Verb {
         /// Skip the files and environment variables that the configuration names, if they are on another machine
         #[arg(long)]
         no_inspect: bool,
+        /// Say in sentences what would happen in each outage
+        #[arg(long)]
+        explain: bool,
     },
     /// Print the JSON Schema of the configuration
     Schema,

@@ -45,12 +45,14 @@ fn tell(global: &Global, faults: &Faults) -> Result<(), Failure> {
 ///
 /// # Errors
 /// [`Failure`]; exit code 2 where the configuration has errors.
-pub fn check(global: &Global, inspect: bool) -> Result<(), Failure> {
+pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failure> {
     let loaded = load_or_tell(global, &load_options(global, inspect))?;
     let strangers = if inspect { unknown_names(&loaded) } else { Vec::new() };
     let settings = &loaded.settings;
     let budgets = recovery_budgets(settings);
     let (objectives, regions) = (objectives(settings, &budgets), region_outlooks(settings, &budgets));
+    let routes: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
+    let stories = if explain { super::render::story::stories(settings, &objectives, &routes) } else { Vec::new() };
     if global.json {
         return print_json(&json!({
             "ok": true,
@@ -60,6 +62,7 @@ pub fn check(global: &Global, inspect: bool) -> Result<(), Failure> {
             "unknown_names": strangers,
             "scenarios": objectives,
             "regions": regions,
+            "explanations": stories,
         }));
     }
     let style = Style::detect();
@@ -74,6 +77,7 @@ pub fn check(global: &Global, inspect: bool) -> Result<(), Failure> {
     text.push_str(&summary(&loaded, &style));
     text.push_str(&render_objectives(&objectives, &style));
     text.push_str(&render_regions(&regions, &style));
+    text.extend(stories.iter().map(|story| style.wrap(&format!("\n{story}\n"))));
     print(&text)
 }
 

@@ -18,6 +18,7 @@ pub mod context;
 pub mod drill;
 pub mod dryrun;
 pub mod exit;
+pub mod init;
 mod manual;
 mod members;
 mod pages;
@@ -55,7 +56,8 @@ pub async fn dispatch(global: &Global, verb: &Verb) -> Result<(), Failure> {
         }
         Verb::Certs(verb) => certs::certs(verb, global.json),
         Verb::Audit(verb) => audit::audit(global, verb),
-        Verb::Check { no_inspect } => check::check(global, !no_inspect),
+        Verb::Init(args) => init::init(global, args).await,
+        Verb::Check { no_inspect, explain } => check::check(global, !no_inspect, *explain),
         Verb::Schema => print_json(&crate::config::schema()),
         Verb::Actions { permissions: true, .. } => actions::permissions(global.json),
         Verb::Actions { name, .. } => actions::actions(global.json, name.as_deref()),
@@ -117,6 +119,7 @@ async fn talk(context: &Context, verb: &Verb) -> Result<(), Failure> {
         Verb::Mode { mode } => give(Command::Mode { mode: mode.mode() }).await,
         Verb::Run { .. }
         | Verb::Witness { .. }
+        | Verb::Init(_)
         | Verb::Certs(_)
         | Verb::Audit(_)
         | Verb::Check { .. }

@@ -31,6 +31,9 @@ pub struct IamArgs {
     /// Print only this policy, in the form that IAM accepts [default: the only one]
     #[arg(long, value_name = "NAME", require_equals = true, conflicts_with = "json")]
     pub document: Option<Option<String>>,
+    /// Print a CloudFormation template with the roles, topics and health checks
+    #[arg(long, conflicts_with = "document")]
+    pub cloudformation: bool,
 }
 
 /// `failoverd rbac`.
@@ -83,7 +86,7 @@ fn rights(
     file: Option<&PathBuf>,
     account: Option<&String>,
     role: Option<&String>,
-) -> Result<Rights, Failure> {
+) -> Result<(Rights, crate::config::shape::File), Failure> {
     let mut global = global.clone();
     if let Some(file) = file {
         global.config = Some(file.clone());
@@ -91,7 +94,7 @@ fn rights(
     // Rights are planned on another machine than the daemon's, too.
     let loaded = load_or_tell(&global, &load_options(&global, false))?;
     let given = Given { account: account.cloned(), role: role.cloned(), manifests: &manifests_of };
-    Ok(Rights::of(&loaded, &given))
+    Ok((Rights::of(&loaded, &given), loaded.file))
 }
 
 /// `failoverd iam`.
@@ -99,7 +102,10 @@ fn rights(
 /// # Errors
 /// [`Failure`]: the configuration has errors, or there is no such policy.
 pub fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
-    let rights = rights(global, args.file.as_ref(), args.account.as_ref(), args.role.as_ref())?;
+    let (rights, file) = rights(global, args.file.as_ref(), args.account.as_ref(), args.role.as_ref())?;
+    if args.cloudformation {
+        return print_json(&crate::rights::cloudformation::template(&rights, &file));
+    }
     let policies = policies(&rights);
     if global.json {
         return print_json(&json!({ "account": rights.account, "policies": policies, "notes": all_notes(&rights) }));
@@ -117,7 +123,7 @@ pub fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
 /// # Errors
 /// [`Failure`]: the configuration has errors, or there is no such cluster.
 pub fn rbac(global: &Global, args: &RbacArgs) -> Result<(), Failure> {
-    let rights = rights(global, args.file.as_ref(), None, None)?;
+    let (rights, _) = rights(global, args.file.as_ref(), None, None)?;
     let (namespace, name) = args.service_account.clone();
     let whose = args.group.clone().map_or(Whose::Account { namespace, name }, Whose::Group);
     let clusters = clusters(&rights, &whose);

@@ -112,6 +112,7 @@ async fn live(loaded: &Loaded, load: LoadOptions, name: &VantageId) -> Result<()
     let (renewals, mut renewed) = Renewals::start(vantages, load.user, &stop);
     let mut signals =
         Signals::new().map_err(|source| StartError::System { what: "cannot listen to signals", source })?;
+    signals.watch(&load.file, loaded.file.daemon.reload_on_change);
     runner.replace(specs);
     let no_thread = |source| StartError::System { what: "cannot start the thread of the probes", source };
     probe_runner.on_own_thread().map_err(no_thread)?;

@@ -20,6 +20,7 @@ pub use aws::AwsRight;
 pub use kubernetes::KubernetesRight;
 
 pub mod aws;
+pub mod cloudformation;
 pub mod iam;
 pub mod kubernetes;
 mod open;

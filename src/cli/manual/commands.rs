@@ -65,8 +65,9 @@ fn asks(verb: &str) -> Asks {
         "step skip" => Command::StepSkip { run: None, step: "promote".into() },
         "step approve" => Command::StepApprove { run: None, step: "cutover".into() },
         "step done" => Command::StepDone { run: None, step: "call-bank".into(), note: None },
-        "run" | "witness" | "certs init" | "certs issue" | "certs show" | "audit verify" | "audit list" | "check"
-        | "schema" | "actions" | "probes" | "iam" | "rbac" | "plan" | "backtest" | "replay" | "completions" | "man" => {
+        "init" | "run" | "witness" | "certs init" | "certs issue" | "certs show" | "audit verify" | "audit list"
+        | "check" | "schema" | "actions" | "probes" | "iam" | "rbac" | "plan" | "backtest" | "replay"
+        | "completions" | "man" => {
             return Asks::Nothing;
         }
         _ => return Asks::View,

@@ -16,6 +16,7 @@ pub mod region;
 pub mod run;
 pub mod scorecard;
 pub mod status;
+pub mod story;
 pub mod style;
 pub mod time;
 

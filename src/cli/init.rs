@@ -1,0 +1,214 @@
+//! `failoverd init`: a first configuration, from a few answers and from what is there. It only reads the outside.
+
+use std::io::{IsTerminal, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+
+use super::args::{DEFAULT_CONFIG, Global};
+use super::context::Context;
+use super::exit::{Exit, Failure, print, print_json};
+use super::render::style::clean;
+use crate::clients::{Clients, private_file};
+use crate::config::{LoadOptions, load};
+use crate::discovery::draft::{Draft, Target, quoted};
+use crate::discovery::{TIMEOUT, aws, kubernetes, servers};
+use kernel::model::HumanDuration;
+
+/// What the package installs. Nobody has written it, so it may be replaced.
+const STARTER: &str = include_str!("../../config/starter.toml");
+
+/// `failoverd init`.
+#[derive(Clone, Debug, Args)]
+pub struct InitArgs {
+    /// Health URL of your service in the primary region
+    #[arg(long, value_name = "URL")]
+    pub primary: Option<String>,
+    /// Health URL of your service in the backup region
+    #[arg(long, value_name = "URL", requires = "primary")]
+    pub backup: Option<String>,
+    /// Name of the primary region
+    #[arg(long, value_name = "NAME", requires = "backup_region")]
+    pub primary_region: Option<String>,
+    /// Name of the backup region
+    #[arg(long, value_name = "NAME", requires = "primary_region")]
+    pub backup_region: Option<String>,
+    /// Recovery time objective
+    #[arg(long, value_name = "DURATION", default_value = "15m")]
+    pub rto: HumanDuration,
+    /// Read the AWS account: RDS replicas and SNS topics in the backup region, and Route 53 aliases to the primary one
+    #[arg(long, requires = "primary_region")]
+    pub aws: bool,
+    /// Read the backup cluster: its Deployments and CloudNativePG clusters [default: the current context]
+    #[arg(long, value_name = "CONTEXT", require_equals = true)]
+    pub kubernetes: Option<Option<String>>,
+    /// Read the blackbox targets of this Prometheus
+    #[arg(long, value_name = "URL")]
+    pub prometheus: Option<String>,
+    /// Read the Patroni cluster with this REST API; may be repeated
+    #[arg(long, value_name = "URL")]
+    pub patroni: Vec<String>,
+    /// Replace an existing file
+    #[arg(long)]
+    pub force: bool,
+}
+
+pub(super) async fn init(global: &Global, args: &InitArgs) -> Result<(), Failure> {
+    let is_starter = |path: &Path| std::fs::read_to_string(path).is_ok_and(|text| text == STARTER);
+    let usual =
+        if Path::new(DEFAULT_CONFIG).parent().is_some_and(Path::exists) { DEFAULT_CONFIG } else { "failoverd.toml" };
+    let path = global.config.clone().unwrap_or_else(|| usual.into());
+    let was_starter = is_starter(&path);
+    if path.exists() && !was_starter && !args.force {
+        return Err(Failure::usage(format!(
+            "{} exists: name another file with --config, or say --force",
+            path.display()
+        )));
+    }
+    let args = complete(args.clone())?;
+    let mut draft = gather(&args).await;
+    if draft.probes == 0 {
+        return Err(Failure::new(
+            Exit::Failed,
+            "nothing_found",
+            format!("nothing to watch was found. {}", clean(&draft.open.join(" "))),
+        ));
+    }
+    let head = finish(&mut draft, &args);
+    write(&path, &draft.text(&head))?;
+    if global.json {
+        return print_json(&serde_json::json!({ "file": path, "found": draft.found, "not_found_out": draft.open }));
+    }
+    let list = |lines: &[String]| lines.iter().map(|line| format!("  - {}\n", clean(line))).collect::<String>();
+    let (file, found, open) = (path.display(), list(&draft.found), list(&draft.open));
+    print(&format!(
+        "Wrote {file}, in mode alert-only.\n{found}\nNot found out:\n{open}\nNext: failoverd check --explain -c {file}\n"
+    ))?;
+    if was_starter { show_daemon(global).await } else { Ok(()) }
+}
+
+/// Asks, where no flag says what to watch.
+fn complete(mut args: InitArgs) -> Result<InitArgs, Failure> {
+    if args.primary.is_some()
+        || args.aws
+        || args.kubernetes.is_some()
+        || args.prometheus.is_some()
+        || !args.patroni.is_empty()
+    {
+        return Ok(args);
+    }
+    if !std::io::stdin().is_terminal() {
+        return Err(Failure::usage(
+            "there is no terminal to ask on: give --primary URL and --backup URL, or see --help",
+        ));
+    }
+    let ask = |question: &str| {
+        let mut answer = String::new();
+        write!(std::io::stderr(), "{question}: ").and_then(|()| std::io::stdin().read_line(&mut answer)).ok()?;
+        Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty())
+    };
+    args.primary = ask("Health URL of your service in the primary region");
+    args.backup = ask("The same in the backup region (Enter: none)");
+    while let Some(answer) = ask(&format!("Within how long must it be back (Enter: {})", args.rto)) {
+        match answer.parse() {
+            Ok(rto) => return Ok(InitArgs { rto, ..args }),
+            Err(why) => eprintln!("{why}"),
+        }
+    }
+    Ok(args)
+}
+
+/// A source that fails is named, and keeps no other from being read.
+async fn gather(args: &InitArgs) -> Draft {
+    let (mut draft, clients) = (Draft::default(), Clients::new(&Default::default()));
+    draft.rto = args.rto;
+    if let Some(url) = &args.primary {
+        let primary = draft.probe("primary", &Target::http(url, args.primary_region.as_ref()));
+        let backup =
+            args.backup.as_ref().map(|url| draft.probe("backup", &Target::http(url, args.backup_region.as_ref())));
+        draft.scenario("service", &[primary], backup);
+    }
+    let (mut results, until) = (Vec::new(), || Instant::now() + TIMEOUT);
+    if let (true, Some(primary), Some(backup)) = (args.aws, &args.primary_region, &args.backup_region) {
+        results.push(("RDS", aws::replicas(&mut draft, &clients, (primary, backup), until()).await));
+        results.push(("Route 53", aws::aliases(&mut draft, &clients, (primary, backup), until()).await));
+        results.push(("SNS", aws::topics(&mut draft, &clients, backup, until()).await));
+    }
+    if let Some(context) = &args.kubernetes {
+        results.push(("Kubernetes", kubernetes::read(&mut draft, &clients, context.clone(), until()).await));
+    }
+    if let Some(url) = &args.prometheus {
+        results.push(("Prometheus", servers::prometheus(&mut draft, &clients, url).await));
+    }
+    for url in &args.patroni {
+        results.push(("Patroni", servers::patroni(&mut draft, &clients, url).await));
+    }
+    for (source, result) in results {
+        match result {
+            Ok(found) => draft.found.push(format!("{source}: {found}")),
+            Err(failure) => draft.open.push(format!("{source} could not be read: {}.", failure.reason)),
+        }
+    }
+    draft
+}
+
+/// Adds what no source can tell, and gives the tables that come first.
+fn finish(draft: &mut Draft, args: &InitArgs) -> String {
+    let unknown = [
+        "Who is to be told. Until you fill in [notify], outages are only in the log and in `failoverd status`.",
+        "Which steps fail over, and in which order. Write [plans.failover]; `failoverd actions` lists what a step can do.",
+        "What is always reachable from here. Fill in [anchors], or a broken network here looks like an outage.",
+    ];
+    draft.open.extend(unknown.map(str::to_owned));
+    draft.suggest(
+        "notify",
+        "chat",
+        "The file holds the URL of the webhook.",
+        "webhook = { url = { file = \"/etc/failoverd/chat.url\" } }",
+    );
+    let regions = [(&args.primary_region, "primary"), (&args.backup_region, "backup")].into_iter();
+    let regions =
+        regions.filter_map(|(name, role)| Some(format!("\n[regions.{}]\nrole = \"{role}\"\n", quoted(name.as_ref()?))));
+    regions.collect::<String>() + "\n#[anchors]\n#tcp = [\"1.1.1.1:443\", \"9.9.9.9:443\"]\n"
+}
+
+/// Only what passes `check` gets there: a daemon may be watching the file.
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    let failed = |error| {
+        Failure::new(
+            Exit::Failed,
+            "output",
+            format!("{}: {error}; run it as root, or name another file with --config", path.display()),
+        )
+    };
+    let trial = PathBuf::from(format!("{}.{}.new", path.display(), std::process::id()));
+    let mut new = std::fs::File::options();
+    std::os::unix::fs::OpenOptionsExt::mode(new.write(true).create_new(true), 0o644);
+    new.open(&trial).and_then(|mut file| file.write_all(text.as_bytes())).map_err(failed)?;
+    let written = match load(&LoadOptions { further: Some(super::parts::check), ..LoadOptions::file_only(&trial) }) {
+        Ok(_) if path.exists() => private_file::replace(path, text.as_bytes()).map_err(failed),
+        Ok(_) => std::fs::rename(&trial, path).map_err(failed),
+        Err(faults) => Err(Failure::usage(format!(
+            "nothing was written: the configuration would be wrong\n{}",
+            faults.render(false)
+        ))),
+    };
+    let _renamed = std::fs::remove_file(&trial);
+    written
+}
+
+/// The daemon of the package takes the file by itself.
+async fn show_daemon(global: &Global) -> Result<(), Failure> {
+    let (context, until) = (Context::new(global)?, Instant::now() + TIMEOUT);
+    while let Ok(status) = context.client.status().await
+        && Instant::now() < until
+    {
+        if !status.probes.is_empty() && status.probes.iter().all(|probe| probe.since.is_some()) {
+            print("\nThe daemon is watching:\n")?;
+            return context.status(false).await;
+        }
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    }
+    print("The daemon has no results yet. See `systemctl status failoverd` and `failoverd status`.\n")
+}

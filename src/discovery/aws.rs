@@ -1,0 +1,111 @@
+//! What an AWS account has that a failover could use.
+
+use std::time::Instant;
+
+use super::MOST;
+use super::draft::{Draft, Target, quoted};
+use crate::clients::{Api, Clients, Failure, aws};
+
+pub(crate) async fn replicas(
+    draft: &mut Draft,
+    clients: &Clients,
+    (primary, backup): (&str, &str),
+    until: Instant,
+) -> Result<String, Failure> {
+    let rds = clients.aws(backup, until).await?.api(aws_sdk_rds::Client::new);
+    let listed = rds.describe_db_instances().into_paginator().items().send().try_collect();
+    let all = aws::call("rds DescribeDBInstances", until, listed).await?;
+    // A source in another region is named by its ARN.
+    let pairs: Vec<(&str, &str)> = all
+        .iter()
+        .filter_map(|replica| {
+            let source = replica
+                .read_replica_source_db_instance_identifier()
+                .filter(|arn| arn.split(':').nth(3) == Some(primary))?;
+            Some((source.rsplit(':').next()?, replica.db_instance_identifier()?))
+        })
+        .take(MOST)
+        .collect();
+    for (source, replica) in &pairs {
+        let named = |region, instance| format!("region = {}, instance = {}", quoted(region), quoted(instance));
+        let [down, up] = [(primary, *source), (backup, *replica)].map(|(region, instance)| {
+            let lines = format!("interval = \"30s\"\ntimeout = \"10s\"\nrds = {{ {} }}", named(region, instance));
+            draft.probe(instance, &Target { lines, region: Some(region.to_owned()) })
+        });
+        draft.scenario(source, &[down], Some(up));
+        let step =
+            format!("rds.promote_read_replica = {{ {}, replica_of = {} }}", named(backup, replica), quoted(source));
+        draft.step(&format!("promote-{replica}"), "A promotion cannot be undone.", &step);
+    }
+    if !pairs.is_empty() {
+        draft.open.push("How to log in to the databases. RDS cannot report its own outage, nor the lag: add `postgres` probes and an `rpo`.".into());
+    }
+    if all.iter().any(|instance| instance.db_cluster_identifier().is_some()) {
+        draft
+            .open
+            .push("How your Aurora clusters replicate: see `failoverd actions rds.failover_global_cluster`.".into());
+    }
+    Ok(format!("replicas of databases in {primary}: {}", pairs.len()))
+}
+
+pub(crate) async fn topics(
+    draft: &mut Draft,
+    clients: &Clients,
+    region: &str,
+    until: Instant,
+) -> Result<String, Failure> {
+    let sns = clients.aws(region, until).await?.api(aws_sdk_sns::Client::new);
+    let all =
+        aws::call("sns ListTopics", until, sns.list_topics().into_paginator().items().send().try_collect()).await?;
+    for arn in all.iter().filter_map(|topic| topic.topic_arn()).take(MOST) {
+        let name = arn.rsplit(':').next().unwrap_or_default();
+        draft.suggest("notify", name, "If this topic pages you:", &format!("sns = {{ topic = {} }}", quoted(arn)));
+    }
+    Ok(format!("topics in {region}: {}", all.len()))
+}
+
+pub(crate) async fn aliases(
+    draft: &mut Draft,
+    clients: &Clients,
+    (primary, backup): (&str, &str),
+    until: Instant,
+) -> Result<String, Failure> {
+    let dns = clients.aws(backup, until).await?.api(aws_sdk_route53::Client::new);
+    let zones = aws::call(
+        "route53 ListHostedZones",
+        until,
+        dns.list_hosted_zones().into_paginator().items().send().try_collect(),
+    )
+    .await?;
+    let mut count = 0;
+    for zone in zones.iter().filter_map(|zone| zone.id().rsplit('/').next()) {
+        let mut request = dns.list_resource_record_sets().hosted_zone_id(zone);
+        loop {
+            clients.pace(Api::Route53, until).await?;
+            let page = aws::call("route53 ListResourceRecordSets", until, request.clone().send()).await?;
+            for set in page.resource_record_sets().iter().filter(|set| set.set_identifier().is_none()) {
+                let Some(alias) = set.alias_target().filter(|alias| alias.dns_name().contains(primary)) else {
+                    continue;
+                };
+                let [zone, name, record] = [zone, set.name().trim_end_matches('.'), set.r#type().as_str()].map(quoted);
+                let step = format!(
+                    "route53.upsert_alias = {{ zone = {zone}, name = {name}, record = {record}, target = \"\", target_zone = \"\" }}"
+                );
+                draft.step(
+                    &format!("route-{name}"),
+                    &format!("It leads to {} Fill in its counterpart in {backup}.", alias.dns_name()),
+                    &step,
+                );
+                count += 1;
+            }
+            if !page.is_truncated() {
+                break;
+            }
+            request = request
+                .set_start_record_name(page.next_record_name)
+                .set_start_record_type(page.next_record_type)
+                .set_start_record_identifier(page.next_record_identifier);
+        }
+    }
+    Ok(format!("aliases that lead to {primary}: {count}"))
+}
