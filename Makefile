@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test lint sim mutants faults fuzz packages demo screenshots bench bench-detect clean
+.PHONY: help build test lint sim mutants faults fuzz packages from-source demo screenshots bench bench-detect clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 # Property tests try the same cases each time; another number tries others.
 export PROPTEST_RNG_SEED ?= 1
@@ -69,7 +69,13 @@ lint: ## Format check and clippy
 	@cargo fmt --all --check
 	@cargo clippy --workspace --features failoverd-kernel/sabotage $(CARGO_FLAGS) --all-targets -- -D warnings
 
-packages: ## For a release: `cargo install` of the packages, and from git: does each give a binary that works?
+packages: ## The Debian package, the archive, the image and the chart, in target/dist-files; each is tried (as root)
+	@tests/fleet/install.sh tests packages
+	@deploy/release.sh
+	@tests/install/released.sh "$${CARGO_TARGET_DIR:-target}/dist-files"
+
+from-source: ## For a release: `cargo install` of the crates, and from git: does each give a binary that fails over?
+	@tests/fleet/install.sh tests packages
 	@tests/packages.sh
 
 demo: ## A regional outage and its failover, on real servers, in a minute; SERVICES=12: with so many more services

@@ -7,21 +7,19 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked --bin failoverd \
-    && install -D -m 0755 target/release/failoverd /out/usr/bin/failoverd \
-    && install -d -m 0700 -o 65532 -g 65532 /out/var/lib/failoverd \
-    && install -d -m 0755 -o 65532 -g 65532 /out/run/failoverd
+    && install -D -m 0755 target/release/failoverd /out/usr/bin/failoverd
 
 FROM debian:bookworm-slim
 # Without certificate authorities no HTTPS client can be built: not for AWS, not for a probe.
+# etcd is for the three members of the Helm chart.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates \
-    && rm -rf /var/lib/apt/lists/* \
-    && printf 'failoverd:x:65532:65532::/var/lib/failoverd:/usr/sbin/nologin\n' >> /etc/passwd \
-    && printf 'failoverd:x:65532:\n' >> /etc/group
+    && apt-get install -y --no-install-recommends ca-certificates etcd-server \
+    && rm -rf /var/lib/apt/lists/*
+RUN --mount=source=deploy/image-root.sh,target=/image-root.sh /image-root.sh /
 COPY --from=build /out/ /
 USER 65532:65532
 # The state outlives the container, or epochs and cool-downs begin anew.
-VOLUME /var/lib/failoverd
+VOLUME /var/lib/failoverd /run/failoverd
 EXPOSE 9464
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/bin/failoverd"]

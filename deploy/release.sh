@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The files of a release, in target/dist-files: an archive with the program, a list of everything that it is built of (SBOM,
-# CycloneDX), and their checksums, signed.
+# The files of a release, in target/dist-files: a Debian package, an archive, an image, the Helm chart, a list of
+# everything that the program is built of (SBOM, CycloneDX), and their checksums, signed.
 #   SIGNING_KEY=FILE  signs with this SSH key (`ssh-keygen -Y`); without it nothing is signed, and it says so
 #   BINARY=FILE       packs this program, in place of building one
 set -euo pipefail
 cd "$(dirname "$0")/.."
-export PATH="$PATH:$HOME/.cargo/bin:$HOME/.cache/failoverd/bin"
+export PATH="$PATH:$HOME/.cargo/bin:$HOME/.cache/failoverd/bin:$HOME/.cache/failoverd/helm/bin"
 target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
 out="$target/dist-files"
 version="$(cargo pkgid --offline | sed 's/.*[#@]//')"
@@ -22,7 +22,11 @@ fi
 
 rm -rf "$out"
 mkdir -p "$out/$name"
-install -m 755 "$BINARY" "$out/$name/failoverd"
+deploy/debian/build.sh "$BINARY" "$out"
+deploy/image.sh "$BINARY" "$out/$name.oci.tar"
+helm package deploy/helm/failoverd --version "$version" --app-version "$version" --destination "$out"
+deploy/stage.sh "$BINARY" "$out/$name/usr"
+ln "$out/$name/usr/bin/failoverd" "$out/$name/failoverd"
 cp -r README.md LICENSE config/failoverd.toml systemd "$out/$name/"
 
 # It writes beside each manifest.
@@ -38,7 +42,7 @@ cp "$list.json" "$out/$name/SBOM.cdx.json"
 tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$(git log -1 --format=%ct)" -cf - "$name" |
   gzip -n9 >"$out/$name.tar.gz"
 rm -r "${out:?}/$name"
-(cd "$out" && sha256sum ./*.tar.gz ./*.json | sed 's|\./||' >SHA256SUMS)
+(cd "$out" && sha256sum ./failoverd* | sed 's|\./||' >SHA256SUMS)
 if [ -n "${SIGNING_KEY:-}" ]; then
   ssh-keygen -q -Y sign -n failoverd -f "$SIGNING_KEY" "$out/SHA256SUMS"
 else

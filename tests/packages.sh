@@ -24,9 +24,7 @@ try() {
   rm -rf "$here"/build/debug/.fingerprint/failoverd* "$here"/build/debug/deps/*failoverd*
   cargo install --quiet --locked --debug --no-track --root "$here/$name" "$@"
   "$binary" --version
-  # It looks at no cloud.
-  AWS_EC2_METADATA_DISABLED=true AWS_ENDPOINT_URL=http://127.0.0.1:9 \
-    "$binary" check --no-inspect --config config/failoverd.toml >/dev/null
+  tests/install/fails_over.sh "$binary"
   printf 'packages: %s: works (%d s)\n' "$name" "$((SECONDS - begun))"
 }
 

@@ -49,6 +49,7 @@ data:
     [daemon]
     name = "shop-k8s"
     mode = "approve"
+    reload_on_change = true
 
     [metrics]
     # The kubelet's probes and Prometheus come from outside the pod. Read-only.

@@ -17,6 +17,7 @@ mod failback;
 mod faults;
 mod fleet_selftest;
 mod gray;
+mod install;
 mod kube_contract;
 mod kube_faults;
 mod logging;

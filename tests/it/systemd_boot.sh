@@ -2,6 +2,7 @@
 # this machine's root, and runs CHECK there. What CHECK prints comes out of stdout.
 #   systemd_boot.sh WORK UNIT_DIRECTORY PROGRAM [ARGUMENTS]
 # CHECK is WORK/check.sh; the configuration is WORK/failoverd.toml, where there is one.
+# With an empty UNIT_DIRECTORY nothing is installed. ROOT names another root to copy.
 set -eu
 WORK=$1 UNITS=$2 PROGRAM=$3 ARGUMENTS=${4:-systemd::child --exact --ignored --nocapture}
 
@@ -26,7 +27,7 @@ mkdir -p "$WORK/disk"
 mount -t tmpfs none "$WORK/disk"
 cd "$WORK/disk"
 mkdir up work root
-mount -t overlay overlay -o lowerdir=/,upperdir=up,workdir=work root
+mount -t overlay overlay -o lowerdir="${ROOT:-/}",upperdir=up,workdir=work root
 cd root
 mount -t proc proc proc
 mount -t sysfs sysfs sys
@@ -44,10 +45,11 @@ mkdir -p run/work
 mount --bind "$WORK" run/work
 
 units=etc/systemd/system
+ip link set lo up
+if [ -n "$UNITS" ]; then
 cp "$UNITS/failoverd.service" $units/
 mkdir -p $units/failoverd.service.d etc/failoverd
 if [ -e "$WORK/failoverd.toml" ]; then cp "$WORK/failoverd.toml" etc/failoverd/; fi
-ip link set lo up
 install -m 0755 "$PROGRAM" usr/bin/failoverd-under-test
 printf "%s\n" "[Service]" "ExecStart=" \
     "ExecStart=/usr/bin/failoverd-under-test $ARGUMENTS" \
@@ -55,6 +57,7 @@ printf "%s\n" "[Service]" "ExecStart=" \
 systemd-sysusers --root="$PWD" - < "$UNITS/failoverd.sysusers.conf"
 # What systemd-tmpfiles does at a boot.
 systemd-tmpfiles --root="$PWD" --create - < "$UNITS/failoverd.tmpfiles.conf"
+fi
 printf "%s\n" "[Unit]" "DefaultDependencies=no" \
     "Wants=systemd-journald.socket systemd-journald.service failoverd.service check.service" > $units/boot.target
 printf "%s\n" "[Unit]" "DefaultDependencies=no" "After=failoverd.service" "[Service]" "Type=oneshot" \

@@ -1,0 +1,24 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{ include "failoverd.labels" . }}
+  annotations: {{ toJson .Values.serviceAccount.annotations }}
+{{- if and (gt (int .Values.members) 1) (not .Values.caSecret) }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ .Release.Name }}-ca
+  labels: {{ include "failoverd.labels" . }}
+{{- with lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-ca") }}
+data: {{ toJson .data }}
+{{- else }}
+{{- $ca := genCAWithKey "failoverd vantages" 3650 (genPrivateKey "ecdsa") }}
+data: {ca.pem: {{ b64enc $ca.Cert }}, ca.key: {{ b64enc $ca.Key }}}
+{{- end }}
+{{- end }}
+{{- with .Values.rbac }}
+---
+{{ . }}
+{{- end }}

@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# stage.sh BINARY FOLDER: lays out what is installed below /usr. The package and the archive are made of it.
+set -euo pipefail
+umask 022
+binary="$(realpath "$1")" usr="$(realpath -m "$2")"
+cd "$(dirname "$0")/.."
+put() { mkdir -p "$(dirname "$usr/$1")" && cat >"$usr/$1"; }
+
+install -D -s "$binary" "$usr/bin/failoverd"
+put lib/systemd/system/failoverd.service <systemd/failoverd.service
+put lib/sysusers.d/failoverd.conf <systemd/failoverd.sysusers.conf
+put lib/tmpfiles.d/failoverd.conf <systemd/failoverd.tmpfiles.conf
+"$binary" completions bash | put share/bash-completion/completions/failoverd
+"$binary" completions zsh | put share/zsh/vendor-completions/_failoverd
+"$binary" completions fish | put share/fish/vendor_completions.d/failoverd.fish
+pages="$(mktemp -d)"
+trap 'rm -r "$pages"' EXIT
+"$binary" man --out "$pages" >/dev/null
+find "$pages" -type f | while read -r page; do gzip -n9 <"$page" | put "share/man/man${page##*.}/${page##*/}.gz"; done
+for file in config/{starter.toml,failoverd.schema.json}; do put "share/failoverd/${file##*/}" <"$file"; done
+for file in config/failoverd.toml config/examples/{first,minimal}.toml systemd/failoverd-exec.conf; do
+  put "share/doc/failoverd/examples/${file##*/}" <"$file"
+done
+put share/doc/failoverd/copyright <LICENSE

@@ -1,0 +1,40 @@
+//! The first hour, with the programs that people use for it: apt and systemd, Helm, cfn-lint. The tests are scripts that
+//! `make packages` uses too: `tests/install`.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::fleet::kube::Kube;
+use crate::fleet::moto::Moto;
+use crate::fleet::{child, port, scratch_dir, venv_bin};
+
+async fn script(name: &str, prepare: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
+    let (dir, python) = (scratch_dir("install")?, venv_bin("python3")?);
+    let bin = python.with_file_name("");
+    let mut script = Command::new(format!("{}/tests/install/{name}", env!("CARGO_MANIFEST_DIR")));
+    script.env("PATH", format!("{0}:{0}/../../helm/bin:/usr/sbin:{1}", bin.display(), std::env::var("PATH")?));
+    script.env("AWS_EC2_METADATA_DISABLED", "true").env("AWS_ENDPOINT_URL", "http://127.0.0.1:9");
+    prepare(script.arg(env!("CARGO_BIN_EXE_failoverd")).env("TMPDIR", dir.path()).env("PORT", port()?.to_string()));
+    child::run(script, Duration::from_secs(330)).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_debian_package_is_installed_fails_over_and_is_upgraded() -> Result<()> {
+    script("debian.sh", |script| script).await
+}
+
+#[tokio::test]
+async fn cloudformation_takes_the_templates() -> Result<()> {
+    let moto = Moto::start().await?;
+    script("cloudformation.py", |script| script.envs(moto.env())).await
+}
+
+#[tokio::test]
+async fn helm_and_init_with_a_real_api_server() -> Result<()> {
+    let (kube, moto) = tokio::try_join!(Kube::real(), Moto::start())?;
+    script("chart.py", |script| script.env("KUBECONFIG", kube.kubeconfig())).await?;
+    moto.create_db_with_replica("shop", "shop-replica").await?;
+    script("init.py", |script| script.envs(moto.env()).env("KUBECONFIG", kube.kubeconfig())).await
+}
