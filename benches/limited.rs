@@ -57,8 +57,9 @@ pub async fn bench() -> Result<()> {
     let killed = Instant::now();
     eventually(Duration::from_secs(300), "the end of all runs", async || {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let status = client.status().await?;
-        ensure!(status.epoch.0 >= SERVICES as u64 && status.runs.is_empty(), "{} runs are active", status.runs.len());
+        // A run that its pre-failover check ended has moved nothing.
+        let done = client.runs().await?.iter().filter(|run| run.result == Some(kernel::model::RunResult::Done)).count();
+        ensure!(done == SERVICES, "{done} runs are done");
         Ok(())
     })
     .await?;

@@ -136,7 +136,9 @@ async fn measure(services: usize) -> Result<Measured> {
         // Nobody asks for the whole status meanwhile: to tell it of a thousand services takes the daemon a sixth of a second.
         tokio::time::sleep(LOOK).await;
         if runs(&client).await? >= services {
-            break killed.elapsed().as_secs_f64();
+            // When the newest began, and not when that was looked at.
+            let newest = client.newest_runs(1).await?.pop().context("a run")?.started;
+            break killed.elapsed().saturating_sub(failoverd::cli::context::now().since(newest)).as_secs_f64();
         }
         ensure!(killed.elapsed() < Duration::from_secs(60), "not all services have a run after a minute");
     };

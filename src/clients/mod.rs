@@ -93,7 +93,10 @@ impl Limit {
     /// `wanted` calls a second, or `default`; 0 is read as 1, since nothing could be done with it.
     fn new(wanted: Option<u32>, default: u32) -> Self {
         let per_second = NonZeroU32::new(wanted.unwrap_or(default)).unwrap_or(NonZeroU32::MIN);
-        Self { per_second, turns: turns::Turns::new(Quota::per_second(per_second)) }
+        // A little slower: requests arrive closer together than they left, and one that is refused costs a whole turn.
+        let quota = Quota::with_period(std::time::Duration::from_millis(1040) / per_second.get());
+        let quota = quota.unwrap_or(Quota::per_second(per_second)).allow_burst(per_second);
+        Self { per_second, turns: turns::Turns::new(quota) }
     }
 }
 
