@@ -29,6 +29,8 @@ pub(super) struct Members {
     there: Vec<MemberCard>,
     trouble: Option<String>,
     alike: Alike,
+    /// The term under which this member was last elected, as the store counts. The journal's is higher after a restore.
+    elected: Term,
     /// A hand-over that was asked for, once all that came before it is carried out.
     pub(super) heir: Option<(Option<VantageId>, Resigned)>,
 }
@@ -83,7 +85,7 @@ impl Members {
     }
 
     pub(super) fn new(cluster: Cluster, voice: Option<Voice>) -> Self {
-        Self { cluster, voice, there: Vec::new(), trouble: None, heir: None, alike: Alike::default() }
+        Self { cluster, voice, there: Vec::new(), trouble: None, heir: None, alike: Alike::default(), elected: Term(0) }
     }
 
     /// See [`Voice::changes_nothing`].
@@ -155,7 +157,7 @@ impl Loop {
             }
             StoreEvent::Elected(term) => self.elected(term),
             StoreEvent::Lost { term, why } => {
-                if *self.brain.membership() == (Membership::Leads { term }) {
+                if !self.follows() && self.members.as_ref().is_some_and(|members| members.elected == term) {
                     return self.step_down(&Resigned::Lost { why });
                 }
                 Ok(())
@@ -209,12 +211,18 @@ impl Loop {
     }
 
     fn elected(&mut self, term: Term) -> Result<(), JournalError> {
-        let Some(members) = &self.members else { return Ok(()) };
+        let follows = self.follows();
+        let Some(members) = &mut self.members else { return Ok(()) };
         if members.cluster.acts_under() != Some(term) {
             // It came late: the lease is over, or was given up meanwhile.
             members.cluster.give_up(term);
             return Ok(());
         }
+        if follows {
+            members.elected = term;
+        }
+        // A restored store counts its revisions again; the journal takes no term twice.
+        let term = self.brain.ledger().leader.as_ref().map_or(term, |(_, last)| term.max(Term(last.0 + 1)));
         tracing::warn!(%term, "this member leads");
         self.feed(Event::Leads { term }).map(drop)
     }
@@ -243,8 +251,8 @@ impl Loop {
     pub(super) fn hand_over(&mut self) -> Result<(), JournalError> {
         match self.members.as_mut().and_then(|members| members.heir.take()) {
             Some((heir, why)) => {
-                if let (Membership::Leads { term }, Some(members)) = (self.brain.membership(), &self.members) {
-                    members.cluster.hand_over(*term, heir);
+                if let (Membership::Leads { .. }, Some(members)) = (self.brain.membership(), &self.members) {
+                    members.cluster.hand_over(members.elected, heir);
                 }
                 self.step_down(&why)
             }
@@ -254,10 +262,10 @@ impl Loop {
 
     /// Leads no more: what is not durable was not decided.
     fn step_down(&mut self, why: &Resigned) -> Result<(), JournalError> {
-        if let (Membership::Leads { term }, Some(members), Resigned::Lost { .. }) =
+        if let (Membership::Leads { .. }, Some(members), Resigned::Lost { .. }) =
             (self.brain.membership(), &self.members, why)
         {
-            members.cluster.give_up(*term);
+            members.cluster.give_up(members.elected);
         }
         tracing::warn!("this member leads no more: {why}");
         let records = self.journal.replay()?;

@@ -87,13 +87,31 @@ impl Etcd {
         Some(["ca.pem", "client.pem", "client.key"].map(|file| folder.join(file)))
     }
 
+    fn peers(&self) -> Vec<String> {
+        self.nodes.iter().enumerate().map(|(place, node)| format!("n{place}=http://127.0.0.1:{}", node.peer)).collect()
+    }
+
+    /// Replaces all members by new ones that are made of this snapshot.
+    pub async fn restore(&mut self, snapshot: &str) -> Result<()> {
+        (0..self.nodes.len()).for_each(|place| self.kill9(place));
+        for (place, node) in self.nodes.iter().enumerate() {
+            let data = node.dir.path().join("data");
+            std::fs::remove_dir_all(&data)?;
+            let mut restore = command("etcdctl");
+            restore.args(["snapshot", "restore", snapshot, "--name", &format!("n{place}"), "--data-dir"]).arg(data);
+            restore.args([
+                "--initial-cluster",
+                &self.peers().join(","),
+                "--initial-advertise-peer-urls",
+                &format!("http://127.0.0.1:{}", node.peer),
+            ]);
+            run(restore, START).await?;
+        }
+        self.launch_all().await
+    }
+
     fn launch(&mut self, place: usize) -> Result<()> {
-        let all: Vec<String> = self
-            .nodes
-            .iter()
-            .enumerate()
-            .map(|(place, node)| format!("n{place}=http://127.0.0.1:{}", node.peer))
-            .collect();
+        let all = self.peers();
         let node = &mut self.nodes[place];
         let mut etcd = command("etcd");
         let scheme = if self.secured.is_some() { "https" } else { "http" };

@@ -44,7 +44,7 @@ impl fmt::Display for Unproven {
         match self {
             Self::SetBack { member, records, end } => write!(
                 f,
-                "the journal in the cluster has {end} records, and {member} has a copy of {records}: was the cluster set back to an older copy, or made anew? Nothing is led on it. Where the keys were deleted, the newest copy is put back once all of [members] run. Else restore etcd from a newer backup. Do not delete the copies"
+                "the journal in the cluster has {end} records, and {member} has a copy of {records}: was the cluster set back to an older copy, or made anew? Nothing is led on it. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
             ),
             Self::Empty { silent } => {
                 let silent: Vec<&str> = silent.iter().map(VantageId::as_str).collect();

@@ -178,6 +178,8 @@ struct Keeper {
     /// When this member began, and since when it knows that nobody leads.
     began: MonoTime,
     free_since: Option<MonoTime>,
+    /// When the store last had a leader, or did not answer.
+    unsettled: MonoTime,
 }
 
 /// Why a round came to nothing.
@@ -233,6 +235,7 @@ impl Keeper {
             modest_until: MonoTime::ZERO,
             began: now(),
             free_since: None,
+            unsettled: now(),
         }
     }
 
@@ -244,6 +247,9 @@ impl Keeper {
                 result = round => result.err(),
                 () = stop.cancelled() => break,
             };
+            if matches!(trouble, Some(Trouble::Roll(RollError::Unreachable(_)))) {
+                self.unsettled = now();
+            }
             self.tell_reached(trouble).await;
             tokio::select! {
                 () = tokio::time::sleep(interval) => {}
@@ -316,14 +322,16 @@ impl Keeper {
         }
         if seen.leader.is_some() {
             self.free_since = None;
+            self.unsettled = now();
         }
         match &seen.leader {
             Some(leader) if leader.lease == lease => {
                 let term = Term(u64::try_from(leader.create_revision).unwrap_or(0));
                 let end = seen.tail.as_ref().map_or(Some(0), |tail| tail_seq(&tail.value));
-                if self.told_term == Some(term) && end.is_some_and(|end| end < known_end) {
+                if end.is_some_and(|end| end < known_end) {
                     // Restored while it led: its lease was in the older copy too.
                     self.is_over("the state store was set back to an older copy").await;
+                    requests::resign(&self.shared, term, None).await?;
                     return Ok(());
                 }
                 if self.told_term == Some(term) {
@@ -347,7 +355,9 @@ impl Keeper {
             }
             None => {
                 self.is_over("the cluster has ended the lease").await;
-                if let Some((first, last)) = put_back(&self.shared, &self.copy, &seen).await? {
+                if let Some((first, last)) =
+                    put_back(&self.shared, &self.copy, &seen, now().since(self.unsettled)).await?
+                {
                     self.tell(StoreEvent::PutBack { first, last }).await;
                     self.shared.wake.notify_one();
                     return Ok(());

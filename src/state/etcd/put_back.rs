@@ -16,19 +16,26 @@ use crate::state::chain::{Row, Tail};
 use kernel::model::VantageId;
 
 /// Puts back what is missing behind the cluster's last record, and says which records that were. `None`: nothing is
-/// missing, it cannot be proved to belong there, or another member has more of it.
+/// missing, it cannot be proved to belong there, or another member has more of it. `leaderless`: for how long the store has
+/// answered, without a leader.
 ///
 /// # Errors
 /// [`Unreachable`]; a part may have been put back then, and the rest is by the next try.
-pub async fn put_back(shared: &Shared, copy: &SqliteJournal, seen: &Look) -> Result<Option<(u64, u64)>, Unreachable> {
+pub async fn put_back(
+    shared: &Shared,
+    copy: &SqliteJournal,
+    seen: &Look,
+    leaderless: std::time::Duration,
+) -> Result<Option<(u64, u64)>, Unreachable> {
     let (own, Some(mut end)) = (copy.tail(), end_of(seen.tail.as_ref())) else { return Ok(None) };
     if end.seq >= own.seq || !is_newest(own.seq, &shared.me.name, &shared.members, &seen.members) {
         return Ok(None);
     }
-    // Terms are revisions. A cluster that was restored from a snapshot counts them again, and the journal takes no term
-    // twice: nobody could lead on what is put back there.
+    // A snapshot brings back the cards of its time, also that of a member that is away and has more now. A card with more
+    // records than the store is none of them; the others end with their leases.
     let known = lock(&shared.tail).1;
-    if known == 0 || seen.revision < known {
+    let may_be_restored = known == 0 || seen.revision < known;
+    if may_be_restored && leaderless < shared.ttl * 3 && seen.members.iter().any(|card| card.records <= end.seq) {
         return Ok(None);
     }
     let (first, mut revision) = (end.seq + 1, seen.tail.as_ref().map_or(0, |tail| tail.mod_revision));
@@ -40,6 +47,8 @@ pub async fn put_back(shared: &Shared, copy: &SqliteJournal, seen: &Look) -> Res
         let record = |row: &Row| Op::put(keys.record(u64::try_from(row.seq).unwrap_or(0)), row_text(row));
         let mut writes: Vec<Op> = rows.iter().map(record).collect();
         writes.push(Op::put(keys.tail(), tail_text(&next)));
+        // Commands that the snapshot brought back were carried out long ago.
+        writes.extend(seen.asked.iter().map(|asked| Op::delete(keys.ask(&asked.id))));
         let transaction = Txn::new(holds, writes);
         let answer = shared.remote.txn(transaction).await?;
         if !answer.succeeded {

@@ -17,7 +17,7 @@ pub enum RollError {
     Unreachable(#[from] Unreachable),
     /// It does not go on where this member's copy ends.
     #[error(
-        "the journal in the cluster is not the one that this member has a copy of: record {seq}: {reason}; was the cluster set back to an older copy, or made anew? Nothing is led on it. Where the keys were deleted, the newest copy is put back once all of [members] run. Else restore etcd from a newer backup. Do not delete the copies"
+        "the journal in the cluster is not the one that this member has a copy of: record {seq}: {reason}; was the cluster set back to an older copy, or made anew? Nothing is led on it. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
     )]
     Diverged {
         /// Which record.

@@ -123,6 +123,32 @@ async fn a_cluster_that_was_set_back_gets_back_what_it_lost() -> Result<()> {
     Ok(())
 }
 
+/// The snapshot has lower revisions than the journal's last term, and the card of a member that is away.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_that_was_restored_is_led_on_again_once_all_copies_are_there() -> Result<()> {
+    let mut team = team(&[]).await?;
+    let first = team.leader().await?;
+    let snapshot = team.dir().join("snapshot").display().to_string();
+    let mut save = crate::fleet::child::command("etcdctl");
+    save.args(["--endpoints", &format!("127.0.0.1:{}", team.etcd.port(0)), "snapshot", "save", &snapshot]);
+    crate::fleet::child::run(save, super::PATIENCE).await?;
+    team.world.kill_primary();
+    is_done_once(&mut team, first).await?;
+    for _ in 0..40 {
+        team.etcd.ctl(&["put", "other", "key"]).await?;
+    }
+    team.kill9(first);
+    team.leader_among(&[(first + 1) % 3, (first + 2) % 3]).await?;
+    team.etcd.restore(&snapshot).await?;
+    says_why(&mut team, (first + 1) % 3, "once all of [members] run").await?;
+    team.life(first, None)?;
+    is_told(&team, "had been set back to an older copy").await?;
+    let leader = team.leader().await?;
+    is_done_once(&mut team, leader).await?;
+    ensure!(team.member(leader).client.status().await?.in_doubt.is_none());
+    team.one_journal().await.map(drop)
+}
+
 /// Where one of them is away, it may have more: nothing is led on, and somebody is told what to do.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
