@@ -19,6 +19,11 @@ use kernel::plan::home_region;
 use kernel::report::view::{IncidentView, ScenarioView, StatusView, StepStateView};
 use kernel::{Answer, Command};
 
+/// Up to so many services are answered, and told of, one by one.
+const SINGLY: usize = 50;
+/// So many answers fit into one request.
+const TOGETHER: usize = 500;
+
 /// How often it looks whether the services that others wait for are back.
 const LOOK: Duration = Duration::from_secs(1);
 
@@ -47,6 +52,16 @@ impl Context {
             confirm(&format!("Fail over {} now?", services(asked.len())))?;
         }
         // Bound to what was shown: a service that fails meanwhile, or whose plan changes, is asked about next.
+        if asked.len() > SINGLY && !self.json && yes.is_none_or(|args| args.allow_data_loss.is_none()) {
+            let questions = asked
+                .into_iter()
+                .filter_map(|(_, one)| one.approval.map(|asked| (one.id, asked.plan_hash, asked.epoch)));
+            let many = |some: &[_]| {
+                (services(some.len()), Command::AnswerMany { approve: yes.is_some(), questions: some.to_vec() })
+            };
+            let commands: Vec<_> = questions.collect::<Vec<_>>().chunks(TOGETHER).map(many).collect();
+            return self.give_all(&commands).await.map(drop);
+        }
         let answer = |(scenario, incident): (&'_ ScenarioView, IncidentView)| -> (String, Command) {
             let approval = incident.approval.as_ref();
             let command = match yes {

@@ -15,8 +15,8 @@ use crate::control::api::carry_out;
 use kernel::Command;
 use kernel::model::HumanDuration;
 
-/// So many answers are told one by one.
-const TOLD: usize = 5;
+/// Up to so many answers are given, and told, one by one.
+const SINGLY: usize = 3;
 
 #[derive(Default)]
 struct Form {
@@ -66,15 +66,20 @@ impl Form {
             .others
             .iter()
             .filter_map(|other| Some((other, self.also.iter().find_map(|mark| other.epoch_in(mark))?, None)));
-        let all =
-            [(&question.first, epoch, allowed)].into_iter().chain(ticked).map(|(asked, epoch, allow_data_loss)| {
-                let (incident, plan_hash) = (asked.incident.clone(), Some(asked.plan_hash.clone()));
-                if approves {
-                    Command::Approve { incident, plan_hash, epoch: Some(epoch), allow_data_loss }
-                } else {
-                    Command::Deny { incident }
-                }
-            });
+        let all: Vec<_> = [(&question.first, epoch, allowed)].into_iter().chain(ticked).collect();
+        if all.len() > SINGLY {
+            let questions =
+                all.iter().map(|(asked, epoch, _)| (asked.incident.clone(), asked.plan_hash.clone(), *epoch));
+            return Ok(vec![Command::AnswerMany { approve: approves, questions: questions.collect() }]);
+        }
+        let all = all.into_iter().map(|(asked, epoch, allow_data_loss)| {
+            let (incident, plan_hash) = (asked.incident.clone(), Some(asked.plan_hash.clone()));
+            if approves {
+                Command::Approve { incident, plan_hash, epoch: Some(epoch), allow_data_loss }
+            } else {
+                Command::Deny { incident }
+            }
+        });
         Ok(all.collect())
     }
 
@@ -122,10 +127,7 @@ async fn give(console: Arc<Console>, visitor: Visitor, commands: Vec<Command>) -
             Err(refusal) => refused.push(format!("refused: {refusal}")),
         }
     }
-    let mut said = refused.iter().chain(&done).take(TOLD).cloned().collect::<Vec<_>>().join("; ");
-    if done.len() + refused.len() > TOLD {
-        said = format!("{} answered, {} refused: {said}; …", done.len(), refused.len());
-    }
+    let said = [&refused[..], &done].concat().join("; ");
     (if refused.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT }, said)
 }
 

@@ -46,7 +46,8 @@ const CALM: Duration = Duration::from_millis(50);
 /// Reports, or outcomes, that are taken at one go before everything else has its turn again.
 const REPORTS: usize = 256;
 /// What is thought about takes next to no time, but for a thousand services that fall at once. Then what comes in is
-/// gathered for so many times as long as the last thought took, and no longer than [`CALM`].
+/// gathered for so many times as long as the last thought took, and no longer than [`CALM`]; up to four times that where
+/// thinking would otherwise take more than a fifth of the time.
 const GATHER: u32 = 9;
 /// To tell how everything stands takes at most one part in so many of the time: with a thousand services whose plans run,
 /// nobody reads it more than once a second.
@@ -470,7 +471,7 @@ impl Loop {
         let effects = self.brain.handle(now, event);
         let thought = began.elapsed();
         if thought > SHORT {
-            self.gathers_until = began + thought + (thought * GATHER).min(CALM);
+            self.gathers_until = began + thought + (thought * GATHER).min((thought * 4).clamp(CALM, CALM * 4));
         }
         self.recording.output(&effects);
         self.sight_log.note(about, &self.brain, now);

@@ -17,6 +17,10 @@ pub(super) fn page() -> Page {
         .iter()
         .map(|Route { method, path, about: answer, .. }| vec![format!("`{method} {path}`"), (*answer).to_owned()]);
     let mut commands: Vec<Command> = super::commands::given();
+    commands.push(Command::AnswerMany {
+        approve: true,
+        questions: vec![("INC-20261221-001".into(), "…".into(), kernel::model::Epoch(5))],
+    });
     commands.push(Command::PauseRun { run: "RUN-20261221-001".into() });
     commands.push(Command::ResumeRun { run: "RUN-20261221-001".into() });
     let mut rows: Vec<Vec<String>> = commands

@@ -9,8 +9,8 @@ use crate::journal::book::Journal;
 use crate::journal::run::{RunLedger, StepState};
 use crate::model::access::Role;
 use crate::model::{
-    Entry, Epoch, Given, HumanDuration, Importance, IncidentId, Mode, NoticeKind, Now, Plan, PlanHash, RunId, RunKind,
-    ScenarioName, ScenarioSettings, ServiceName, StepEnd, StepName, Trigger, Work,
+    Entry, Given, HumanDuration, Importance, IncidentId, Mode, NoticeKind, Now, Plan, RunId, RunKind, ScenarioName,
+    ScenarioSettings, ServiceName, StepEnd, StepName, Trigger, Work,
 };
 use crate::run::Runs;
 use crate::run::driver::{Doing, Driver, NewRun, done, find};
@@ -23,7 +23,14 @@ fn say(text: impl Into<String>) -> Answer {
 impl Brain {
     /// Carries out a command; in any case it is in the journal (S13).
     pub(crate) fn command(&mut self, now: Now, who: (&str, Role), command: Command) -> Result<Answer, Refusal> {
-        let text = serde_json::to_string(&command).unwrap_or_default();
+        let text = match &command {
+            // Each answer has a record of its own.
+            Command::AnswerMany { approve, questions } => {
+                serde_json::json!({ "command": command.name(), "approve": approve, "questions": questions.len() })
+                    .to_string()
+            }
+            _ => serde_json::to_string(&command).unwrap_or_default(),
+        };
         let reply = match self.permit(now, who, &command) {
             Ok(Ok(who)) => self.obey(now, who, command),
             Ok(Err(waits)) => Ok(waits),
@@ -52,6 +59,7 @@ impl Brain {
             Command::Approve { incident, plan_hash, epoch, allow_data_loss } => {
                 self.answer(now, by, &incident, true, (plan_hash, epoch), allow_data_loss)
             }
+            Command::AnswerMany { approve, questions } => self.answer_many(now, by, approve, questions),
             Command::Deny { incident } => self.answer(now, by, &incident, false, (None, None), None),
             Command::Failover { .. } => self.failover(now, by, &command),
             Command::Failback { scenario, discard } => match self.decider.monitor.scenario(&scenario) {
@@ -190,69 +198,6 @@ impl Brain {
             Some(run) => Ok(Answer { text: format!("run {run} started"), run: Some(run) }),
             None => Err(refuse("guard", "the run could not be started; see `failoverd explain`")),
         }
-    }
-
-    fn answer(
-        &mut self,
-        now: Now,
-        by: Allowed<'_>,
-        id: &IncidentId,
-        approved: bool,
-        (shown, epoch): (Option<PlanHash>, Option<Epoch>),
-        allow_data_loss: Option<HumanDuration>,
-    ) -> Result<Answer, Refusal> {
-        let incident = self.decider.journal.open(id)?;
-        if incident.declared.is_some() {
-            let what =
-                format!("{id} was declared: nothing waits for an answer; `failoverd execute PLAN --incident {id}`");
-            return Err(refuse("not_now", what));
-        }
-        let scenario = self.decider.monitor.scenario(&incident.scenario)?;
-        let plan_hash = self.decider.plan_hash(&scenario).cloned();
-        let plan_hash =
-            plan_hash.ok_or_else(|| refuse("guard", format!("scenario {} names no plan", scenario.name)))?;
-        if let Some(shown) = shown.filter(|shown| *shown != plan_hash) {
-            return Err(refuse(
-                "guard",
-                format!("the plan is {} now, not {}: look at it again", plan_hash.short(), shown.short()),
-            ));
-        }
-        if let Some(epoch) = epoch.filter(|epoch| !self.decider.journal.ledger.is_next_of(&scenario.service, *epoch)) {
-            let since =
-                format!("it was asked under epoch {epoch}, and a run of {} was started since", scenario.service);
-            return Err(refuse("guard", since));
-        }
-        if let Some(run) = self.decider.journal.ledger.runs_of(id).find(|run| run.counts()) {
-            let hint = if run.ended.is_none() { "; `failoverd abort` stops it" } else { "" };
-            return Err(refuse("not_now", format!("run {} was started for {id}{hint}", run.id)));
-        }
-        let loss_shown = self.decider.monitor.loss_shown(&scenario, now.mono);
-        self.decider.journal.commit(
-            now,
-            Entry::ApprovalAnswered {
-                incident: id.clone(),
-                by: by.to_string(),
-                approved,
-                plan_hash,
-                epoch: self.decider.journal.ledger.epoch.next(),
-                allow_data_loss,
-                loss_shown,
-                predicted: self.decider.monitor.loss_now(&scenario, now.mono),
-            },
-        );
-        // What follows from the answer is decided now, so that the person is told the truth.
-        self.evaluate(now);
-        let incident = self.decider.journal.ledger.incidents[id].clone();
-        let missing = self.decider.still_missing(now, &scenario, &incident);
-        let run = incident.run.filter(|_| approved);
-        let text = match (&run, approved, incident.decision) {
-            (Some(run), ..) => format!("approved: run {run} started"),
-            (None, true, _) if missing.is_some() => format!("approved: {} to say yes", missing.unwrap_or_default()),
-            (None, true, Some(decision)) => format!("approved, valid for 10 minutes, but not started yet: {decision}"),
-            (None, true, None) => "approved".to_owned(),
-            (None, false, _) => format!("denied: {id} is not acted upon unless it is approved after all"),
-        };
-        Ok(Answer { text, run })
     }
 }
 
@@ -560,7 +505,7 @@ fn joined(refused: &[Refusal]) -> String {
 }
 
 impl Monitor {
-    fn scenario(&self, name: &ScenarioName) -> Result<ScenarioSettings, Refusal> {
+    pub(super) fn scenario(&self, name: &ScenarioName) -> Result<ScenarioSettings, Refusal> {
         self.settings.scenario(name).cloned().ok_or_else(|| {
             let known: Vec<&str> = self.settings.scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
             refuse("not_found", format!("there is no scenario {name}; there are: {}", known.join(", ")))

@@ -3,6 +3,7 @@
 //! Lives here: the order in which the parts are asked (`evaluate`), what people command (`commands`), what
 //! is shown (`views`), one among several daemons (`member`), and recordings (`checkpoint`, `replay`).
 
+mod answers;
 pub(crate) mod checkpoint;
 pub(crate) mod commands;
 pub(crate) mod evaluate;

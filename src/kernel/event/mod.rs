@@ -185,6 +185,13 @@ pub enum Command {
         #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
     },
+    /// The same answer to many questions. What follows from them is decided once, and not after each.
+    AnswerMany {
+        /// Yes or no.
+        approve: bool,
+        /// Each with the plan and the epoch that the person was shown.
+        questions: Vec<(IncidentId, PlanHash, Epoch)>,
+    },
     /// Something has happened that no probe can see.
     Declare {
         /// How bad it is.
@@ -357,6 +364,7 @@ impl Command {
             Self::Mode { .. } => "mode",
             Self::Ack { .. } => "ack",
             Self::Approve { .. } => "approve",
+            Self::AnswerMany { .. } => "answer_many",
             Self::Declare { .. } => "declare",
             Self::Close { .. } => "close",
             Self::Deny { .. } => "deny",

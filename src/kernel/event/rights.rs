@@ -27,7 +27,7 @@ const CHANGES: &str = "it changes what a scenario with `approvals` changes";
 
 /// Every command. What holds the daemon back, or says what was done, is for operators; what could lead to an act is
 /// for approvers.
-pub const RULES: [Rule; 24] = [
+pub const RULES: [Rule; 25] = [
     rule("pause", Role::Operator, "", ""),
     rule(
         "resume",
@@ -47,6 +47,7 @@ pub const RULES: [Rule; 24] = [
     rule("declare", Role::Operator, "", ""),
     rule("close", Role::Operator, "", ""),
     rule("approve", Role::Approver, "", "its scenario has `approvals`, or changes what one with `approvals` changes"),
+    rule("answer_many", Role::Approver, "", "as for `approve`"),
     rule("deny", Role::Approver, "", ""),
     rule("failover", Role::Approver, "", CHANGES),
     rule("failback", Role::Approver, "", CHANGES),

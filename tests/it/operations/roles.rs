@@ -115,6 +115,7 @@ fn example(command: &str) -> Result<Value> {
         "declare" => json!({ "severity": "P0", "what": " " }),
         "close" => json!({ "incident": "INC-0" }),
         "grade" => json!({ "incident": "INC-0", "grade": "right" }),
+        "answer_many" => json!({ "approve": false, "questions": [] }),
         "token_create" => json!({ "name": "", "role": "viewer", "expires": "1h", "hash": "" }),
         "token_revoke" => json!({ "name": "none" }),
         other => anyhow::bail!("{other} is in the table of who may, and not tried here"),

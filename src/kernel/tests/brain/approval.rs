@@ -284,3 +284,15 @@ fn one_person_is_one_whichever_way_they_come_and_a_foreign_name_gives_no_right()
     desk.command_of("bob@shop.example (oidc:sre)", approve(&desk)).unwrap();
     assert_eq!(desk.runs().len(), 1);
 }
+
+#[test]
+fn each_of_many_answers_is_bound_to_what_was_shown() {
+    let mut desk = Desk::in_outage(asking(OnNoAnswer::Hold), 20);
+    let asked = desk.notices_of(NoticeKind::ApprovalAsked)[0].approval.clone().unwrap();
+    let outdated = (desk.incident(), PlanHash::from("other"), asked.epoch);
+    desk.command(Command::AnswerMany { approve: true, questions: vec![outdated.clone()] }).unwrap_err();
+    assert!(desk.runs().is_empty());
+    let questions = vec![outdated, (desk.incident(), asked.plan_hash, asked.epoch)];
+    let told = desk.command(Command::AnswerMany { approve: true, questions }).unwrap_err();
+    assert!(told.message.starts_with("1 approved, 1 runs started; 1 refused"), "{told}");
+}

@@ -119,6 +119,7 @@ impl Sim {
             Command::StepRetry { .. } => "command: retry",
             Command::StepSkip { .. } => "command: skip",
             Command::StepApprove { .. } => "command: step approve",
+            Command::AnswerMany { .. } => "command: answer many",
             Command::TokenCreate { .. } | Command::TokenRevoke { .. } => "command: token",
         });
         self.feed(Event::Command { by: by.to_owned(), role: access::Role::Approver, command })
