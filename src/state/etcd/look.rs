@@ -25,8 +25,6 @@ pub struct Look {
     pub members: Vec<MemberCard>,
     /// What was handed on.
     pub asked: Vec<Asked>,
-    /// How far the cluster has counted its writes.
-    pub revision: i64,
 }
 
 /// Looks: a transaction of reads, which the cluster answers as of one instant and never with what is stale.
@@ -46,7 +44,6 @@ pub async fn look(remote: &Remote, keys: &Keys) -> Result<Look, Unreachable> {
         ],
     );
     let answer = remote.txn(reads).await?;
-    let revision = answer.revision();
     let mut found = answer.found();
     let mut next = || found.next().unwrap_or_default();
     let (leader, heir, tail) = (next().pop(), next().pop(), next().pop());
@@ -56,5 +53,5 @@ pub async fn look(remote: &Remote, keys: &Keys) -> Result<Look, Unreachable> {
     // What is not understood is of another version, and no member and no command of ours.
     let members = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
     let asked = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
-    Ok(Look { leader, heir, tail, schema, members, asked, revision })
+    Ok(Look { leader, heir, tail, schema, members, asked })
 }

@@ -5,7 +5,7 @@
 //! that anybody acted on, and its epochs are granted once.
 
 use super::MemberCard;
-use super::journal::{BYTES, ROWS, lock};
+use super::journal::{BYTES, ROWS};
 use super::keeper::Shared;
 use super::look::Look;
 use super::remote::Unreachable;
@@ -33,9 +33,7 @@ pub async fn put_back(
     }
     // A snapshot brings back the cards of its time, also that of a member that is away and has more now. A card with more
     // records than the store is none of them; the others end with their leases.
-    let known = lock(&shared.tail).1;
-    let may_be_restored = known == 0 || seen.revision < known;
-    if may_be_restored && leaderless < shared.ttl * 3 && seen.members.iter().any(|card| card.records <= end.seq) {
+    if leaderless < shared.ttl * 3 && seen.members.iter().any(|card| card.records <= end.seq) {
         return Ok(None);
     }
     let (first, mut revision) = (end.seq + 1, seen.tail.as_ref().map_or(0, |tail| tail.mod_revision));
