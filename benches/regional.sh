@@ -15,7 +15,7 @@ replica=shop-replica
 deployment=deployment/api
 name=api.shop.example
 target=dualstack.backup-lb.us-west-2.elb.amazonaws.com
-target_zone=Z0987654321XYZ
+target_zone=Z1H1FL5HABSF5
 topic=arn:aws:sns:us-west-2:123456789012:critical
 
 say() { printf '%s %s\n' "$(date +%T.%3N)" "$*"; }

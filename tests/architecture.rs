@@ -289,7 +289,8 @@ fn as_many_attempts_run_at_a_time_as_the_budget_counts_with() {
 }
 
 /// What changes something outside, as the actions write it; and how often at least it is found.
-const CHANGES: [(&str, usize); 14] = [
+const CHANGES: [(&str, usize); 15] = [
+    (r"signed\.write\(until", 2),
     // AWS: all that is called and only looks begins so.
     (r#"aws::call\(\s*"[\w-]+ (?:[A-Z])\w*""#, 20),
     (r"aws::call\(sns::WHAT", 1),

@@ -12,6 +12,9 @@ rules:
     resourceNames: [api]
     resources: [deployments]
     verbs: [get, patch]
+  - apiGroups: [autoscaling]
+    resources: [horizontalpodautoscalers]
+    verbs: [list, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -203,7 +203,12 @@ mod tests {
         let undo = "`get` and `patch` on `deployments.apps`, and `list` on `replicasets.apps`";
         assert_eq!(needs("kubernetes.rollout_undo").as_deref(), Some(undo));
         assert_eq!(needs("eks.wait_cluster").as_deref(), Some("`eks:DescribeCluster`"));
-        assert_eq!(needs("s3.fetch").as_deref(), Some("`s3:GetObject` and `s3:ListBucket` (with `prefix`)"));
+        assert_eq!(
+            needs("s3.fetch").as_deref(),
+            Some(
+                "`s3:GetObject`, `s3:ListBucket` (with `prefix`) and `kms:Decrypt` on the KMS key of a bucket that has one"
+            )
+        );
         assert_eq!(needs("http.request"), None);
         assert!(page_of("eks.wait_cluster").text.ends_with("\n\nIt needs `eks:DescribeCluster`."));
     }

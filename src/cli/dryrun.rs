@@ -49,7 +49,7 @@ pub async fn plan(
 ) -> Result<(), Failure> {
     let loaded = load_or_tell(global, &load_options(global, true))?;
     let plan = choose(&loaded.settings, name)?;
-    let clients = Arc::new(Clients::new(&loaded.file.limits));
+    let clients = Arc::new(loaded.file.clients());
     let plan = &with_values(plan, set, &clients)?;
     let mut looks = look_at_all(&clients, plan, within, global.json).await;
     excuse_what_is_made_before(plan, &mut looks);

@@ -11,7 +11,6 @@ use super::exit::{Exit, Failure, print, print_json};
 use super::render::Style;
 use super::render::readiness::render_readiness;
 use super::show::unknown;
-use crate::clients::Clients;
 use crate::readiness::{Evaluator, Kept, Presented, Subject, kept_path};
 use kernel::model::{PlanReadiness, Readiness};
 use kernel::report::view::ReadinessView;
@@ -78,7 +77,7 @@ async fn looked_at_now(context: &Context, within: Duration) -> Result<ReadinessV
 async fn local(global: &Global, args: &Args) -> Result<ReadinessView, Failure> {
     let loaded = load_or_tell(global, &load_options(global, true))?;
     let subject = Subject::of(&loaded);
-    let evaluator = Evaluator::new(Arc::new(Clients::new(&loaded.file.limits)), Presented::default());
+    let evaluator = Evaluator::new(Arc::new(loaded.file.clients()), Presented::default());
     let state = loaded.file.daemon.state.strip_prefix("sqlite:").map(|path| kept_path(path.as_ref()));
     // Whoever may not read it sees no diff.
     let kept = state.and_then(|path| Kept::read(&path).ok()).unwrap_or_default();

@@ -196,7 +196,9 @@ fn shown_policies(rights: &Rights, policies: &[Policy]) -> String {
         let _ =
             writeln!(text, "ACCOUNT stands for the account, which the configuration does not name: `--account` does.");
     }
-    let foreign = policies.iter().any(|policy| policy.role.is_none() && policy.account != rights.account);
+    let foreign = policies
+        .iter()
+        .any(|policy| policy.role.is_none() && policy.profile.is_none() && policy.account != rights.account);
     if foreign {
         text.push_str(
             "What another account has, that account has to allow, too (a policy on the topic, on the key).\n",

@@ -5,19 +5,20 @@ use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::future::Future;
 use std::sync::{Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 
 use aws_config::retry::RetryConfig;
-use aws_config::sts::AssumeRoleProvider;
 use aws_config::timeout::TimeoutConfig;
 use aws_config::{AppName, BehaviorVersion, ConfigLoader, SdkConfig};
+use aws_credential_types::Credentials;
 use aws_credential_types::provider::error::CredentialsError;
-use aws_credential_types::provider::{ProvideCredentials, future};
+use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider};
 use aws_sdk_rds::config::http::HttpResponse;
 use aws_sdk_rds::error::{ProvideErrorMetadata, SdkError};
-use aws_sdk_sts::operation::assume_role::AssumeRoleError;
+use aws_types::service_config::ServiceConfigKey;
 
 use super::CONNECT_TIMEOUT;
+use super::aws_credentials::{self, Either, NotAssumed, is_denial};
 use super::failure::{Failure, FailureKind, causes, find, never_sent, one_line};
 use kernel::model::AwsRole;
 
@@ -27,13 +28,20 @@ pub type Adjust = dyn Fn(ConfigLoader) -> ConfigLoader + Send + Sync;
 /// The clients of one region; they share connections and credentials.
 pub struct Region {
     config: SdkConfig,
+    /// For what we sign ourselves, and until when they are used.
+    signing: tokio::sync::Mutex<Option<(Credentials, SystemTime)>>,
     apis: Mutex<HashMap<TypeId, Box<dyn Any + Send + Sync>>>,
     routing_controls: Mutex<BTreeMap<String, aws_sdk_route53recoverycluster::Client>>,
 }
 
 impl Region {
     fn new(config: SdkConfig) -> Self {
-        Self { config, apis: Mutex::default(), routing_controls: Mutex::default() }
+        Self {
+            config,
+            signing: tokio::sync::Mutex::default(),
+            apis: Mutex::default(),
+            routing_controls: Mutex::default(),
+        }
     }
 
     /// The client of one service, built when it is first used: `region.api(aws_sdk_rds::Client::new)`.
@@ -48,12 +56,12 @@ impl Region {
     }
 
     /// Reads the environment and the shared configuration files; calls nothing. Credentials are
-    /// looked for at the first call.
+    /// looked for at the first call, through STS in the regions `sts`.
     ///
     /// The SDK's own retries are off: it would repeat a mutating call whose outcome is unknown.
     /// <https://docs.aws.amazon.com/sdk-for-rust/latest/dg/retries.html>
-    pub async fn load(region: &str, adjust: Option<&Adjust>, role: Option<&AwsRole>) -> Self {
-        let loader = || {
+    pub async fn load(region: &str, sts: &[&str], adjust: Option<&Adjust>, role: Option<&AwsRole>) -> Self {
+        let loader = |region: &str| {
             let mut loader = aws_config::defaults(BehaviorVersion::latest())
                 .region(aws_config::Region::new(region.to_owned()))
                 .retry_config(RetryConfig::disabled())
@@ -66,11 +74,54 @@ impl Region {
                 None => loader,
             }
         };
-        let ours = loader().load().await;
-        match role {
-            Some(role) => Self::new(loader().credentials_provider(Assumed::new(role, &ours).await).load().await),
-            None => Self::new(ours),
+        let own = loader(region).load().await;
+        let mut ways = Vec::new();
+        for through in sts {
+            let ours = if *through == region { own.clone() } else { loader(through).load().await };
+            ways.extend(aws_credentials::of(role, ours).await);
         }
+        let mut config = own.into_builder();
+        config.set_credentials_provider(
+            ways.into_iter().reduce(|first, second| SharedCredentialsProvider::new(Either(first, second))),
+        );
+        Self::new(config.build())
+    }
+
+    /// Its name.
+    pub fn name(&self) -> &str {
+        self.config.region().map_or("", AsRef::as_ref)
+    }
+
+    /// The endpoint that the environment or a profile gives the service with this SDK ID.
+    /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html>
+    pub fn given_endpoint(&self, sdk_id: &str) -> Option<String> {
+        let key = ServiceConfigKey::builder()
+            .service_id(sdk_id)
+            .env("AWS_ENDPOINT_URL")
+            .profile("endpoint_url")
+            .build()
+            .ok()?;
+        let of_service = self.config.service_config().and_then(|all| all.load_config(key));
+        of_service.or_else(|| self.config.endpoint_url().map(str::to_owned))
+    }
+
+    /// Credentials to sign with. They are renewed a quarter of an hour before their end: a token of EKS lives so long.
+    pub(super) async fn credentials(&self, what: &str, until: Instant) -> Result<Credentials, Failure> {
+        const MARGIN: Duration = Duration::from_secs(15 * 60);
+        let have = async {
+            let (mut kept, now) = (self.signing.lock().await, SystemTime::now());
+            if let Some((known, _)) = kept.as_ref().filter(|(_, renew)| now < *renew) {
+                return Ok(known.clone());
+            }
+            let provider = self.config.credentials_provider().ok_or_else(CredentialsError::not_loaded_no_source)?;
+            let new = provider.provide_credentials().await?;
+            *kept = Some((new.clone(), new.expiry().and_then(|end| end.checked_sub(MARGIN)).unwrap_or(now + MARGIN)));
+            Ok(new)
+        };
+        let had = tokio::time::timeout_at(until.into(), have)
+            .await
+            .unwrap_or_else(|_| Err(CredentialsError::not_loaded_no_source()));
+        had.map_err(|error| credentials(what, &error))
     }
 
     /// One endpoint of a cluster of routing controls, signed for this region.
@@ -132,51 +183,6 @@ where
 /// The code of a failure to have credentials; AWS has none for it.
 pub const NO_CREDENTIALS: &str = "NoCredentials";
 
-const UNASKED: &str = "STS could not be asked for it: are failoverd's own credentials there, and can it be reached?";
-
-/// The credentials of a role, which say which role it was that we could not have.
-#[derive(Debug)]
-struct Assumed {
-    role: String,
-    provider: AssumeRoleProvider,
-}
-
-impl Assumed {
-    async fn new(role: &AwsRole, ours: &SdkConfig) -> Self {
-        let builder = AssumeRoleProvider::builder(&role.arn).session_name("failoverd").configure(ours);
-        let builder = match &role.external_id {
-            Some(id) => builder.external_id(id),
-            None => builder,
-        };
-        Self { role: role.arn.clone(), provider: builder.build().await }
-    }
-}
-
-impl ProvideCredentials for Assumed {
-    fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
-    where
-        Self: 'a,
-    {
-        future::ProvideCredentials::new(async {
-            self.provider.provide_credentials().await.map_err(|error| {
-                let refused = find::<AssumeRoleError>(&error).and_then(|refused| refused.code());
-                let is_denied = refused.is_some_and(denied);
-                let told = NotAssumed(format!("the role {}: {}", self.role, refused.unwrap_or(UNASKED)));
-                if is_denied {
-                    CredentialsError::invalid_configuration(told)
-                } else {
-                    CredentialsError::provider_error(told)
-                }
-            })
-        })
-    }
-}
-
-/// Which role was not given to us, and why.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct NotAssumed(String);
-
 /// Credentials are looked for before the request is sent. The SDK says "not loaded" also where the
 /// instance's metadata service or STS did not answer, which passes; a wrong profile does not.
 fn credentials(what: &str, error: &CredentialsError) -> Failure {
@@ -204,7 +210,7 @@ pub fn answer(what: &str, status: u16, code: Option<&str>, message: &str) -> Fai
         FailureKind::Again
     } else if status >= 500 || !(400..500).contains(&status) {
         FailureKind::Unknown
-    } else if denied(plain) {
+    } else if is_denial(plain) {
         FailureKind::Denied
     } else if plain.starts_with("NoSuch") || plain.ends_with("NotFound") || plain.ends_with("NotFoundException") {
         FailureKind::Missing
@@ -216,7 +222,10 @@ pub fn answer(what: &str, status: u16, code: Option<&str>, message: &str) -> Fai
     };
     // The message of a wrong signature quotes the signed headers, and the session token is one.
     let said = match plain {
-        "SignatureDoesNotMatch" | "IncompleteSignature" => "the signature was refused".to_owned(),
+        "SignatureDoesNotMatch"
+        | "IncompleteSignature"
+        | "InvalidSignatureException"
+        | "IncompleteSignatureException" => "the signature was refused".to_owned(),
         _ => one_line(message),
     };
     Failure::new(kind, format!("{what}: {plain} (status {status}): {said}")).with_code(Some(plain))
@@ -235,6 +244,9 @@ fn passing_state(code: &str) -> bool {
             | "InvalidGlobalReplicationGroupState"
             | "PriorRequestNotComplete"
             | "ConflictException"
+            | "ConcurrentModificationException"
+            | "ConcurrentUpdateException"
+            | "PreconditionFailed"
             | "ResourceContention"
             | "ScalingActivityInProgress"
     )
@@ -255,29 +267,6 @@ pub fn throttled(code: &str) -> bool {
             | "TooManyRequestsException"
             | "SlowDown"
             | "BandwidthLimitExceeded"
-    )
-}
-
-fn denied(code: &str) -> bool {
-    matches!(
-        code,
-        "AccessDenied"
-            | "AccessDeniedException"
-            | "AuthorizationError"
-            | "AuthFailure"
-            | "ExpiredToken"
-            | "ExpiredTokenException"
-            | "RequestExpired"
-            | "InvalidClientTokenId"
-            | "InvalidAccessKeyId"
-            | "MissingAuthenticationToken"
-            | "NotAuthorized"
-            | "OptInRequired"
-            | "SubscriptionRequiredException"
-            | "SignatureDoesNotMatch"
-            | "IncompleteSignature"
-            | "UnauthorizedOperation"
-            | "UnrecognizedClientException"
     )
 }
 

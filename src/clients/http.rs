@@ -67,6 +67,19 @@ pub(super) fn client(ca_file: Option<&Path>) -> Result<reqwest::Client, Failure>
 /// [`Failure`]: `Again` where no connection was made, `Refused` where the request could not be
 /// built, else `Unknown`. The address is in none of them, since it may be a secret.
 pub async fn send(what: &str, until: Instant, request: reqwest::RequestBuilder) -> Result<Answer, Failure> {
+    send_for(what, until, request, BODY_BYTES).await.map(|(answer, _)| answer)
+}
+
+/// The same for up to `most` bytes, and with the headers.
+///
+/// # Errors
+/// As [`send`].
+pub async fn send_for(
+    what: &str,
+    until: Instant,
+    request: reqwest::RequestBuilder,
+    most: usize,
+) -> Result<(Answer, reqwest::header::HeaderMap), Failure> {
     // With no time left the request would still be begun, and its outcome would be unknown.
     if Instant::now() >= until {
         return Err(Failure::again(format!("{what}: not sent: no time is left")));
@@ -96,7 +109,7 @@ pub async fn send(what: &str, until: Instant, request: reqwest::RequestBuilder) 
     let whole = loop {
         match tokio::time::timeout_at(until.into(), response.chunk()).await {
             Ok(Ok(Some(chunk))) => {
-                let room = BODY_BYTES - body.len();
+                let room = most - body.len();
                 body.extend_from_slice(&chunk[..chunk.len().min(room)]);
                 if chunk.len() > room {
                     break false;
@@ -106,5 +119,6 @@ pub async fn send(what: &str, until: Instant, request: reqwest::RequestBuilder) 
             Ok(Err(_)) | Err(_) => break false,
         }
     };
-    Ok(Answer { status, body: String::from_utf8_lossy(&body).into_owned(), whole, retry_after })
+    let answer = Answer { status, body: String::from_utf8_lossy(&body).into_owned(), whole, retry_after };
+    Ok((answer, std::mem::take(response.headers_mut())))
 }

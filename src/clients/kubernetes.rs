@@ -13,15 +13,6 @@ use super::failure::{Failure, FailureKind, causes, find, never_sent, one_line};
 use super::proxy::PROXIES;
 use crate::settings::KubernetesCluster;
 
-/// Reads the kubeconfig, runs its credentials plugin where it has one, and builds the client.
-///
-/// # Errors
-/// [`FailureKind::Refused`] where the kubeconfig or its context is not there; [`FailureKind::Again`]
-/// where the plugin failed.
-pub async fn connect(cluster: &KubernetesCluster) -> Result<kube::Client, Failure> {
-    build(configuration(cluster).await?).await
-}
-
 /// Reads the kubeconfig; runs nothing yet.
 ///
 /// # Errors

@@ -10,9 +10,12 @@
 //! each call asks for a permit first (S3).
 
 pub mod aws;
+mod aws_credentials;
+pub mod aws_signed;
 pub mod dial;
 pub mod dns;
 pub mod dump;
+mod eks_token;
 pub mod failure;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzz;
@@ -44,6 +47,7 @@ use std::time::{Duration, Instant};
 
 use governor::Quota;
 
+use crate::settings::arn::Partition;
 use crate::settings::{KubernetesCluster, Limits};
 use kernel::model::AwsRole;
 
@@ -104,9 +108,19 @@ impl Limit {
 /// connections and credentials are shared.
 pub struct Clients {
     all: Arc<All>,
+    home: Arc<Home>,
     adjust_aws: Option<Arc<aws::Adjust>>,
     /// Whom AWS takes us for; `None`: for ourselves.
     role: Option<AwsRole>,
+}
+
+/// Where the daemon itself is.
+#[derive(Debug, Default)]
+pub struct Home {
+    /// Its region of AWS.
+    pub region: Option<String>,
+    /// The folder with what it has measured of the capacity of other regions.
+    pub capacity: Option<PathBuf>,
 }
 
 /// The clients of a region, as ourselves or in a role.
@@ -120,7 +134,8 @@ struct All {
     kubernetes: Limit,
     aws: Limit,
     aws_regions: tokio::sync::Mutex<AwsRegions>,
-    clusters: std::sync::Mutex<HashMap<KubernetesCluster, kube::Client>>,
+    /// Each with the time at which it needs a new token, where we have signed that.
+    clusters: std::sync::Mutex<HashMap<KubernetesCluster, (kube::Client, Option<Instant>)>>,
     http_clients: std::sync::Mutex<HashMap<Option<PathBuf>, reqwest::Client>>,
     changes: std::sync::Mutex<BTreeMap<String, String>>,
 }
@@ -139,7 +154,7 @@ impl Clients {
             http_clients: std::sync::Mutex::default(),
             changes: std::sync::Mutex::default(),
         };
-        Self { all: Arc::new(all), adjust_aws: None, role: None }
+        Self { all: Arc::new(all), home: Arc::default(), adjust_aws: None, role: None }
     }
 
     /// The same, with another way to the AWS API than the environment and the shared files say;
@@ -150,10 +165,42 @@ impl Clients {
         self
     }
 
+    /// The same for a daemon that is there.
+    #[must_use]
+    pub fn at(self, home: Home) -> Self {
+        Self { home: Arc::new(home), ..self }
+    }
+
+    /// Whom AWS takes us for; `None`: for ourselves.
+    pub fn role(&self) -> Option<&AwsRole> {
+        self.role.as_ref()
+    }
+
+    /// Where the daemon is.
+    pub fn home(&self) -> &Home {
+        &self.home
+    }
+
+    /// The regions whose STS gives credentials for calls to a region, in the order that they are asked. The region of
+    /// the global control planes comes last: it is called also by those who have nothing there.
+    pub fn sts_regions<'a>(&'a self, called: &'a str) -> Vec<&'a str> {
+        let partition = Partition::of(called);
+        match self.home.region.as_deref().filter(|home| *home != called && Partition::of(home) == partition) {
+            None => vec![called],
+            Some(home) if [partition.route53.region, partition.iam.region].contains(&called) => vec![home, called],
+            Some(home) => vec![called, home],
+        }
+    }
+
     /// The same for AWS in this role; without one, as ourselves.
     #[must_use]
     pub fn acting_as(&self, role: Option<&AwsRole>) -> Self {
-        Self { all: Arc::clone(&self.all), adjust_aws: self.adjust_aws.clone(), role: role.cloned() }
+        Self {
+            all: Arc::clone(&self.all),
+            home: Arc::clone(&self.home),
+            adjust_aws: self.adjust_aws.clone(),
+            role: role.cloned(),
+        }
     }
 
     /// Waits until the API's limit has room for one call; what is most urgent goes first.
@@ -192,7 +239,10 @@ impl Clients {
             if let Some(known) = regions.get(&of) {
                 return known.clone();
             }
-            let built = Arc::new(aws::Region::load(region, self.adjust_aws.as_deref(), self.role.as_ref()).await);
+            let sts = self.sts_regions(region);
+            let built = Arc::new(
+                Box::pin(aws::Region::load(region, &sts, self.adjust_aws.as_deref(), self.role.as_ref())).await,
+            );
             regions.insert(of, built.clone());
             built
         };
@@ -216,16 +266,23 @@ impl Clients {
     /// # Errors
     /// [`Failure`] where the kubeconfig cannot be read, or not before `until`; nothing was called.
     pub async fn kubernetes(&self, cluster: &KubernetesCluster, until: Instant) -> Result<kube::Client, Failure> {
-        if let Some(known) = lock(&self.all.clusters).get(cluster) {
+        if let Some((known, ends)) = lock(&self.all.clusters).get(cluster)
+            && ends.is_none_or(|ends| Instant::now() < ends)
+        {
             return Ok(known.clone());
         }
         // Not under the lock: a cluster whose plugin hangs must not hold up the others. Two who ask
         // at once build two, and the later one is kept.
-        let built = tokio::time::timeout_at(until.into(), kubernetes::connect(cluster)).await.map_err(|_| {
+        let connect = async {
+            let mut config = kubernetes::configuration(cluster).await?;
+            let ends = self.sign_in_to_eks(&mut config).await?;
+            Ok::<_, Failure>((kubernetes::build(config).await?, ends))
+        };
+        let built = tokio::time::timeout_at(until.into(), Box::pin(connect)).await.map_err(|_| {
             Failure::again("not called: the kubeconfig could not be read, or its plugin did not end, in time")
         })??;
         lock(&self.all.clusters).insert(cluster.clone(), built.clone());
-        Ok(built)
+        Ok(built.0)
     }
 
     /// A client for plain HTTP that follows no redirect and trusts `ca_file` instead of the

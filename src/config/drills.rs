@@ -15,7 +15,7 @@ const AT: char = '@';
 /// The step that cleans up, and what the names of its steps begin with.
 pub const CLEANUP: &str = "cleanup";
 /// What of a step a stand-in may replace, beside its action.
-const BESIDE: [&str; 5] = ["timeout", "estimate", "retry", "role_arn", "external_id"];
+const BESIDE: [&str; 6] = ["timeout", "estimate", "retry", "role_arn", "external_id", "profile"];
 /// The actions that are no family.
 const OWN: [&str; 4] = ["verify", "approval", "task", "wait"];
 

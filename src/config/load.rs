@@ -65,6 +65,8 @@ pub struct LoadedProbe {
     pub name: ProbeName,
     /// What it asks.
     pub kind: ProbeKind,
+    /// Whom AWS takes it for; `None`: the daemon.
+    pub role: Option<kernel::model::AwsRole>,
     /// Its timing, resolved.
     pub settings: ProbeSettings,
 }

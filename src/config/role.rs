@@ -1,18 +1,25 @@
-//! The role that a step assumes for its calls of AWS: written beside its action, or among the action's parameters.
+//! The AWS identity of a step, a probe or a route: written beside its kind, or among the kind's parameters.
 
 use serde_json::{Map, Value};
 
 use super::shape::Step;
 use crate::services::registry::actions::OF_AWS;
+use crate::settings::identity;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::AwsRole;
 
 /// The keys, which are those of AWS.
-pub const KEYS: [&str; 2] = ["role_arn", "external_id"];
+pub const KEYS: [&str; 3] = ["role_arn", "external_id", "profile"];
 
-/// Takes the keys out of the parameters and writes them beside the action, in all plans and their drills.
+/// Takes the keys out of the parameters and writes them beside them: in probes, routes, plans and drills.
 pub fn lift(tree: &mut Value, report: &mut Report<'_>) {
+    let probes: Vec<&str> = crate::services::registry::probes::KINDS.iter().map(|kind| kind.name).collect();
+    for (all, kinds) in [("probes", probes.as_slice()), ("notify", crate::notify::KINDS)] {
+        for (name, table) in tables(tree.get_mut(all)) {
+            of_table(table, kinds, &Path::of(&[all, name]), report);
+        }
+    }
     for (name, plan) in tables(tree.get_mut("plans")) {
         let at = Path::of(&["plans", name]);
         of_steps(plan, &at, report);
@@ -24,6 +31,17 @@ pub fn lift(tree: &mut Value, report: &mut Report<'_>) {
 
 fn tables(of: Option<&mut Value>) -> impl Iterator<Item = (&String, &mut Value)> {
     of.and_then(Value::as_object_mut).into_iter().flat_map(Map::iter_mut)
+}
+
+fn of_table(table: &mut Value, kinds: &[&str], at: &Path, report: &mut Report<'_>) {
+    let Some(table) = table.as_object_mut() else { return };
+    let Some(kind) = kinds.iter().find(|kind| table.contains_key(**kind)) else { return };
+    for key in KEYS {
+        if let Some(value) = table.get_mut(*kind).and_then(|parameters| parameters.as_object_mut()?.remove(key)) {
+            table.entry(key).or_insert(value);
+            report.alias(at.key(key), at.key(kind).key(key));
+        }
+    }
 }
 
 fn of_steps(plan: &mut Value, plan_at: &Path, report: &mut Report<'_>) {
@@ -55,25 +73,7 @@ fn of_step(step: &mut Value, at: &Path, report: &mut Report<'_>) {
 
 /// The role of a step, whose action is one of this family; `None`: it is none that calls anything.
 pub fn of(report: &mut Report<'_>, at: &Path, table: &Step, family: Option<&str>) -> Option<AwsRole> {
-    let Some(role_arn) = &table.role_arn else {
-        if table.external_id.is_some() {
-            let fix = "add `role_arn`, or leave it out";
-            report.error("missing_key", &at.key("external_id"), "it goes with the role that asks for it", fix);
-        }
-        return None;
-    };
-    let at = at.key("role_arn");
-    if !family.is_some_and(|family| OF_AWS.contains(family)) {
-        report.error("no_role", &at, "this step calls nothing of AWS", "leave it out");
-        return None;
-    }
-    let parts: Vec<&str> = role_arn.splitn(6, ':').collect();
-    let is_role = matches!(parts.as_slice(), ["arn", _, "iam", "", account, resource]
-        if account.len() == 12 && account.bytes().all(|byte| byte.is_ascii_digit()) && resource.starts_with("role/"));
-    if !is_role {
-        let fix = "write `arn:aws:iam::123456789012:role/NAME`";
-        report.error("no_role", &at, format!("{role_arn:?} is not the ARN of a role"), fix);
-        return None;
-    }
-    Some(AwsRole { arn: role_arn.clone(), external_id: table.external_id.clone() })
+    let role = identity::written([&table.role_arn, &table.external_id, &table.profile])?;
+    identity::check(report, at, &role, "step", family.is_some_and(|family| OF_AWS.contains(family)));
+    Some(role)
 }

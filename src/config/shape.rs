@@ -173,6 +173,15 @@ impl File {
         }
     }
 
+    /// The clients of a daemon with this file. Its region is that of its failure domain, else `AWS_REGION`.
+    pub fn clients(&self) -> crate::clients::Clients {
+        let said = [self.daemon.failure_domain.clone(), std::env::var("AWS_REGION").ok()];
+        let region =
+            said.iter().flatten().find_map(|name| crate::settings::arn::region_of_name(name)).map(str::to_owned);
+        let capacity = self.local_state().map(|state| state.with_added_extension("capacity"));
+        crate::clients::Clients::new(&self.limits).at(crate::clients::Home { region, capacity })
+    }
+
     /// The tables that a file can have.
     pub fn keys() -> [&'static str; 31] {
         [
@@ -341,6 +350,15 @@ pub struct Probe {
     /// Region of the target.
     #[serde(default)]
     pub region: Option<String>,
+    /// ARN of a role that failoverd assumes for the AWS calls of this probe (default: its own credentials).
+    #[serde(default)]
+    pub role_arn: Option<String>,
+    /// External ID that the role asks for.
+    #[serde(default)]
+    pub external_id: Option<String>,
+    /// Profile of the shared AWS configuration files to use. With `role_arn`, it is the profile that assumes the role.
+    #[serde(default)]
+    pub profile: Option<String>,
     /// Zone of the target within its region, for example `us-east-1a`. Targets in one zone can fail together.
     #[serde(default)]
     pub zone: Option<String>,

@@ -49,6 +49,10 @@ impl Notifier for Linked {
         self.inner.follows_incidents()
     }
 
+    fn keep_threads(&self, threads: Arc<dyn crate::ports::Threads>) {
+        self.inner.keep_threads(threads);
+    }
+
     async fn warm(&self) {
         self.inner.warm().await;
     }

@@ -7,6 +7,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use crate::notify::own_alert;
 use crate::ports::OutboxItem;
 use kernel::model::said::deadline;
 use kernel::model::{Importance, Notice, NoticeKind, RegionName, WallTime};
@@ -60,6 +61,23 @@ fn event(notice: &Notice) -> Option<(&RegionName, NoticeKind, Importance)> {
     // What the step of a run asks is answered by itself.
     let asks_for_step = notice.kind == NoticeKind::ApprovalAsked && notice.approval.is_none();
     (is_told_together && !asks_for_step).then_some((region, notice.kind, notice.importance))
+}
+
+/// Leaves only what may be told together with the first: what has an alert of its own is not lost in a digest.
+pub(super) fn keep_apart(waiting: &mut Vec<OutboxItem>) {
+    let Some(place) = waiting.iter().position(|item| own_alert(&item.notice).is_some() && item.attempts < SUSPECT)
+    else {
+        return;
+    };
+    if waiting[..place].iter().any(|item| item.notice.importance == Importance::Page) {
+        return waiting.retain(|item| own_alert(&item.notice).is_none());
+    }
+    let first = waiting[place].clone();
+    let of = event(&first.notice);
+    waiting.retain(|item| {
+        item.id == first.id
+            || (of.is_some() && event(&item.notice) == of && own_alert(&item.notice) == own_alert(&first.notice))
+    });
 }
 
 /// What a route is given next of what waits for it, in the order of the outbox. To the public only the

@@ -84,6 +84,7 @@ pub(super) struct Loop {
     pub(super) witnesses: Witnesses,
     pub(super) renewals: Renewals,
     pub(super) sight_log: SightLog,
+    pub(super) waiting: super::waiting::Waiting,
     pub(super) history: History,
     pub(super) readiness: ReadinessMonitor,
     pub(super) recording: Recording,
@@ -223,6 +224,10 @@ impl Loop {
         self.recording.beat(now, &self.brain);
         if self.anchors.is_due() {
             self.anchor()?;
+        }
+        let notices = self.waiting.ends();
+        if !self.follows() {
+            self.write(&mut Writing { records: Vec::new(), notices })?;
         }
         self.tell_unlike(now.wall)
     }
@@ -530,6 +535,7 @@ impl Loop {
             tokio::task::block_in_place(|| journal.append_and_tell(&records, &notices, outbox))?;
             self.metrics.journal_append(began.elapsed());
             self.notices.deliver(&notices);
+            self.waiting.told(&notices);
         }
         records.iter().for_each(|record| self.count(record));
         Ok(())

@@ -7,12 +7,14 @@
 mod alike;
 mod anchors;
 mod archive;
+mod capacity;
 mod clock;
 mod console;
 mod counts;
 mod digest;
 mod edits;
 mod executor;
+mod filing;
 mod handle;
 mod history;
 mod last_words;
@@ -32,6 +34,7 @@ mod signals;
 mod start;
 mod switches;
 mod voice;
+mod waiting;
 mod witness;
 mod witnesses;
 

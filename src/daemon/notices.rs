@@ -38,11 +38,23 @@ const FALL_BACK: u32 = 5;
 /// So many that were not delivered are shown.
 const SHOWN: u32 = 500;
 
+/// What a route is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// People read it.
+    People,
+    /// The same, and what waits for a person is an alert of its own there.
+    Pager,
+    /// It files the reports of incidents.
+    Reports,
+}
+
 /// A route, ready for use.
 #[derive(Clone)]
 pub(super) struct Route {
     pub(super) name: String,
     pub(super) from: NotifyFrom,
+    pub(super) purpose: Purpose,
     pub(super) audience: Audience,
     pub(super) fallback: Option<String>,
     pub(super) notifier: Arc<dyn AnyNotifier>,
@@ -95,6 +107,7 @@ impl Notices {
             let courier = Courier {
                 route: route.name.clone(),
                 is_public: route.audience.is_public(),
+                purpose: route.purpose,
                 fallback: route.fallback.clone(),
                 notifier: Arc::clone(&route.notifier),
                 outbox: Arc::clone(&outbox),
@@ -125,12 +138,16 @@ impl Notices {
             Importance::Page => tracing::warn!(kind = ?notice.kind, "{}", notice.subject),
             Importance::Info => tracing::info!(kind = ?notice.kind, "{}", notice.subject),
         }
-        let takers: Vec<&Route> = self.routes.iter().filter(|route| route.takes(&notice)).collect();
+        let takers: Vec<&Route> =
+            self.routes.iter().filter(|route| route.purpose != Purpose::Reports && route.takes(&notice)).collect();
         let named: Vec<&Route> = takers.iter().copied().filter(|route| route.is_named(&notice)).collect();
         // A page that none of the routes takes which it is meant for goes to all that take one.
         let pages = notice.importance == Importance::Page && notice.is_for(Audience::Internal);
         let reaches = named.iter().any(|route| !route.audience.is_public());
-        let routes = if reaches || !pages { named } else { takers };
+        let mut routes = if reaches || !pages { named } else { takers };
+        if notice.kind == NoticeKind::IncidentClosed && notice.is_for(Audience::Internal) {
+            routes.extend(self.routes.iter().filter(|route| route.purpose == Purpose::Reports));
+        }
         Addressed { routes: routes.into_iter().map(|route| route.name.clone()).collect(), notice }
     }
 
@@ -170,6 +187,7 @@ impl Notices {
 struct Courier {
     route: String,
     is_public: bool,
+    purpose: Purpose,
     fallback: Option<String>,
     notifier: Arc<dyn AnyNotifier>,
     outbox: Arc<Mutex<dyn Outbox>>,
@@ -215,6 +233,12 @@ impl Courier {
                     Some(newer) => waiting = newer,
                     None => return LONGEST_WAIT,
                 }
+            }
+            match self.purpose {
+                // Each incident has its report.
+                Purpose::Reports => waiting.truncate(1),
+                Purpose::Pager => digest::keep_apart(&mut waiting),
+                Purpose::People => {}
             }
             let Some(mut parcel) = digest::next(&waiting, self.is_public) else { return LONGEST_WAIT };
             if self.is_public

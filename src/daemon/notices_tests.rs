@@ -60,7 +60,7 @@ fn notice(subject: &str) -> Notice {
 fn route(name: &str, notifier: &Arc<Chat>) -> Route {
     let notifier = Arc::clone(notifier) as Arc<dyn AnyNotifier>;
     let (from, audience) = (NotifyFrom::Info, Audience::Internal);
-    Route { name: name.to_owned(), from, audience, fallback: None, notifier }
+    Route { name: name.to_owned(), from, audience, fallback: None, purpose: Purpose::People, notifier }
 }
 
 /// An outbox on a real disk, which has to outlive its couriers.

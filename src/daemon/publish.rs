@@ -51,7 +51,9 @@ impl Loop {
         let began = Instant::now();
         self.untold = false;
         self.publish_tokens();
-        self.status.send_replace(Arc::new(self.view()));
+        let view = self.view();
+        self.waiting.see(&view, (&self.brain, self.clock.now()), self.notices.routes());
+        self.status.send_replace(Arc::new(view));
         self.published = Instant::now();
         self.viewed_in = self.published - began;
         self.systemd.status(&self.summary());

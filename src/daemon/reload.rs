@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use super::console::Linked;
 use super::counts::Counts;
-use super::notices::{Notices, Route};
+use super::filing::{Filing, Reports};
+use super::notices::{Notices, Purpose, Route};
 use super::{console, switches};
 use crate::clients::Clients;
 use crate::clients::health_switch::Switches;
@@ -33,6 +34,10 @@ pub(super) struct Reloader {
     pub(super) builder: ProbeBuilder,
     /// The rows that are counted all the time.
     pub(super) counts: Counts,
+    /// Measures the capacity of other regions.
+    pub(super) capacity: tokio_util::task::AbortOnDropHandle<()>,
+    /// Where routes get reports from.
+    pub(super) reports: Reports,
     /// Who gets into the console; a reload changes it.
     pub(super) console: Option<tokio::sync::watch::Sender<Arc<crate::console::Access>>>,
     pub(super) in_force: super::edits::InForce,
@@ -105,11 +110,12 @@ impl Reloader {
             );
         }
         self.counts.replace(&loaded.file.counts);
+        self.capacity = super::capacity::measure(&loaded.settings, &self.clients);
         self.switches.replace(switches::initially(&loaded.file.health_switch));
         if let (Some(current), Ok(Some(access))) = (&self.console, console::access(&loaded.file)) {
             current.send_replace(access);
         }
-        match routes(&loaded.file, &self.clients) {
+        match routes(&loaded.file, &self.clients, &self.reports) {
             Ok(routes) => notices.replace(routes, metrics),
             // It could be built a moment ago.
             Err(error) => tracing::error!("the routes to people stay as they were: {error}"),
@@ -152,6 +158,7 @@ pub(super) struct ProbeBuilder {
 /// A probe, and what it was built of.
 struct Built {
     target: TargetHash,
+    role: Option<kernel::model::AwsRole>,
     timeout: Duration,
     probe: Arc<dyn AnyProbe>,
 }
@@ -169,10 +176,12 @@ impl ProbeBuilder {
         for (index, wanted) in loaded.probes.iter().enumerate().filter(|(_, wanted)| wanted.kind.asks()) {
             let (target, timeout) = (wanted.settings.target.clone(), wanted.settings.timeout.get());
             let probe = match self.probes.get(&wanted.name) {
-                Some(built) if built.target == target && built.timeout == timeout => Arc::clone(&built.probe),
+                Some(built) if built.target == target && built.timeout == timeout && built.role == wanted.role => {
+                    Arc::clone(&built.probe)
+                }
                 _ => {
                     let context = ProbeContext {
-                        clients: self.clients.clone(),
+                        clients: self.clients.acting_as(wanted.role.as_ref()),
                         timeout,
                         nudge: Some(runner.nudge(&wanted.name)),
                         phase: u32::try_from(index % 1000).unwrap_or_default(),
@@ -189,7 +198,7 @@ impl ProbeBuilder {
                 timeout,
                 probe: Arc::clone(&probe),
             });
-            probes.insert(wanted.name.clone(), Built { target, timeout, probe });
+            probes.insert(wanted.name.clone(), Built { target, role: wanted.role.clone(), timeout, probe });
         }
         self.probes = probes;
         Ok(specs)
@@ -234,13 +243,21 @@ pub(super) fn lists(file: &File) -> Lists {
 ///
 /// # Errors
 /// All routes that cannot be built, one a line.
-pub(super) fn routes(file: &File, clients: &Arc<Clients>) -> Result<Vec<Route>, String> {
+pub(super) fn routes(file: &File, clients: &Arc<Clients>, reports: &Reports) -> Result<Vec<Route>, String> {
     let mut routes = Vec::new();
     let mut errors = String::new();
     let access = console::access(file)?;
     for (name, route) in &file.notify {
-        match notify::build(route, &file.daemon.name, &file.templates, clients) {
+        let mut built = notify::build(route, &file.daemon.name, &file.templates, clients);
+        let mut purpose = if route.is_acknowledged() { Purpose::Pager } else { Purpose::People };
+        if let Some(bucket) = route.s3.clone().filter(|_| route.reports) {
+            let bucket = notify::s3::Bucket::new(bucket, Arc::new(clients.acting_as(route.role().as_ref())));
+            built = Ok(Box::new(Filing { bucket, reports: Arc::clone(reports) }));
+            purpose = Purpose::Reports;
+        }
+        match built {
             Ok(notifier) => routes.push(Route {
+                purpose,
                 name: name.clone(),
                 from: route.from.unwrap_or(NotifyFrom::Page),
                 notifier: match access.clone() {

@@ -11,6 +11,7 @@ use super::anchors::Anchors;
 use super::clock::Clock;
 use super::counts::Counts;
 use super::executor::Executor;
+use super::filing::Reports;
 use super::handle::Handle;
 use super::history::History;
 use super::last_words::LastWords;
@@ -162,12 +163,13 @@ pub async fn run(loaded: Loaded, options: RunOptions) -> Result<(), StartError> 
 async fn live(loaded: Loaded, options: RunOptions) -> Result<(), StartError> {
     let stop = CancellationToken::new();
     loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    let clients = Arc::new(Clients::new(&loaded.file.limits));
-    let routes = routes(&loaded.file, &clients).map_err(StartError::Configuration)?;
+    let clients = Arc::new(loaded.file.clients());
+    let reports = Reports::default();
+    let routes = routes(&loaded.file, &clients, &reports).map_err(StartError::Configuration)?;
     let socket = options.socket.clone().unwrap_or_else(|| loaded.file.daemon.socket.clone());
     let last_words = LastWords::beside(&socket);
     let (mut the_loop, inputs, _socket) =
-        match set_up(&loaded, options, (clients, routes.clone()), &socket, &stop).await {
+        match set_up(&loaded, options, (clients, routes.clone(), reports), &socket, &stop).await {
             Ok(parts) => parts,
             Err(error) => {
                 if error.leaves_nobody_watching() {
@@ -253,7 +255,7 @@ async fn join_others(
 async fn set_up(
     loaded: &Loaded,
     options: RunOptions,
-    (clients, routes): (Arc<Clients>, Vec<Route>),
+    (clients, routes, filed): (Arc<Clients>, Vec<Route>, Reports),
     socket_path: &Path,
     stop: &CancellationToken,
 ) -> Result<(Loop, Inputs, socket::SocketPath), StartError> {
@@ -302,6 +304,8 @@ async fn set_up(
         on_change: file.daemon.reload_on_change,
         refused: None,
         counts: Counts::start(file.counts.clone(), stop),
+        capacity: super::capacity::measure(&loaded.settings, &clients),
+        reports: filed,
         console: None,
     };
     let mut brain = Brain::of(reloader.settings(loaded), replayed.ledger, replayed.last, clock.now());
@@ -335,6 +339,7 @@ async fn set_up(
         readiness: desk.clone(),
         state: state_file.clone(),
     };
+    reloader.reports.get_or_init(|| handle.clone());
     reloader.console = console::start(file, &reloader, handle.clone(), &metrics, stop).await?;
     let socket = serve_control(socket_path, handle, gate, &metrics, stop)?;
     serve_health(file.metrics.listen.as_deref(), &pulse, status_seen, &metrics, stop).await?;
@@ -359,6 +364,7 @@ async fn set_up(
         witnesses,
         renewals,
         sight_log: SightLog::default(),
+        waiting: super::waiting::Waiting::default(),
         history,
         readiness: desk,
         recording,

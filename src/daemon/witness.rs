@@ -16,7 +16,6 @@ use super::signals::{SignalAction, Signals};
 use super::start::{StartError, serve_health};
 use super::voice::{Question, Voice};
 use super::{logging, voice};
-use crate::clients::Clients;
 use crate::config::load::{LoadOptions, Loaded};
 use crate::config::shape::Vantages;
 use crate::control::health::Pulse;
@@ -95,7 +94,7 @@ async fn live(loaded: &Loaded, load: LoadOptions, name: &VantageId) -> Result<()
     let stop = CancellationToken::new();
     let clock = Clock::new();
     let metrics = Metrics::new().map_err(|error| wrong(error.to_string()))?;
-    let mut builder = ProbeBuilder::new(Arc::new(Clients::new(&loaded.file.limits)));
+    let mut builder = ProbeBuilder::new(Arc::new(loaded.file.clients()));
     let brain = Brain::new(settings, &[], clock.now())
         .map_err(|source| StartError::Replay { path: "nothing".into(), source })?;
     let (reports_in, mut reports) = mpsc::channel(REPORTS);

@@ -131,7 +131,8 @@ pub(super) fn texts(data: &[u8]) {
 
 /// What the servers of others answer to our clients, and addresses that lead to them.
 pub(super) fn clients(data: &[u8]) {
-    let of: [fn(&[u8]); 10] = [
+    let of: [fn(&[u8]); 11] = [
+        |data| drop(crate::clients::aws_signed::values(&text(data))),
         |data| {
             let said = text(data);
             let (code, message) = said.split_once('\n').unwrap_or(("", &said));

@@ -110,9 +110,12 @@ impl Alertmanager {
             (_, Some(_)) => notice.at + OPEN_FOR,
             (_, None) => notice.at + SHOWN_FOR,
         };
+        // Without it Alertmanager takes the end for the beginning.
+        let starts = notice.situation.as_ref().map_or(notice.at, |situation| situation.outage_start.min(notice.at));
         json!({
             "labels": labels,
             "annotations": { "summary": notice.subject, "description": notice.body },
+            "startsAt": starts.to_string(),
             "endsAt": ends.to_string(),
         })
     }

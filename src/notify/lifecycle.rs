@@ -59,6 +59,54 @@ pub(super) fn key(daemon: &str, notice: &Notice) -> String {
     }
 }
 
+/// Why a person is waited for.
+#[derive(Clone, Copy, Debug)]
+pub enum Wait {
+    /// To answer a question.
+    Question,
+    /// To help a run that has stopped.
+    Stopped,
+    /// To acknowledge an incident.
+    Escalation,
+}
+
+impl Wait {
+    /// The name of its alert, for an incident or a run.
+    pub fn of(self, id: &str) -> String {
+        let word = match self {
+            Self::Question => "question",
+            Self::Stopped => "stopped",
+            Self::Escalation => "escalation",
+        };
+        format!("{id}/{word}")
+    }
+}
+
+/// The name of the alert that a notice has for itself. What is added to an acknowledged alert wakes nobody.
+/// <https://support.pagerduty.com/main/docs/event-management#deduplicate-incidents>
+pub fn own_alert(notice: &Notice) -> Option<String> {
+    let event = notice
+        .situation
+        .as_ref()
+        .and_then(|situation| situation.event.as_ref())
+        .or(notice.incident.as_ref())
+        .map(|id| id.as_str());
+    let run = notice.run.as_ref().map(|id| id.as_str());
+    match notice.kind {
+        NoticeKind::ApprovalAsked => {
+            Some(Wait::Question.of(run.filter(|_| notice.approval.is_none()).or(event).unwrap_or("by-hand")))
+        }
+        NoticeKind::RunParked => Some(Wait::Stopped.of(run?)),
+        NoticeKind::Escalated | NoticeKind::Unanswered => Some(Wait::Escalation.of(event?)),
+        _ => None,
+    }
+}
+
+/// The key of a notice where alerts are acknowledged.
+pub(super) fn pager_key(daemon: &str, notice: &Notice) -> String {
+    own_alert(notice).map_or_else(|| key(daemon, notice), |own| format!("failoverd/{daemon}/{own}"))
+}
+
 /// The kind as in metrics: `incident_opened`.
 pub(super) fn kind(notice: &Notice) -> String {
     serde_json::to_value(notice.kind).ok().and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()

@@ -8,6 +8,8 @@
 
 pub mod alertmanager;
 pub mod email;
+pub mod eventbridge;
+pub mod jsm;
 mod lifecycle;
 pub mod opsgenie;
 pub mod pagerduty;
@@ -18,6 +20,7 @@ pub mod s3;
 pub mod slack;
 pub mod sns;
 pub mod statuspage;
+pub mod teams;
 mod templates;
 pub mod webhook;
 mod worded;
@@ -25,6 +28,7 @@ pub mod words;
 
 use std::time::Duration;
 
+pub use lifecycle::{Wait, own_alert};
 pub use route::{KINDS, NotifyFrom, NotifyRoute, build};
 pub use templates::{AudienceTemplates, Template, Templates};
 

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::lifecycle::{Level, Turn, key, kind, level, turn};
+use super::lifecycle::{Level, Turn, kind, level, pager_key, turn};
 use super::parameters::{Route, RouteParameters, api, secret};
 use super::post::{Delivery, base, cut};
 use crate::clients::Clients;
@@ -56,6 +56,8 @@ const DESCRIPTION: usize = 15_000;
 /// added as a note: Opsgenie shows nothing of an alert that is created a second time but its count.
 /// <https://docs.opsgenie.com/docs/alert-api>
 pub struct Opsgenie {
+    /// What its errors begin with.
+    pub(super) what: &'static str,
     params: NotifyOpsgenie,
     daemon: String,
     clients: Arc<Clients>,
@@ -64,7 +66,7 @@ pub struct Opsgenie {
 impl Opsgenie {
     /// The route for these parameters.
     pub fn new(params: NotifyOpsgenie, daemon: &str, clients: Arc<Clients>) -> Self {
-        Self { params, daemon: daemon.to_owned(), clients }
+        Self { what: "opsgenie", params, daemon: daemon.to_owned(), clients }
     }
 }
 
@@ -87,10 +89,10 @@ impl Notifier for Opsgenie {
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        let mut delivery = Delivery::new("opsgenie", &self.clients);
+        let mut delivery = Delivery::new(self.what, &self.clients);
         let headers = [("authorization", format!("GenieKey {}", delivery.secret(&self.params.key)?))];
         let alerts = format!("{}/v2/alerts", base(self.params.url.as_deref(), API));
-        let alias = key(&self.daemon, notice);
+        let alias = pager_key(&self.daemon, notice);
         let of_alert = |verb: &str| {
             format!("{alerts}/{}/{verb}?identifierType=alias", utf8_percent_encode(&alias, NON_ALPHANUMERIC))
         };

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::lifecycle::{Level, Turn, key, kind, level, turn};
+use super::lifecycle::{Level, Turn, kind, level, pager_key, turn};
 use super::parameters::{Route, RouteParameters, api, secret};
 use super::post::{Delivery, base, cut};
 use crate::clients::Clients;
@@ -47,7 +47,7 @@ const API: &str = "https://events.pagerduty.com";
 const SUMMARY: usize = 1024;
 
 /// Triggers, acknowledges and resolves one alert for each incident, by its dedup key: a storm of
-/// notices about one incident is one page.
+/// notices about one incident is one page. What waits for a person has an alert of its own.
 /// <https://developer.pagerduty.com/docs/events-api-v2/trigger-events/>
 pub struct Pagerduty {
     params: NotifyPagerduty,
@@ -70,7 +70,7 @@ impl Pagerduty {
         let mut event = json!({
             "routing_key": key_text,
             "event_action": action,
-            "dedup_key": key(&self.daemon, notice),
+            "dedup_key": pager_key(&self.daemon, notice),
             "client": "failoverd",
         });
         if turn(notice) == Turn::Open {

@@ -13,6 +13,8 @@ use crate::clients::http::Answer;
 use crate::clients::{Clients, Redactor, http};
 use crate::settings::SecretText;
 
+/// The longest answer: a page of incidents holds all their updates.
+const ANSWER_BYTES: usize = 8 << 20;
 /// How much of a refusal is told, in characters.
 const TOLD_CHARS: usize = 200;
 
@@ -73,7 +75,7 @@ impl<'a> Delivery<'a> {
         }
         let client = self.clients.http(None).map_err(|failure| failure.reason)?;
         let request = client.request(call.method, call.url).headers(headers).body(call.body.unwrap_or_default());
-        let sent = http::send(self.what, self.until, request).await;
+        let sent = http::send_for(self.what, self.until, request, ANSWER_BYTES).await.map(|(answer, _)| answer);
         sent.map_err(|failure| self.redactor.clean(&failure.reason))
     }
 

@@ -79,7 +79,7 @@ macro_rules! route {
 
 route! {
 /// A route for notifications. It has exactly one of `sns`, `webhook`, `slack`, `pagerduty`, `opsgenie`, `alertmanager`,
-/// `statuspage`, `email` and `s3`.
+/// `statuspage`, `email`, `s3`, `teams`, `jsm` and `eventbridge`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NotifyRoute {
@@ -98,6 +98,18 @@ pub struct NotifyRoute {
     /// delivered.
     #[serde(default)]
     pub fallback: Option<String>,
+        /// With `s3`: store the report of each incident when it closes, as Markdown, HTML and JSON, instead of notices.
+        #[serde(default)]
+        pub reports: bool,
+        /// ARN of a role that failoverd assumes for the AWS calls of this route (default: its own credentials).
+        #[serde(default)]
+        pub role_arn: Option<String>,
+        /// External ID that the role asks for.
+        #[serde(default)]
+        pub external_id: Option<String>,
+        /// Profile of the shared AWS configuration files to use. With `role_arn`, it is the profile that assumes the role.
+        #[serde(default)]
+        pub profile: Option<String>,
 }
 sns: NotifySns,
 webhook: NotifyWebhook,
@@ -108,9 +120,22 @@ alertmanager: NotifyAlertmanager,
 statuspage: NotifyStatuspage,
 email: NotifyEmail,
 s3: NotifyS3,
+    teams: NotifyTeams,
+    jsm: NotifyJsm,
+    eventbridge: NotifyEventbridge,
 }
 
 impl NotifyRoute {
+    /// Whom AWS takes it for; `None`: the daemon.
+    pub fn role(&self) -> Option<kernel::model::AwsRole> {
+        crate::settings::identity::written([&self.role_arn, &self.external_id, &self.profile])
+    }
+
+    /// Do people acknowledge its alerts, which then page no more?
+    pub fn is_acknowledged(&self) -> bool {
+        self.pagerduty.is_some() || self.opsgenie.is_some() || self.jsm.is_some()
+    }
+
     /// For whom it is.
     pub fn audience(&self) -> Audience {
         let usual = if self.statuspage.is_some() { Audience::StatusPage } else { Audience::Internal };
@@ -139,6 +164,7 @@ pub fn build(
     clients: &Arc<Clients>,
 ) -> Result<Box<dyn AnyNotifier>, BuildError> {
     let words = Words::new(route.audience(), templates);
+    let clients = &Arc::new(clients.acting_as(route.role().as_ref()));
     let mut built = route.built(&Route { daemon, words: &words, clients });
     match (built.pop(), built.is_empty()) {
         (Some(one), true) if words.is_plain() || route.says_itself() => one.map_err(BuildError::Invalid),

@@ -34,10 +34,13 @@ pub struct NotifyS3 {
 }
 
 impl Needing for NotifyS3 {
-    const NEEDS: &'static [Need<Self>] = &[Need::aws(&["s3:PutObject"], |bucket| {
-        let below = format!("{}*", bucket.prefix.as_deref().unwrap_or_default());
-        vec![object(&bucket.region, &bucket.bucket, &below)]
-    })];
+    const NEEDS: &'static [Need<Self>] = &[
+        Need::aws(&["s3:PutObject"], |bucket| {
+            let below = format!("{}*", bucket.prefix.as_deref().unwrap_or_default());
+            vec![object(&bucket.region, &bucket.bucket, &below)]
+        }),
+        Need::aws_unnamed(&["kms:GenerateDataKey"], "the KMS key of a bucket that has one"),
+    ];
 }
 
 impl RouteParameters for NotifyS3 {
@@ -88,17 +91,27 @@ impl Notifier for Bucket {
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        let until = Instant::now() + DELIVERY;
         let body = serde_json::to_vec(notice).map_err(|error| error.to_string())?;
+        self.send(self.key(notice, &body), "application/json", body).await
+    }
+}
+
+impl Bucket {
+    /// Puts an object of this name below the prefix.
+    ///
+    /// # Errors
+    /// One line that says why not.
+    pub async fn put(&self, name: &str, content_type: &str, body: Vec<u8>) -> Result<(), String> {
+        self.send(format!("{}{name}", self.params.prefix.as_deref().unwrap_or_default()), content_type, body).await
+    }
+
+    async fn send(&self, key: String, content_type: &str, body: Vec<u8>) -> Result<(), String> {
+        let until = Instant::now() + DELIVERY;
         let sent = async {
             let client = self.clients.aws(&self.params.region, until).await?;
-            let request = client
-                .api(aws_sdk_s3::Client::new)
-                .put_object()
-                .bucket(&self.params.bucket)
-                .key(self.key(notice, &body));
-            let request = request.content_type("application/json").body(ByteStream::from(body.clone()));
-            aws::call("s3 PutObject", until, request.send()).await
+            let request = client.api(aws_sdk_s3::Client::new).put_object().bucket(&self.params.bucket).key(key);
+            aws::call("s3 PutObject", until, request.content_type(content_type).body(ByteStream::from(body)).send())
+                .await
         };
         sent.await.map(drop).map_err(|failure| failure.reason)
     }

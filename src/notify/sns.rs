@@ -31,8 +31,10 @@ pub struct NotifySns {
 }
 
 impl Needing for NotifySns {
-    const NEEDS: &'static [Need<Self>] =
-        &[Need::aws(&["sns:Publish"], |route| Arn::parse(&route.topic).into_iter().collect())];
+    const NEEDS: &'static [Need<Self>] = &[
+        Need::aws(&["sns:Publish"], |route| Arn::parse(&route.topic).into_iter().collect()),
+        Need::aws_unnamed(&["kms:Decrypt", "kms:GenerateDataKey"], "the KMS key of an encrypted topic"),
+    ];
 }
 
 impl RouteParameters for NotifySns {

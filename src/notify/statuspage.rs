@@ -72,6 +72,9 @@ impl RouteParameters for NotifyStatuspage {
 }
 
 const API: &str = "https://api.statuspage.io";
+/// The default of `per_page`.
+const PER_PAGE: usize = 100;
+const PAGES: usize = 20;
 
 /// Creates, updates and resolves one incident of the page for each incident of ours. Customers read it:
 /// it says what the file or its templates say, and nothing of hosts, plans and people. Which incident of the page is
@@ -118,14 +121,23 @@ impl Statuspage {
         headers: &[(&str, String)],
         ours: &str,
     ) -> Result<Option<String>, String> {
-        let url = format!("{incidents}/unresolved");
-        let answer = delivery.take(Call { method: Method::GET, url: &url, headers, body: None }).await?;
-        if !answer.whole {
-            return Err("statuspage: the list of open incidents is longer than 64 KiB".into());
+        for page in 1..=PAGES {
+            let url = if page == 1 {
+                format!("{incidents}/unresolved")
+            } else {
+                format!("{incidents}/unresolved?page={page}")
+            };
+            let answer = delivery.take(Call { method: Method::GET, url: &url, headers, body: None }).await?;
+            if !answer.whole {
+                return Err("statuspage: the list of open incidents broke off, or is longer than 8 MiB".into());
+            }
+            let known: Vec<Value> = serde_json::from_str(&answer.body).map_err(|_| delivery.refused(&answer))?;
+            let found = known.iter().find(|incident| incident["metadata"]["failoverd"]["key"] == ours);
+            if found.is_some() || known.len() < PER_PAGE {
+                return Ok(found.and_then(|incident| incident["id"].as_str().map(str::to_owned)));
+            }
         }
-        let known: Vec<Value> = serde_json::from_str(&answer.body).map_err(|_| delivery.refused(&answer))?;
-        let is_ours = |incident: &&Value| incident["metadata"]["failoverd"]["key"] == json!(ours);
-        Ok(known.iter().find(is_ours).and_then(|incident| incident["id"].as_str().map(str::to_owned)))
+        Err(format!("statuspage: {} or more incidents are open; resolve some", PAGES * PER_PAGE))
     }
 }
 

@@ -79,6 +79,12 @@ pub trait AnyAction: Send + Sync {
     /// See [`Action::warm`].
     fn warm(&self) -> BoxFuture<'_, ()>;
 
+    /// See [`Action::measure`].
+    ///
+    /// # Errors
+    /// One line that says why not.
+    fn measure(&self) -> BoxFuture<'_, Result<(), String>>;
+
     /// See [`Action::verify_interval`].
     fn verify_interval(&self) -> Duration;
 
@@ -113,6 +119,10 @@ impl<A: Action> AnyAction for A {
 
     fn warm(&self) -> BoxFuture<'_, ()> {
         Box::pin(Action::warm(self))
+    }
+
+    fn measure(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(clean(Action::measure(self)))
     }
 
     fn verify_interval(&self) -> Duration {

@@ -155,6 +155,14 @@ pub trait Action: Send + Sync {
         ready(())
     }
 
+    /// Notes what a run has to know of a region that may be lost by then. The daemon calls it all day.
+    ///
+    /// # Errors
+    /// One line that says why not.
+    fn measure(&self) -> impl Future<Output = Result<(), String>> + Send {
+        ready(Ok(()))
+    }
+
     /// The longest that the executor waits between two `verify` calls.
     fn verify_interval(&self) -> Duration {
         Duration::from_millis(250)

@@ -46,6 +46,14 @@ impl Account {
         Ok(clients)
     }
 
+    /// Makes one call to an API whose SDK is not linked.
+    pub async fn read(&self, request: crate::clients::aws_signed::Request) -> Result<serde_json::Value, Fault> {
+        let until = self.until();
+        let region = self.clients(until).await?;
+        let signed = waiting_for(Stage::Secret, request.sign(&self.clients, &region, until)).await.map_err(fault)?;
+        waiting_for(Stage::ControlPlane, signed.read(until)).await.map(|reply| reply.value).map_err(fault)
+    }
+
     /// Makes one call.
     pub async fn ask<T, E>(
         &self,

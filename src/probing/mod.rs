@@ -58,6 +58,15 @@ impl ProbeClients {
         }
     }
 
+    /// The same under another identity of AWS; without one, as ourselves.
+    #[must_use]
+    pub fn acting_as(&self, role: Option<&kernel::model::AwsRole>) -> Self {
+        match role {
+            Some(_) => self.clone().through(Arc::new(self.apis.acting_as(role))),
+            None => self.clone(),
+        }
+    }
+
     /// The same, asking clouds and clusters through the clients of the plans: one limit for both.
     #[must_use]
     pub fn through(self, apis: Arc<Clients>) -> Self {

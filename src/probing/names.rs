@@ -89,6 +89,16 @@ impl Names {
         Ok(self.lookup(host).await?.into_iter().map(|address| SocketAddr::new(address, port)).collect())
     }
 
+    /// What a whole name is an alias of (CNAME), where that can be learned.
+    pub async fn alias_of(&self, name: &str) -> Option<String> {
+        let system = self.current().ok()?;
+        let found = waiting_for(Stage::Resolver, system.resolver.lookup(name, RecordType::CNAME)).await.ok()?;
+        found.answers().iter().find_map(|record| match &record.data {
+            RData::CNAME(target) => Some(target.0.to_string()),
+            _ => None,
+        })
+    }
+
     fn current(&self) -> Result<Arc<System>, String> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();

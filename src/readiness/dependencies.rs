@@ -1,20 +1,11 @@
 //! What a step hangs on: which hosts it calls, where they are, and where its credentials come from. The
 //! place of a host is what its own name says; the rest is for the owner to say.
 
-use std::sync::LazyLock;
-
-use regex::Regex;
-
-use crate::clients::{kubernetes, postgres_address, redis as redis_address};
+use crate::clients::{Clients, kubernetes, postgres_address, redis as redis_address};
 use crate::services::{ActionConfig, Endpoint};
 use crate::settings::SecretText;
-use crate::settings::arn::Partition;
+use crate::settings::arn::{Partition, region_of_name};
 use kernel::model::{ActionSpec, Dependency, DependencyKind, Place};
-
-/// A region of AWS as one label of a host name: `us-west-2`, `ap-southeast-1`, `us-gov-east-1`.
-static REGION: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    Regex::new(r"(?:^|[.\-])((?:us|eu|ap|sa|ca|me|af|il|mx|cn)(?:-[a-z]+)+-\d)[a-f]?(?:[.\-]|$)").ok()
-});
 
 /// Where a host is, by its name alone.
 fn place_of(host: &str) -> Place {
@@ -23,8 +14,7 @@ fn place_of(host: &str) -> Place {
     if loopback || host == "localhost" || host.starts_with('/') {
         return Place::Here;
     }
-    let region = REGION.as_ref().and_then(|region| region.captures(host)).map(|found| found[1].to_owned());
-    region.map_or(Place::Unsaid, |region| Place::Region(region.into()))
+    region_of_name(host).map_or(Place::Unsaid, |region| Place::Region(region.into()))
 }
 
 fn endpoint(host: &str) -> Dependency {
@@ -71,13 +61,18 @@ fn redis_host(text: &SecretText) -> Option<String> {
 }
 
 /// Everything that a step hangs on, as far as its parameters and files tell.
-pub async fn of_step(spec: &ActionSpec) -> Vec<Dependency> {
+pub async fn of_step(spec: &ActionSpec, clients: &Clients) -> Vec<Dependency> {
     let calls = ActionConfig::from_spec(spec).map(|action| action.needs().calls).unwrap_or_default();
     let mut found = Vec::new();
     for server in calls {
         let host = match server {
             Endpoint::Aws { service, region } => {
-                found.extend(aws(service, &region));
+                let mut needed = aws(&service, &region);
+                // Where STS of two regions is asked, the loss of one takes no credentials away.
+                if clients.sts_regions(&region).first() != Some(&region.as_str()) {
+                    needed.retain(|need| need.kind != DependencyKind::Credentials);
+                }
+                found.extend(needed);
                 continue;
             }
             Endpoint::Kubernetes(cluster) => {

@@ -22,15 +22,17 @@ use rustls::pki_types::pem::PemObject;
 
 use crate::clients::Clients;
 use crate::ports::{ActionContext, Authority, Denied, ReadyContext, ReadyLimits};
-use crate::services::ActionConfig;
+use crate::services::action::autoscaler::would_change;
 use crate::services::iam::simulate;
-use crate::services::kubernetes::access;
+use crate::services::kubernetes::{KubernetesAction, access};
 use crate::services::ready::reach::lasts;
 use crate::services::registry::actions::is_regional;
 use crate::services::registry::touches;
+use crate::services::{ActionConfig, Needs};
 use kernel::model::{
-    ActionSpec, Aspect, Epoch, Finding, Given, Health, HumanDuration, Looked, Place, Plan, PlanName, PlanReadiness,
-    ProbeName, Readiness, Reference, ReplicationPair, RunKind, Step, StepGuard, StepReadiness, WallTime, Work,
+    ActionSpec, Aspect, EffectKind, Epoch, Finding, Given, Health, HumanDuration, Looked, Place, Plan, PlanName,
+    PlanReadiness, ProbeName, Readiness, Reference, ReplicationPair, RunKind, Step, StepGuard, StepReadiness, WallTime,
+    Work,
 };
 use kernel::plan::ancestors;
 use kernel::report::readiness::{
@@ -84,6 +86,7 @@ impl Evaluator {
         let looks: Vec<_> = plan.steps.iter().map(|step| self.step(subject, step, status).boxed()).collect();
         let mut steps: Vec<StepReadiness> = futures::stream::iter(looks).buffered(AT_ONCE).collect().await;
         excuse_what_is_made_before(plan, &mut steps);
+        excuse_what_is_suspended_before(plan, &mut steps);
         let mut scenarios = status.iter().flat_map(|status| &status.scenarios);
         if scenarios.any(|scenario| scenario.incident.is_some() && scenario.plan.as_ref() == Some(&plan.name)) {
             kernel::report::readiness::excuse_the_outage(plan, &mut steps);
@@ -150,7 +153,11 @@ impl Evaluator {
             step.is_some_and(|step| !is_dispensable(step) && is_certain(step) && !is_changed_before(step))
         };
         let told = found.iter().filter(counts).flat_map(|looked| {
-            let findings = looked.looked.findings().iter();
+            // A record moves although its target does not serve yet, and pods start although they may not stay.
+            let effect = plan.step(&looked.step).and_then(|step| Some(step.work.action()?.effect));
+            let goes_on = matches!(effect, Some(EffectKind::Route | EffectKind::Scale));
+            let findings =
+                looked.looked.findings().iter().filter(move |finding| !(goes_on && finding.aspect == Aspect::Serves));
             let findings = findings.filter(|finding| matches!(finding.verdict, Readiness::NotReady { .. }));
             findings.map(|finding| format!("{}: {}", looked.step, finding.verdict.reason()))
         });
@@ -203,24 +210,37 @@ impl Evaluator {
         };
         let until = deadline.checked_sub(limit / 20).unwrap_or(deadline);
         let needs = ActionConfig::from_spec(spec).map(|action| action.needs()).unwrap_or_default();
-        let of_iam = async {
-            if subject.table.iam_simulation {
-                simulate::permitted(spec, needs.aws, &self.clients, until).await
-            } else {
-                Vec::new()
+        let all = async {
+            let (mut findings, permitted) =
+                tokio::join!(action.ready(&look), self.permitted(subject, spec, &needs, until));
+            findings.extend(permitted);
+            if findings.iter().any(would_change) {
+                // What the step can do without while the limits fit.
+                let mut rest = needs.clone();
+                rest.aws.iter_mut().for_each(|need| need.dispensable = !need.dispensable);
+                rest.kubernetes.iter_mut().for_each(|need| need.dispensable = !need.dispensable);
+                findings.extend(self.permitted(subject, spec, &rest, until).await);
             }
+            findings
         };
-        let of_kubernetes = access::permitted(&needs.kubernetes, &self.clients, until);
-        let all = async { tokio::join!(action.ready(&look), of_iam, of_kubernetes) };
-        let Ok((mut findings, of_iam, of_kubernetes)) = tokio::time::timeout_at(deadline.into(), all).await else {
+        let Ok(findings) = tokio::time::timeout_at(deadline.into(), all).await else {
             let reason = format!("no answer within {}", subject.table.step_timeout);
             return Looked::Found(vec![Finding::unknown(&spec.target, Aspect::Exists, reason)]);
         };
-        findings.extend(of_iam.into_iter().chain(of_kubernetes));
+
         if findings.is_empty() {
             return Looked::Later { why: "nothing tells beforehand whether it can be done".into() };
         }
         Looked::Found(findings)
+    }
+
+    async fn permitted(&self, subject: &Subject, spec: &ActionSpec, needs: &Needs, until: Instant) -> Vec<Finding> {
+        let of_aws = if subject.table.iam_simulation { needs.aws.clone() } else { Vec::new() };
+        let (of_iam, of_kubernetes) = tokio::join!(
+            simulate::permitted(spec, of_aws, &self.clients, until),
+            access::permitted(&needs.kubernetes, &self.clients, until)
+        );
+        [of_iam, of_kubernetes].concat()
     }
 
     /// What the plan and the daemon hang on.
@@ -233,7 +253,8 @@ impl Evaluator {
         for step in &plan.steps {
             let Some(spec) = step.work.action() else { continue };
             let limit = subject.table.step_timeout.get();
-            let found = tokio::time::timeout(limit, dependencies::of_step(spec)).await.unwrap_or_default();
+            let found =
+                tokio::time::timeout(limit, dependencies::of_step(spec, &self.clients)).await.unwrap_or_default();
             all.extend(found.into_iter().map(|dependency| Need {
                 step: Some(step.name.clone()),
                 dependency: subject.placed(dependency),
@@ -241,6 +262,19 @@ impl Evaluator {
             }));
         }
         all
+    }
+}
+
+/// Argo CD and Flux set nothing back once an earlier step has suspended them.
+fn excuse_what_is_suspended_before(plan: &Plan, steps: &mut [StepReadiness]) {
+    for earlier in &plan.steps {
+        let action = earlier.work.action().map(ActionConfig::from_spec);
+        let Some(Ok(ActionConfig::Kubernetes(KubernetesAction::Suspend(suspended)))) = action else { continue };
+        for step in steps.iter_mut().filter(|step| ancestors(plan, &step.step).contains(&earlier.name)) {
+            if let Looked::Found(findings) = &mut step.looked {
+                findings.retain(|finding| finding.aspect != Aspect::Serves || !suspended.is_subject(&finding.subject));
+            }
+        }
     }
 }
 

@@ -54,10 +54,10 @@ pub(super) fn add<'n>(rights: &mut Rights, needs: impl IntoIterator<Item = &'n A
         let everything = on.is_none().then(|| (None, "*".to_owned()));
         for (account, on) in named.chain(everything) {
             let under = condition.as_ref().map(Value::to_string).unwrap_or_default();
-            let right = all.entry((account.clone(), *action, under)).or_insert_with(|| AwsRight {
+            let right = all.entry((account.clone(), action.as_str(), under)).or_insert_with(|| AwsRight {
                 role: None,
                 account,
-                action: (*action).to_owned(),
+                action: action.clone(),
                 on: Vec::new(),
                 condition: condition.clone(),
                 needed_by: BTreeSet::from([whose.to_owned()]),
@@ -73,7 +73,7 @@ pub(super) fn add<'n>(rights: &mut Rights, needs: impl IntoIterator<Item = &'n A
 }
 
 pub(super) fn need(action: &'static str, on: Vec<Arn>) -> AwsNeed {
-    AwsNeed { action, on: Some(on), condition: None, dispensable: false }
+    AwsNeed { action: action.to_owned(), on: Some(on), condition: None, dispensable: false }
 }
 
 /// What readiness asks IAM about ourselves.

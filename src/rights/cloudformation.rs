@@ -71,7 +71,8 @@ fn add_roles(stack: &mut Value, rights: &Rights) {
         role(rights.own_role.as_deref().unwrap_or("failoverd"), document(vec![trust])),
     );
     add(stack, "InstanceProfile", "AWS::IAM::InstanceProfile", &own, json!({ "Roles": [{ "Ref": "Role" }] }));
-    for policy in policies(rights) {
+    // Nobody knows here whom the policy of a profile is attached to.
+    for policy in policies(rights).into_iter().filter(|policy| policy.profile.is_none()) {
         let (mut name, mut only) = ("Role".to_owned(), own);
         if let Some(arn) = &policy.role {
             (name, only) = (id("Role", arn), global(arn.split(':').nth(4).unwrap_or_default()));

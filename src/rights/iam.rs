@@ -25,6 +25,9 @@ pub struct Policy {
     /// The role that it is for, where steps assume one; `None`: the one that failoverd runs as.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
+    /// The profile that it is for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
     /// The trust policy of that role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trust: Option<Value>,
@@ -56,6 +59,15 @@ pub fn policies(rights: &Rights) -> Vec<Policy> {
         for (place, part) in parts.into_iter().enumerate() {
             let suffix = if place == 0 { String::new() } else { format!("-{}", place + 1) };
             let foreign = account.map(|account| format!("-{account}")).unwrap_or_default();
+            if let Some(profile) = role.and_then(|role| role.strip_prefix(roles::PROFILE)) {
+                let made = policy(
+                    format!("failoverd-as-profile-{profile}{foreign}{suffix}"),
+                    account.unwrap_or(super::ACCOUNT),
+                    part,
+                );
+                all.push(Policy { profile: Some(profile.to_owned()), ..made });
+                continue;
+            }
             let own = role.and_then(|role| role.split(':').nth(4)).unwrap_or(&rights.account);
             // Roles of two accounts, or below two paths, may have one name.
             let path = role.and_then(|role| role.split_once(":role/")).map(|(_, path)| path.replace('/', "-"));
@@ -75,7 +87,7 @@ fn policy(name: String, account: &str, statements: Vec<Statement>) -> Policy {
     let values = statements.into_iter().map(|statement| statement.value).collect();
     let document = document(values);
     let length = document.to_string().chars().count();
-    Policy { name, account: account.to_owned(), role: None, trust: None, document, length, why }
+    Policy { name, account: account.to_owned(), role: None, profile: None, trust: None, document, length, why }
 }
 
 pub(super) fn document(statements: Vec<Value>) -> Value {

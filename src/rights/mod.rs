@@ -91,11 +91,14 @@ impl Rights {
         for probe in &loaded.probes {
             let whose = format!("probe {}", probe.name);
             let needs = [probe.kind.needs()];
-            aws::needed(&mut rights, &needs, &whose);
+            roles::acting_as(&mut rights, probe.role.as_ref(), &whose, |rights| aws::needed(rights, &needs, &whose));
             kubernetes::needed(&mut rights, &needs, &whose);
         }
         for (name, route) in &loaded.file.notify {
-            aws::needed(&mut rights, &route.needs(), &format!("route {name}"));
+            let whose = format!("route {name}");
+            roles::acting_as(&mut rights, route.role().as_ref(), &whose, |rights| {
+                aws::needed(rights, &route.needs(), &whose)
+            });
         }
         if let Some(bucket) = &loaded.file.journal.s3 {
             aws::needed(&mut rights, &[bucket.needs()], "the archive of the journal");
@@ -126,7 +129,13 @@ impl Rights {
                 accounts(&spec.params, &mut named);
             }
         }
-        let topics = loaded.file.notify.values().filter_map(|route| route.sns.as_ref()).map(|sns| &sns.topic);
+        let topics = loaded
+            .file
+            .notify
+            .values()
+            .filter(|route| route.role().is_none())
+            .filter_map(|route| route.sns.as_ref())
+            .map(|sns| &sns.topic);
         named.extend(topics.filter_map(|topic| account_of(topic)));
         let mut all = named.into_iter();
         if let (Some(only), None) = (all.next(), all.next()) {
@@ -158,7 +167,7 @@ impl Rights {
             }
         };
         let needs: Vec<Needs> = all.iter().map(ActionConfig::needs).collect();
-        roles::acting_as(self, spec.role.as_ref(), whose, |rights| aws::needed(rights, &needs, whose));
+        roles::acting_as(self, spec.role.as_deref(), whose, |rights| aws::needed(rights, &needs, whose));
         kubernetes::needed(self, &needs, whose);
         for action in &all {
             if let ActionConfig::Kubernetes(KubernetesAction::Apply(apply)) = action {

@@ -2,23 +2,37 @@
 
 use serde_json::{Value, json};
 
-use super::Rights;
 use super::aws::{add, need};
 use super::iam::document;
+use super::{ACCOUNT, Rights};
 use crate::settings::arn::Arn;
 use kernel::model::AwsRole;
 
 /// Collects what is needed in this role; without one, as ourselves.
 pub fn acting_as(rights: &mut Rights, role: Option<&AwsRole>, whose: &str, collect: impl FnOnce(&mut Rights)) {
     let Some(role) = role else { return collect(rights) };
-    in_role(rights, &role.arn, collect);
-    rights.roles.entry(role.arn.clone()).or_default().extend(role.external_id.clone());
-    add(rights, &[need("sts:AssumeRole", Arn::parse(&role.arn).into_iter().collect())], whose);
+    let Some(arn) = &role.arn else { return in_profile(rights, role.profile.as_deref(), collect) };
+    in_role(rights, arn, collect);
+    rights.roles.entry(arn.clone()).or_default().extend(role.external_id.clone());
+    let assume = [need("sts:AssumeRole", Arn::parse(arn).into_iter().collect())];
+    in_profile(rights, role.profile.as_deref(), |rights| add(rights, &assume, whose));
+}
+
+/// What stands in the place of a role's ARN begins so where it is a profile.
+pub const PROFILE: &str = "profile-";
+
+fn in_profile(rights: &mut Rights, profile: Option<&str>, collect: impl FnOnce(&mut Rights)) {
+    let Some(profile) = profile else { return collect(rights) };
+    rights.aws_notes.insert(format!(
+        "the configuration does not say who the profile {profile} is: attach its policy by hand, with its account for \
+         {ACCOUNT}, and name it in the trust policy of roles that it assumes"
+    ));
+    in_role(rights, &format!("{PROFILE}{profile}"), collect);
 }
 
 fn in_role(rights: &mut Rights, role: &str, collect: impl FnOnce(&mut Rights)) {
     let known = rights.aws.len();
-    let account = role.split(':').nth(4).unwrap_or_default().to_owned();
+    let account = role.split(':').nth(4).unwrap_or(ACCOUNT).to_owned();
     let own = std::mem::replace(&mut rights.account, account);
     collect(rights);
     rights.account = own;

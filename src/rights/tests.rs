@@ -251,7 +251,7 @@ fn the_rights_of_kubernetes_are_on_the_objects_that_are_named() {
         (
             "kubernetes.scale",
             json!({ "deployment": "shop/api", "replicas": 1 }),
-            "get deployments/api, list resourcequotas, patch deployments/api",
+            "get deployments/api, list horizontalpodautoscalers, list resourcequotas, patch deployments/api, patch horizontalpodautoscalers",
         ),
         (
             "kubernetes.rollout_restart",
@@ -327,7 +327,14 @@ fn sound(policy: &Policy) {
             assert!(action.contains(':') && !action.contains('*'), "{action}");
         }
         for on in texts(&statement["Resource"]) {
-            let unbound = ["cloudwatch:", "health:", "rds:DescribeEvents", "autoscaling:Describe"];
+            let unbound = [
+                "cloudwatch:",
+                "health:",
+                "rds:DescribeEvents",
+                "autoscaling:Describe",
+                "elasticloadbalancing:Describe",
+                "application-autoscaling:Describe",
+            ];
             let may = texts(&statement["Action"]).iter().all(|of| unbound.iter().any(|begin| of.starts_with(begin)));
             assert!(on.starts_with("arn:aws") || (on == "*" && may), "{on} in {statement}");
         }
@@ -398,7 +405,8 @@ fn the_only_account_that_is_named_is_taken_and_another_ones_is_kept_apart() {
 fn a_role_has_its_own_rights_and_trusts_ours() {
     let mut spec = one_spec("route53.upsert_alias", json!({ "zone": "Z1", "name": "a.b", "values": ["192.0.2.1"] }));
     let arn = "arn:aws:iam::222222222222:role/ops/dns";
-    spec.role = Some(kernel::model::AwsRole { arn: arn.into(), external_id: Some("x-1".into()) });
+    spec.role =
+        Some(kernel::model::AwsRole { arn: Some(arn.into()), profile: None, external_id: Some("x-1".into()) }.into());
     let rights = of_spec(&spec);
     let policies = policies(&rights);
     let named: Vec<_> = policies.iter().map(|policy| (policy.name.as_str(), policy.account.as_str())).collect();

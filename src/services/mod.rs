@@ -11,10 +11,12 @@
 pub mod address;
 pub mod arc;
 pub mod autoscaling;
+pub mod aws;
 pub mod aws_health;
 pub mod cloudflare;
 pub mod cloudwatch;
 pub mod dns;
+pub mod dynamodb;
 pub mod ecs;
 pub mod eks;
 pub mod elasticache;
@@ -81,6 +83,7 @@ macro_rules! with_actions {
             s3: S3(S3Action),
             arc: Arc(ArcAction),
             globalaccelerator: Globalaccelerator(GlobalacceleratorAction),
+            aws: Aws(AwsAction),
         }
     };
 }
@@ -99,6 +102,7 @@ macro_rules! with_probes {
             kubernetes: Kubernetes(kubernetes::KubernetesProbe),
             rds: Rds(rds::RdsProbe),
             elasticache: Elasticache(elasticache::ElasticacheProbe),
+            dynamodb: Dynamodb(dynamodb::DynamodbProbe),
             promql: Promql(prometheus::PromqlProbe),
             cloudwatch: Cloudwatch(cloudwatch::CloudwatchProbe),
             s3_age: S3Age(s3::S3AgeProbe),

@@ -1,6 +1,10 @@
 //! The names of AWS's resources (ARN), whether somebody writes the short name or the whole one.
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference-arns.html>
 
+use std::sync::LazyLock;
+
+use regex::Regex;
+
 use kernel::model::{OPEN, Thing, Touch};
 
 /// A part of AWS that shares nothing with the others.
@@ -152,6 +156,16 @@ pub fn region_in<'t>(text: &'t str, service: &str, kind: &str) -> Option<&'t str
     let name = arn.resource.strip_prefix(kind)?;
     let well = arn.account().is_some_and(|account| account.len() == 12) && !name.is_empty() && !name.contains(':');
     text.split(':').nth(3).filter(|_| well)
+}
+
+/// A region of AWS as one label of a host name: `us-west-2`, `ap-southeast-1`, `us-gov-east-1`.
+static REGION: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    Regex::new(r"(?:^|[.\-])((?:us|eu|ap|sa|ca|me|af|il|mx|cn)(?:-[a-z]+)+-\d)[a-f]?(?:[.\-]|$)").ok()
+});
+
+/// The region in the name of a host or a zone.
+pub fn region_of_name(name: &str) -> Option<&str> {
+    Some(REGION.as_ref()?.captures(name)?.get(1)?.as_str())
 }
 
 #[cfg(test)]

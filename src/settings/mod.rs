@@ -8,6 +8,7 @@ pub mod arn;
 mod cluster;
 pub mod common;
 pub mod fault;
+pub mod identity;
 pub mod layers;
 mod limits;
 pub mod path;

@@ -182,6 +182,8 @@ pub struct Call {
     pub status: Option<u16>,
     /// Whether moto did what was asked, whatever the caller was told.
     pub carried_out: bool,
+    /// Whether botocore signs it alike; only of what failoverd signs without the SDK.
+    pub signed: Option<bool>,
 }
 
 impl Moto {
@@ -286,6 +288,11 @@ impl Moto {
         let mut calls = self.calls().await?;
         calls.retain(|call| call.action.as_deref() == Some(action));
         Ok(calls)
+    }
+
+    /// Does botocore sign this address alike?
+    pub async fn is_presigned(&self, url: &str, headers: Value) -> Result<bool> {
+        Ok(self.control("/_presigned", &json!({ "url": url, "headers": headers })).await? == true)
     }
 
     /// Forgets the calls so far.

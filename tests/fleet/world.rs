@@ -26,7 +26,7 @@ pub const PRIMARY_TARGET: &str = "dualstack.primary-lb.us-east-1.elb.amazonaws.c
 /// Where it points to after the failover.
 pub const BACKUP_TARGET: &str = "dualstack.backup-lb.us-west-2.elb.amazonaws.com";
 /// The hosted zone of both load balancers, as far as the API is concerned.
-pub const TARGET_ZONE: &str = "Z0987654321XYZ";
+pub const TARGET_ZONE: &str = "Z1H1FL5HABSF5";
 /// The SNS topic.
 pub const TOPIC: &str = "critical";
 /// How many replicas the backup has in peace, and after the failover.

@@ -42,7 +42,7 @@ rto = "5m"
 plan = "switch"
 
 [plans.switch.steps.route]
-route53.upsert_alias = { zone = "Z123", name = "api.shop.example", target = "lb.us-west-2.elb.amazonaws.com", target_zone = "Z456" }
+route53.upsert_alias = { zone = "Z123", name = "api.shop.example", target = "lb.us-west-2.elb.amazonaws.com" }
 
 [plans.switch.steps.verify]
 after = ["route"]

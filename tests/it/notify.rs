@@ -332,6 +332,8 @@ async fn a_real_alertmanager_shows_one_alert_until_the_incident_is_over() -> Res
     }
     let alerts = alertmanager.active().await?;
     assert_eq!(alerts.len(), 1, "{alerts:?}");
+    let starts: jiff::Timestamp = alerts[0]["startsAt"].as_str().context("a beginning")?.parse()?;
+    assert!(starts <= jiff::Timestamp::now(), "{starts}");
     let labels = &alerts[0]["labels"];
     assert_eq!(
         (&labels["incident"], &labels["team"], &labels["severity"]),
@@ -344,4 +346,61 @@ async fn a_real_alertmanager_shows_one_alert_until_the_incident_is_over() -> Res
         Ok(())
     })
     .await
+}
+
+/// <https://developer.statuspage.io/#operation/getPagesPageIdIncidentsUnresolved>
+#[tokio::test]
+async fn an_incident_is_resolved_behind_a_long_list() -> Result<()> {
+    let statuspage = Receiver::start(|sent| match sent.path.ends_with("?page=2") {
+        true => {
+            (200, json!([{ "id": "ours", "metadata": { "failoverd": { "key": "failoverd/shop/INC-20261128-001" } } }]))
+        }
+        false => (200, json!(vec![json!({ "id": "other", "body": "x".repeat(2000) }); 100])),
+    })
+    .await?;
+    let route = route(json!({ "statuspage": { "key": "k", "page": "p", "title": "t", "url": statuspage.address } }));
+    route.deliver(&page(NoticeKind::IncidentClosed)).await.map_err(anyhow::Error::msg)?;
+    assert_eq!(statuspage.sent().pop().context("a call")?.path, "/v1/pages/p/incidents/ours");
+    Ok(())
+}
+
+#[tokio::test]
+async fn teams_gets_a_card_that_fits_and_whose_text_stays_text() -> Result<()> {
+    let teams = Receiver::start(|_| (202, json!({}))).await?;
+    let notice = Notice { body: "[a](https://b.example)\n".repeat(5000), ..page(NoticeKind::IncidentOpened) };
+    route(json!({ "teams": { "url": teams.address } })).deliver(&notice).await.map_err(anyhow::Error::msg)?;
+    let sent = teams.sent().remove(0);
+    assert!(sent.raw.len() * 2 < 28_000 && sent.body["type"] == "message");
+    let run = &sent.body["attachments"][0]["content"]["body"][1]["inlines"][0];
+    assert_eq!(*run, json!({ "type": "TextRun", "text": "[a](https://b.example)" }));
+    Ok(())
+}
+
+#[tokio::test]
+async fn jira_has_an_alert_of_its_own_for_a_question() -> Result<()> {
+    let jira = Receiver::start(|_| (202, json!({}))).await?;
+    route(json!({ "jsm": { "key": "k", "url": jira.address } }))
+        .deliver(&page(NoticeKind::ApprovalAsked))
+        .await
+        .map_err(anyhow::Error::msg)?;
+    let sent = jira.sent().remove(0);
+    assert_eq!((sent.path.as_str(), sent.headers["authorization"].as_str()), ("/v2/alerts", "GenieKey k"));
+    assert_eq!(sent.body["alias"], "failoverd/shop/INC-20261128-001/question");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_entry_that_eventbridge_did_not_take_is_not_delivered() -> Result<()> {
+    let bus =
+        Receiver::start(|_| (200, json!({ "FailedEntryCount": 1, "Entries": [{ "ErrorCode": "InternalFailure" }] })))
+            .await?;
+    let clients = crate::actions::aws(url::Url::parse(&bus.address)?.port().context("a port")?);
+    let route = build(
+        &serde_json::from_value(json!({ "eventbridge": { "region": "us-west-2" } }))?,
+        "shop",
+        &Templates::default(),
+        &clients,
+    )?;
+    assert!(route.deliver(&page(NoticeKind::IncidentOpened)).await.unwrap_err().contains("InternalFailure"));
+    Ok(())
 }

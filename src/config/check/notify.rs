@@ -15,6 +15,18 @@ pub fn check(file: &File, report: &mut Report<'_>) {
         let at = base.key(name);
         exactly_one(route, &at, report);
         super::people::route(file, report, &at, name, route);
+        if let Some(role) = route.role() {
+            let calls_aws = route.needs().iter().any(|needs| !needs.aws.is_empty());
+            crate::settings::identity::check(report, &at, &role, "route", calls_aws);
+        }
+        if route.reports && (route.s3.is_none() || route.audience() != kernel::model::Audience::Internal) {
+            report.error(
+                "bad_route",
+                &at.key("reports"),
+                "reports are internal, and go to a bucket",
+                "use `s3`, without `audience`",
+            );
+        }
         fate.extend(route.check(&at, report));
     }
     // L3: paging must not depend on what failed.

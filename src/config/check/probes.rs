@@ -9,6 +9,7 @@ use crate::services::ProbeKind;
 use crate::services::registry::probes::KINDS;
 use crate::services::tcp::TcpProbe;
 use crate::settings::common::{address, at_least_one, dangling, not_zero, plain_value};
+use crate::settings::identity;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration, Meaning, ProbeSettings, RegionName};
@@ -40,7 +41,12 @@ pub fn probes(file: &File, names: &Names, report: &mut Report<'_>) -> Vec<Loaded
         if let Some(kind) = kind {
             kind.check(&at, report, settings.timeout);
             check_cloud(report, &at, &kind, &settings, file);
-            loaded.push(LoadedProbe { name: settings.name.clone(), kind, settings });
+            let role = identity::written([&probe.role_arn, &probe.external_id, &probe.profile]);
+            if let Some(role) = &role {
+                identity::check(report, &at, role, "probe", !kind.needs().aws.is_empty());
+                settings.target = kind.fingerprint_in(role.account());
+            }
+            loaded.push(LoadedProbe { name: settings.name.clone(), kind, role, settings });
         }
     }
     loaded
@@ -238,7 +244,7 @@ pub fn anchors(file: &File, report: &mut Report<'_>) -> (Vec<LoadedProbe>, u32) 
         .map(|text| {
             let kind = ProbeKind::Tcp(TcpProbe { address: text.clone(), every_address: false });
             let settings = resolve(&format!("anchor:{text}"), None, Some(&kind), &timing, &file.defaults.probe);
-            LoadedProbe { name: settings.name.clone(), kind, settings }
+            LoadedProbe { name: settings.name.clone(), kind, role: None, settings }
         })
         .collect();
     (loaded, anchors.at_least)

@@ -96,7 +96,7 @@ impl Maker<'_, '_> {
                 let mut work = self.action(report, at, name, action)?;
                 if let (Work::Action(spec), Some(role)) = (&mut work, role) {
                     spec.target = format!("{} as {}", spec.target, role.name());
-                    spec.role = Some(role);
+                    spec.role = Some(Box::new(role));
                 }
                 Some(work)
             }

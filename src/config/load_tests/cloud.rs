@@ -36,7 +36,7 @@ fn only_what_leaves_the_primary_region_is_told_that_it_stays_there() {
     for action in [
         r#"rds.failover = { region = "us-west-2", instance = "shop" }"#,
         r#"rds.failover_cluster = { region = "us-west-2", cluster = "shop", instance = "shop-2" }"#,
-        r#"elasticache.failover = { region = "us-west-2", replication_group = "shop", from = "shop-001" }"#,
+        r#"elasticache.failover = { region = "us-west-2", replication_group = "shop", to = "shop-002" }"#,
     ] {
         assert_eq!(codes(&format!("{action}\n{primary}")), Vec::<&str>::new(), "{action}");
     }
@@ -196,4 +196,19 @@ fn what_is_fetched_has_to_be_what_the_restore_needs() {
         let params = &fetch.and_then(|step| step.work.action()).expect("it is there").params;
         assert_eq!(params["s3"]["fetch"]["holds"], holds, "{more}");
     }
+}
+
+#[test]
+fn what_aws_would_refuse_in_an_outage_is_told_before() {
+    let alias = "route53.upsert_alias = { zone = 'Z1', name = 'a.example', target = 'a.us-west-2.elb.amazonaws.com'";
+    assert!(codes(&format!("{alias} }}")).is_empty());
+    assert_eq!(codes(&format!("{alias}, target_zone = 'Z35SXDOTRQ7X7K' }}")), ["bad_zone"]);
+    assert!(
+        codes("elasticache.failover = { region = 'us-west-2', replication_group = 'g', from = 'g-1' }")
+            .contains(&"test_failover")
+    );
+    assert_eq!(
+        codes("kubernetes.scale = { deployment = 'a/b', replicas = { like = 'east', procent = 5 } }"),
+        ["unknown_key"]
+    );
 }

@@ -418,7 +418,7 @@ fn actions() {
         ("route53.upsert_alias = { zone = \"Z\", name = \"a.b\", values = [\"c.d\"] }", vec!["2:62 bad_record"]),
         (
             "route53.upsert_alias = { zone = \"Z\", name = \"a.b\", target = \"c.cloudfront.net.\", target_zone = \"Y\", evaluate_target_health = true }",
-            vec!["2:126 bad_record"],
+            vec!["2:96 bad_zone", "2:126 bad_record"],
         ),
         (
             "route53.upsert_alias = { zone = \"Z\", name = \"a.b\", values = [\"192.0.2.1\"], ttl = \"1h\" }",

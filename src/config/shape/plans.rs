@@ -128,6 +128,9 @@ pub struct Step {
     /// External ID that the role asks for.
     #[serde(default)]
     pub external_id: Option<String>,
+    /// Profile of the shared AWS configuration files to use. With `role_arn`, it is the profile that assumes the role.
+    #[serde(default)]
+    pub profile: Option<String>,
     /// Runs the step once for each of these items. `{ item = "value" }` stands for the item, and `{ item = "FIELD" }`
     /// for a field of an item that is a table.
     #[serde(default)]

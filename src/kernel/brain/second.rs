@@ -29,6 +29,23 @@ pub(crate) struct Matter<'a> {
 }
 
 impl Brain {
+    /// Has this incident been escalated, and would it be further?
+    pub fn is_escalated(&self, incident: &crate::journal::incident::Incident) -> bool {
+        let told = &incident.told;
+        (told.unanswered || !told.rungs.is_empty())
+            && (told.answered.is_none() || self.decider.journal.climbs(incident))
+    }
+
+    /// Does a question about it stand, also while the decision is on hold?
+    pub fn is_unanswered(&self, incident: &crate::journal::incident::Incident) -> bool {
+        self.decider.journal.is_asked(incident) && incident.answered.is_none()
+    }
+
+    /// Does a command wait for one more person?
+    pub fn waits_for_second(&self, now: Now) -> bool {
+        self.wanted.iter().flat_map(|wanted| &wanted.by).any(|(_, at)| now.mono.since(*at) <= VALID_FOR)
+    }
+
     /// That a plan is carried out for a scenario.
     pub(crate) fn matter<'a>(&self, scenario: &'a ScenarioSettings, plan: &Plan) -> Matter<'a> {
         let persons = self.decider.approvals(scenario).max(self.runs.guarded.persons(plan, &self.runs.facts));

@@ -153,7 +153,7 @@ impl Incident {
     }
 
     /// The first incident of its regional event; its own id where it is the first, or by itself.
-    pub(crate) fn event_id(&self) -> &IncidentId {
+    pub fn event_id(&self) -> &IncidentId {
         self.objectives.as_ref().and_then(|objectives| objectives.event.as_ref()).unwrap_or(&self.id)
     }
 

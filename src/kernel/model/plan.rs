@@ -227,17 +227,21 @@ pub struct ActionSpec {
     pub syntax: BTreeMap<String, Syntax>,
     /// The role that is assumed for its calls of AWS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<AwsRole>,
+    pub role: Option<Box<AwsRole>>,
     /// The parameters of `services::ActionConfig`, as JSON. References in them are filled in when the run
     /// starts (parameters) and when the step begins (outputs of earlier steps).
     pub params: serde_json::Value,
 }
 
-/// A role that is assumed.
+/// Whom AWS takes a step, a probe or a route for: a role, a profile, or a role that a profile assumes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AwsRole {
     /// `arn:aws:iam::123456789012:role/dns`.
-    pub arn: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arn: Option<String>,
+    /// A profile of the shared configuration files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
     /// What it asks for, so that nobody makes us use it for others. No secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_id: Option<String>,
@@ -246,14 +250,15 @@ pub struct AwsRole {
 impl AwsRole {
     /// For people: `role/dns of 123456789012`.
     pub fn name(&self) -> String {
-        let mut parts = self.arn.splitn(6, ':').skip(4);
+        let Some(arn) = &self.arn else { return format!("profile {}", self.profile.as_deref().unwrap_or_default()) };
+        let mut parts = arn.splitn(6, ':').skip(4);
         let account = parts.next().unwrap_or_default();
         format!("{} of {account}", parts.next().unwrap_or_default())
     }
 
     /// The account that it belongs to.
     pub fn account(&self) -> &str {
-        self.arn.split(':').nth(4).unwrap_or_default()
+        self.arn.as_deref().and_then(|arn| arn.split(':').nth(4)).unwrap_or_default()
     }
 }
 

@@ -214,7 +214,10 @@ pub fn prove(needs: &[Need], lost: &[RegionName], here: &Place, accepts: &[Strin
                     if accepts.contains(&dependency.name) || dispensable {
                         Readiness::Ready
                     } else {
-                        let reason = format!("it is in {region}, which would be lost");
+                        let reason = format!(
+                            "it is in {region}, which would be lost; to accept that: readiness.accepts = [\"{}\"]",
+                            dependency.name
+                        );
                         Readiness::NotReady { reason }
                     }
                 }

@@ -29,6 +29,7 @@ pub struct Need<P: 'static> {
 enum What<P: 'static> {
     Aws { actions: &'static [&'static str], on: fn(&P) -> Vec<Arn>, condition: fn(&P) -> Option<Value> },
     AwsEverywhere(&'static [&'static str]),
+    AwsDeclared(fn(&P) -> Vec<AwsNeed>),
     AwsUnnamed { actions: &'static [&'static str], on: &'static str },
     Kubernetes { verbs: &'static [Verb], resource: &'static str, on: fn(&P) -> Vec<Objects> },
     KubernetesNamed { verbs: &'static [Verb], on: fn(&P) -> (Plural, Objects) },
@@ -81,7 +82,7 @@ pub enum Endpoint {
     /// The API of a service of AWS, as it is called from a region.
     Aws {
         /// As its permissions begin: `rds`.
-        service: &'static str,
+        service: String,
         /// The region.
         region: String,
     },
@@ -116,7 +117,7 @@ pub struct Needs {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AwsNeed {
     /// `rds:PromoteReadReplica`.
-    pub action: &'static str,
+    pub action: String,
     /// What it is needed on; `None`: AWS does not let it be limited to resources.
     pub on: Option<Vec<Arn>>,
     /// What else may be asked of a call, as a policy writes it.
@@ -170,6 +171,11 @@ impl<P: 'static> Need<P> {
         Self::new(What::AwsUnnamed { actions, on })
     }
 
+    /// Actions of AWS that the parameters themselves name.
+    pub const fn aws_declared(needs: fn(&P) -> Vec<AwsNeed>) -> Self {
+        Self::new(What::AwsDeclared(needs))
+    }
+
     /// Verbs on objects of a resource, which is with its group: `deployments.apps`.
     pub const fn kubernetes(verbs: &'static [Verb], resource: &'static str, on: fn(&P) -> Vec<Objects>) -> Self {
         Self::new(What::Kubernetes { verbs, resource, on })
@@ -209,6 +215,7 @@ impl<P: 'static> Need<P> {
             What::AwsUnnamed { actions, on } => vec![format!("{} on {on}", listed(&quoted(actions)))],
             What::Kubernetes { verbs: of, resource, .. } => vec![format!("{} on `{resource}`", verbs(of))],
             What::KubernetesNamed { verbs: of, .. } => vec![format!("{} on its resource", verbs(of))],
+            What::AwsDeclared(_) => vec!["the permissions that the step names".to_owned()],
             What::Call(_) => Vec::new(),
             What::Words(text) => vec![(*text).to_owned()],
         };
@@ -240,7 +247,9 @@ pub fn in_words<P: Needing>() -> Option<String> {
 
 /// Does an action with these parameters call AWS?
 pub fn calls_aws<P: Needing>() -> bool {
-    P::NEEDS.iter().any(|need| matches!(need.what, What::Aws { .. } | What::AwsEverywhere(_) | What::AwsUnnamed { .. }))
+    P::NEEDS.iter().any(|need| {
+        matches!(need.what, What::Aws { .. } | What::AwsEverywhere(_) | What::AwsDeclared(_) | What::AwsUnnamed { .. })
+    })
 }
 
 impl Needs {
@@ -250,14 +259,18 @@ impl Needs {
         for need in P::NEEDS {
             all.add(need, parameters);
         }
-        let mut services: Vec<&'static str> =
-            all.aws.iter().filter_map(|need| Some(need.action.split_once(':')?.0)).collect();
+        let mut services: Vec<&str> = all
+            .aws
+            .iter()
+            .filter(|need| !need.dispensable)
+            .filter_map(|need| Some(need.action.split_once(':')?.0))
+            .collect();
         services.dedup();
         if let Some(region) = region {
-            let api = |service| Endpoint::Aws { service, region: region.to_owned() };
+            let api = |service: &str| Endpoint::Aws { service: service.to_owned(), region: region.to_owned() };
             all.calls.extend(services.into_iter().map(api));
         }
-        for need in &all.kubernetes {
+        for need in all.kubernetes.iter().filter(|need| !need.dispensable) {
             let server = Endpoint::Kubernetes(need.on.cluster.clone());
             if !all.calls.contains(&server) {
                 all.calls.push(server);
@@ -275,16 +288,22 @@ impl Needs {
                     return;
                 }
                 self.aws.extend(actions.iter().map(|&action| AwsNeed {
-                    action,
+                    action: action.to_owned(),
                     on: Some(on.clone()),
                     condition: condition.clone(),
                     dispensable,
                 }));
             }
             What::AwsEverywhere(actions) => {
-                let all = actions.iter().map(|&action| AwsNeed { action, on: None, condition: None, dispensable });
+                let all = actions.iter().map(|&action| AwsNeed {
+                    action: action.to_owned(),
+                    on: None,
+                    condition: None,
+                    dispensable,
+                });
                 self.aws.extend(all);
             }
+            What::AwsDeclared(needs) => self.aws.extend(needs(parameters)),
             What::AwsUnnamed { .. } => self.aws_unnamed.extend(need.told()),
             What::Kubernetes { verbs, resource, on } => {
                 for on in on(parameters) {

@@ -116,3 +116,15 @@ pub fn young_enough(what: &str, taken: Option<Timestamp>, max_age: Option<HumanD
 pub fn is_enough(found: i32, desired: i32, exact: bool) -> bool {
     found == desired || (found > desired && desired > 0 && !exact)
 }
+
+/// What a look says of a change that was made, where observing and verifying are the same look.
+pub fn as_verified(observed: Observed) -> Verified {
+    match observed {
+        Observed::Done { evidence } => Verified::yes(evidence),
+        Observed::NotDone { evidence, .. }
+        | Observed::InProgress { evidence }
+        | Observed::Unknown { reason: evidence } => Verified::NotYet { evidence },
+        Observed::Impossible { reason } => Verified::Failed { reason },
+        Observed::Unobservable => Verified::NotYet { evidence: "nothing can be seen".into() },
+    }
+}

@@ -1,5 +1,6 @@
 //! Amazon EC2 Auto Scaling.
 
+mod limits;
 mod set_desired;
 mod settings;
 
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use crate::clients::Clients;
 use crate::ports::AnyAction;
 use crate::services::action::family::actions;
+use crate::services::action::like::scaled;
 
 pub use settings::AutoscalingSetDesired;
 
@@ -24,5 +26,5 @@ pub fn build(
     AutoscalingAction::SetDesired(params): AutoscalingAction,
     clients: Arc<Clients>,
 ) -> Result<Box<dyn AnyAction>, String> {
-    set_desired::SetDesired::new(params, clients).map(|action| Box::new(action) as _)
+    scaled(params.desired.clone(), params, clients)
 }

@@ -14,29 +14,20 @@ use kernel::model::{Applied, Observed, Verified};
 
 /// Sets how many instances an Auto Scaling group has.
 /// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_SetDesiredCapacity.html>
-pub struct SetDesired {
-    params: AutoscalingSetDesired,
-    desired: i32,
-    clients: Arc<Clients>,
+#[derive(Clone)]
+pub(super) struct SetDesired {
+    pub params: AutoscalingSetDesired,
+    pub desired: i32,
+    pub clients: Arc<Clients>,
 }
 
 impl SetDesired {
-    /// The action for these parameters.
-    ///
-    /// # Errors
-    /// Where no group can be so big.
-    pub fn new(params: AutoscalingSetDesired, clients: Arc<Clients>) -> Result<Self, String> {
-        let desired =
-            i32::try_from(params.desired).map_err(|_| format!("no group has {} instances", params.desired))?;
-        Ok(Self { params, desired, clients })
-    }
-
     /// Is it enough?
     fn is_met(&self, wanted: i32) -> bool {
         is_enough(wanted, self.desired, self.params.exact)
     }
 
-    async fn look(&self, until: Instant) -> Result<AutoScalingGroup, Failure> {
+    pub(super) async fn look(&self, until: Instant) -> Result<AutoScalingGroup, Failure> {
         let AutoscalingSetDesired { region, group, .. } = &self.params;
         let client = self.clients.aws_turn(region, until).await?;
         let request =
@@ -72,12 +63,14 @@ impl SetDesired {
     }
 }
 
-fn in_service(found: &AutoScalingGroup) -> usize {
+/// What each instance in service counts for.
+/// <https://docs.aws.amazon.com/autoscaling/ec2/userguide/ec2-auto-scaling-mixed-instances-groups-instance-weighting.html>
+fn in_service(found: &AutoScalingGroup) -> Vec<i32> {
     let well = |health: Option<&str>| health.is_some_and(|health| health.eq_ignore_ascii_case("healthy"));
     let serving = found.instances().iter().filter(|instance| {
         instance.lifecycle_state() == Some(&LifecycleState::InService) && well(instance.health_status())
     });
-    serving.count()
+    serving.map(|instance| instance.weighted_capacity().and_then(|weight| weight.parse().ok()).unwrap_or(1)).collect()
 }
 
 impl Action for SetDesired {
@@ -97,7 +90,7 @@ impl Action for SetDesired {
         if self.is_met(now) {
             return Observed::Done { evidence: format!("{group} wants {now} instances") };
         }
-        if !(min..=max).contains(&self.desired) {
+        if self.params.keep_limits && !(min..=max).contains(&self.desired) {
             return Observed::Impossible {
                 reason: format!(
                     "{group} may have {min} to {max} instances, and not {}: change its limits",
@@ -112,7 +105,15 @@ impl Action for SetDesired {
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        self.set(context, self.desired, until(context, CHANGE)).await
+        let until = until(context, CHANGE);
+        // A scaling policy, or a new minimum, may have made it larger since it was observed.
+        match self.look(until).await.map(|found| found.desired_capacity().unwrap_or(-1)) {
+            Ok(now) if self.is_met(now) => {
+                Ok(Applied::Accepted { evidence: format!("{} wants {now} instances", self.params.group) })
+            }
+            Ok(_) => self.set(context, self.desired, until).await,
+            Err(failure) => Ok(failure.not_sent()),
+        }
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
@@ -120,9 +121,12 @@ impl Action for SetDesired {
             Ok(found) => found,
             Err(failure) => return failure.verified(),
         };
-        let (wanted, serving) = (found.desired_capacity().unwrap_or(-1), in_service(&found));
+        let (wanted, weights) = (found.desired_capacity().unwrap_or(-1), in_service(&found));
+        let serving = weights.iter().copied().fold(0, i32::saturating_add);
         let evidence = format!("{} wants {wanted} instances, and {serving} are in service", self.params.group);
-        let serves = i32::try_from(serving).is_ok_and(|serving| self.is_met(serving));
+        // The last instance may weigh more than was missing.
+        let over = serving.saturating_sub(self.desired);
+        let serves = self.is_met(serving) || weights.iter().any(|weight| (0..*weight).contains(&over));
         if self.is_met(wanted) && serves { Verified::yes(evidence) } else { Verified::NotYet { evidence } }
     }
 

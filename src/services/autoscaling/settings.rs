@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
+use crate::services::action::count::Count;
 use crate::services::action::needs::{Need, Needing};
 use crate::settings::arn::Arn;
 use crate::settings::common::{aws_region, not_empty};
@@ -14,8 +15,11 @@ use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
 /// `autoscaling.set_desired` sets the desired capacity of an Auto Scaling group. Done when the group has this desired
 /// capacity and as many instances are healthy and in service.
 ///
-/// A number outside the minimum and maximum size of the group is refused. An undo restores the previous desired
-/// capacity.
+/// The maximum size is raised if it is too small. If the group has a scaling policy, the minimum is raised too. An undo,
+/// or a later step with `exact = true`, restores both.
+///
+/// AWS does not guarantee that instances are available, least of all when a whole region moves. Only a capacity
+/// reservation does. Scheduled actions can still change the group.
 /// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_SetDesiredCapacity.html>
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -24,12 +28,16 @@ pub struct AutoscalingSetDesired {
     pub region: String,
     /// Name of the Auto Scaling group.
     pub group: String,
-    /// Desired number of instances.
-    pub desired: u32,
+    /// Desired number of instances, or of units if they have weights. Or
+    /// `{ like = "us-east-1", percent = 100 }` for as many as that region had.
+    pub desired: Count,
     /// Whether to make the group smaller if it has more (default: false, because its scaling policy may have had a reason
     /// for more). 0 always means none.
     #[serde(default)]
     pub exact: bool,
+    /// Whether to leave the minimum and maximum of the group as they are (default: false).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_limits: bool,
 }
 
 impl AutoscalingSetDesired {
@@ -44,6 +52,11 @@ impl Needing for AutoscalingSetDesired {
     const NEEDS: &'static [Need<Self>] = &[
         Need::aws_everywhere(&["autoscaling:DescribeAutoScalingGroups"]),
         Need::aws(&["autoscaling:SetDesiredCapacity"], Self::on),
+        Need::aws_everywhere(&["autoscaling:DescribePolicies"]).dispensable("to see scaling policies"),
+        Need::aws(&["autoscaling:UpdateAutoScalingGroup", "autoscaling:CreateOrUpdateTags"], |it: &Self| {
+            if it.keep_limits { Vec::new() } else { it.on() }
+        })
+        .dispensable("to change its limits"),
     ];
 }
 
@@ -71,5 +84,6 @@ impl Parameters for AutoscalingSetDesired {
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         aws_region(report, &at.key("region"), &self.region);
         not_empty(report, &at.key("group"), &self.group);
+        self.desired.check(&at.key("desired"), report);
     }
 }

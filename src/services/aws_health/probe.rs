@@ -1,5 +1,6 @@
 //! Does AWS tell of an open issue in a region?
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use aws_sdk_health::types::{EventFilter, EventStatusCode, EventTypeCategory};
@@ -10,12 +11,17 @@ use crate::clients::failure::one_line;
 use crate::ports::Probe;
 use crate::probing::account::Account;
 use crate::probing::classify::Fault;
+use crate::probing::stage::{Stage, waiting_for};
 use crate::probing::{ProbeContext, judged};
 use kernel::model::{Cause, CauseKind, Observation};
 
 /// See [`AwsHealthProbe`].
 pub struct AwsHealth {
-    account: Account,
+    context: ProbeContext,
+    /// Where the API is; the usual one first.
+    regions: &'static [&'static str],
+    /// How many attempts have failed.
+    failed: AtomicUsize,
     filter: EventFilter,
 }
 
@@ -29,15 +35,38 @@ impl AwsHealth {
             .event_type_categories(EventTypeCategory::Issue)
             .event_status_codes(EventStatusCode::Open)
             .build();
-        Self { account: Account::new(context, endpoint_region(&config.region), Api::Aws), filter }
+        Self {
+            context: context.clone(),
+            regions: endpoint_regions(&config.region),
+            failed: AtomicUsize::new(0),
+            filter,
+        }
+    }
+
+    /// The active region, as DNS tells it. Where it does not, each in turn until one answers.
+    /// <https://docs.aws.amazon.com/health/latest/ug/health-api.html>
+    async fn active(&self, turn: usize, until: Instant) -> &str {
+        let (clients, guess) = (&self.context.clients, self.regions[turn % self.regions.len()]);
+        let of_guess = waiting_for(Stage::Secret, clients.apis.aws(guess, until)).await;
+        if self.regions.len() == 1 || of_guess.is_ok_and(|region| region.given_endpoint("Health").is_some()) {
+            return guess;
+        }
+        let asked =
+            tokio::time::timeout(self.context.timeout / 4, clients.names.alias_of("global.health.amazonaws.com."));
+        let host = asked.await.ok().flatten().unwrap_or_default();
+        self.regions.iter().copied().find(|region| host.contains(region)).unwrap_or(guess)
     }
 
     async fn look(&self) -> Result<Option<Cause>, Fault> {
-        let until = self.account.until();
-        let clients = self.account.clients(until).await?;
+        let until = Instant::now() + self.context.timeout;
+        // Counted first: an attempt that runs out of time is dropped.
+        let turn = self.failed.fetch_add(1, Ordering::Relaxed);
+        let account = Account::new(&self.context, self.active(turn, until).await, Api::Aws);
+        let clients = account.clients(until).await?;
         let request =
             clients.api(aws_sdk_health::Client::new).describe_events().filter(self.filter.clone()).max_results(10);
-        let answer = self.account.ask("health DescribeEvents", until, request.send()).await?;
+        let answer = account.ask("health DescribeEvents", until, request.send()).await?;
+        self.failed.store(turn, Ordering::Relaxed);
         let open: Vec<String> = answer
             .events()
             .iter()
@@ -54,13 +83,13 @@ impl AwsHealth {
 
 /// Where the API of a partition is; it has no regional ones.
 /// <https://docs.aws.amazon.com/general/latest/gr/health.html>
-fn endpoint_region(region: &str) -> &'static str {
+fn endpoint_regions(region: &str) -> &'static [&'static str] {
     if region.starts_with("cn-") {
-        "cn-northwest-1"
+        &["cn-northwest-1"]
     } else if region.starts_with("us-gov-") {
-        "us-gov-west-1"
+        &["us-gov-west-1"]
     } else {
-        "us-east-1"
+        &["us-east-1", "us-east-2"]
     }
 }
 

@@ -20,7 +20,8 @@ use kernel::model::{CauseKind, HumanDuration};
 /// Do not fail over on this probe alone: AWS reports late, and also reports issues that do not affect you. Combine
 /// it with other probes, as `NAME is degraded`.
 ///
-/// The AWS Health API runs in us-east-1 for all regions (in cn-northwest-1 and us-gov-west-1 for those partitions).
+/// The AWS Health API runs in us-east-1 or us-east-2, and the probe asks the active one (cn-northwest-1 and
+/// us-gov-west-1 for those partitions).
 /// An outage there can make it unavailable; the result is then unknown (`control_plane`). Use an `interval` of at
 /// least 1 min and a `timeout` of 5 s. The probe needs the permission `health:DescribeEvents`, and an account with
 /// Business Support or better: without it, AWS denies access (`local_permission`).

@@ -1,5 +1,6 @@
 //! Amazon ECS.
 
+mod limits;
 mod settings;
 mod update_service;
 
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use crate::clients::Clients;
 use crate::ports::AnyAction;
 use crate::services::action::family::actions;
+use crate::services::action::like::scaled;
 
 pub use settings::EcsUpdateService;
 
@@ -21,5 +23,11 @@ actions! {
 
 /// The actions of ECS.
 pub fn build(EcsAction::UpdateService(params): EcsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
-    update_service::UpdateService::new(params, clients).map(|action| Box::new(action) as _)
+    match params.desired_count.clone() {
+        Some(count) => scaled(count, params, clients),
+        None if params.force_new_deployment => {
+            Ok(Box::new(update_service::UpdateService { params, desired: None, clients }))
+        }
+        None => Err("this changes nothing: write `desired_count` or `force_new_deployment = true`".into()),
+    }
 }

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
+use crate::services::action::count::{Count, Like};
 use crate::services::action::needs::{Need, Needing};
 use crate::settings::arn::Arn;
 use crate::settings::common::{aws_region, not_empty};
@@ -16,6 +17,9 @@ use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
 ///
 /// ECS does not record who requested a deployment. If the outcome of the call is unknown, another deployment is
 /// started, which is harmless. If only the number of tasks was changed, an undo restores it.
+///
+/// If the service scales automatically, its minimum and maximum are raised where needed. An undo, or a later step with
+/// `exact = true`, restores them. AWS does not guarantee that there is capacity for the tasks.
 /// <https://docs.aws.amazon.com/AmazonECS/latest/APIReference/API_UpdateService.html>
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -26,19 +30,41 @@ pub struct EcsUpdateService {
     pub cluster: String,
     /// Name or ARN of the service.
     pub service: String,
-    /// Desired number of tasks (default: unchanged).
+    /// Desired number of tasks (default: unchanged), or
+    /// `{ like = "us-east-1", percent = 100 }` for as many as that region had.
     #[serde(default)]
-    pub desired_count: Option<u32>,
+    pub desired_count: Option<Count>,
     /// Whether to stop tasks if there are more (default: false, because a scaling policy may have had a reason for more).
     /// 0 always means none.
     #[serde(default)]
     pub exact: bool,
+    /// Whether to leave the minimum and maximum of its Application Auto Scaling target as they are (default: false).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_limits: bool,
     /// Whether to start new tasks even if nothing else changes (default: false).
     #[serde(default)]
     pub force_new_deployment: bool,
 }
 
 impl EcsUpdateService {
+    /// The names of the cluster and the service, without the rest of an ARN.
+    pub(super) fn names(&self) -> (&str, &str) {
+        let [cluster, service] = [&self.cluster, &self.service].map(|name| name.rsplit('/').next().unwrap_or_default());
+        (cluster, service)
+    }
+
+    /// The service whose capacity it follows.
+    pub(super) fn there(&self, like: &Like) -> Self {
+        let (cluster, service) =
+            like.name.as_deref().map_or(self.names(), |name| name.split_once('/').unwrap_or((self.names().0, name)));
+        Self { region: like.like.clone(), cluster: cluster.to_owned(), service: service.to_owned(), ..self.clone() }
+    }
+
+    /// The service, where its limits may be changed.
+    fn limited(&self) -> Vec<Arn> {
+        if self.keep_limits || self.desired_count.is_none() { Vec::new() } else { self.on() }
+    }
+
     /// The whole name of a service holds its cluster's; the older form of it does not.
     /// <https://docs.aws.amazon.com/AmazonECS/latest/developerguide/ecs-account-settings.html#ecs-resource-ids>
     fn on(&self) -> Vec<Arn> {
@@ -50,7 +76,22 @@ impl EcsUpdateService {
 }
 
 impl Needing for EcsUpdateService {
-    const NEEDS: &'static [Need<Self>] = &[Need::aws(&["ecs:DescribeServices", "ecs:UpdateService"], Self::on)];
+    const NEEDS: &'static [Need<Self>] = &[
+        Need::aws(&["ecs:DescribeServices", "ecs:UpdateService"], Self::on),
+        Need::aws_everywhere(&["application-autoscaling:DescribeScalableTargets"]).dispensable("to see its limits"),
+        Need::aws(&["application-autoscaling:RegisterScalableTarget"], |it: &Self| {
+            it.limited()
+                .iter()
+                .map(|_| Arn::new("application-autoscaling", &it.region, "scalable-target/", "*"))
+                .collect()
+        })
+        .dispensable("to change them"),
+        Need::aws(&["ecs:ListTagsForResource", "ecs:TagResource"], Self::limited).dispensable("to note what they were"),
+        Need::aws(&["ecs:DescribeServices"], |it: &Self| {
+            it.desired_count.iter().filter_map(Count::like).flat_map(|like| it.there(like).on()).collect()
+        })
+        .dispensable("in the region of `like`"),
+    ];
 }
 
 impl Parameters for EcsUpdateService {
@@ -67,7 +108,7 @@ impl Parameters for EcsUpdateService {
     }
 
     fn target(&self) -> String {
-        let count = self.desired_count.map(|count| format!(" to {count} tasks")).unwrap_or_default();
+        let count = self.desired_count.as_ref().map(|count| format!(" to {count} tasks")).unwrap_or_default();
         let anew = if self.force_new_deployment { ", deployed anew" } else { "" };
         format!("ECS service {} of {} in {}{count}{anew}", self.service, self.cluster, self.region)
     }
@@ -84,6 +125,9 @@ impl Parameters for EcsUpdateService {
         aws_region(report, &at.key("region"), &self.region);
         not_empty(report, &at.key("cluster"), &self.cluster);
         not_empty(report, &at.key("service"), &self.service);
+        if let Some(count) = &self.desired_count {
+            count.check(&at.key("desired_count"), report);
+        }
         if self.desired_count.is_none() && !self.force_new_deployment {
             report.error(
                 "changes_nothing",

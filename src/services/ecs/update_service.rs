@@ -14,31 +14,20 @@ use kernel::model::{Applied, Observed, Verified};
 
 /// Sets how many tasks an ECS service has, or deploys it anew.
 /// <https://docs.aws.amazon.com/AmazonECS/latest/APIReference/API_UpdateService.html>
-pub struct UpdateService {
-    params: EcsUpdateService,
-    desired: Option<i32>,
-    clients: Arc<Clients>,
+#[derive(Clone)]
+pub(super) struct UpdateService {
+    pub params: EcsUpdateService,
+    pub desired: Option<i32>,
+    pub clients: Arc<Clients>,
 }
 
 impl UpdateService {
-    /// The action for these parameters.
-    ///
-    /// # Errors
-    /// Where nothing is to be changed, or no service can be so big.
-    pub fn new(params: EcsUpdateService, clients: Arc<Clients>) -> Result<Self, String> {
-        if params.desired_count.is_none() && !params.force_new_deployment {
-            return Err("this changes nothing: write `desired_count` or `force_new_deployment = true`".into());
-        }
-        let desired = params.desired_count.map(i32::try_from).transpose().map_err(|error| error.to_string())?;
-        Ok(Self { params, desired, clients })
-    }
-
     /// Is it enough?
     fn is_met(&self, count: i32) -> bool {
         self.desired.is_none_or(|desired| is_enough(count, desired, self.params.exact))
     }
 
-    async fn look(&self, until: Instant) -> Result<Service, Failure> {
+    pub(super) async fn look(&self, until: Instant) -> Result<Service, Failure> {
         let EcsUpdateService { region, cluster, service, .. } = &self.params;
         let client = self.clients.aws_turn(region, until).await?;
         let request = client.api(aws_sdk_ecs::Client::new).describe_services().cluster(cluster).services(service);
@@ -110,7 +99,15 @@ impl Action for UpdateService {
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        self.update(context, self.desired, self.params.force_new_deployment, until(context, CHANGE)).await
+        let until = until(context, CHANGE);
+        let found = match self.look(until).await {
+            Ok(found) => found,
+            Err(failure) => return Ok(failure.not_sent()),
+        };
+        match (self.desired.filter(|_| !self.is_met(found.desired_count())), self.params.force_new_deployment) {
+            (None, false) => Ok(Applied::Accepted { evidence: tasks(&found) }),
+            (desired, force) => self.update(context, desired, force, until).await,
+        }
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
@@ -129,7 +126,10 @@ impl Action for UpdateService {
         // Services of another deployment controller have no rollout state.
         let rolled_out = rollout.is_none_or(|state| *state == DeploymentRolloutState::Completed);
         let counted = self.is_met(found.desired_count());
-        if counted && rolled_out && deployments.len() <= 1 && found.running_count() == found.desired_count() {
+        // What a scaling policy wants beyond our number is not waited for.
+        let running =
+            is_enough(found.running_count(), self.desired.unwrap_or(found.desired_count()), self.params.exact);
+        if counted && running && deployments.len() <= 1 && (rolled_out || !self.params.force_new_deployment) {
             Verified::yes(evidence)
         } else {
             Verified::NotYet { evidence }

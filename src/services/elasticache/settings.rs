@@ -159,6 +159,11 @@ impl Parameters for ElasticacheFailover {
         aws_region(report, &at.key("region"), &self.region);
         not_empty(report, &at.key("replication_group"), &self.replication_group);
         service(report, at, self.service.as_deref());
+        if self.from.is_some() && self.to.is_none() {
+            let what = "this calls TestFailover, which is meant for tests: AWS may block it during large events";
+            let fix = "leave the failover to ElastiCache and wait with `verify.probe`, or use `to` without automatic failover";
+            report.warn("test_failover", &at.key("from"), what, fix);
+        }
         if self.from.is_some() == self.to.is_some() {
             report.error(
                 "which_way",

@@ -46,7 +46,7 @@ pub async fn permitted(spec: &ActionSpec, mut needs: Vec<AwsNeed>, clients: &Cli
     if needs.is_empty() {
         return Vec::new();
     }
-    let clients = &clients.acting_as(spec.role.as_ref());
+    let clients = &clients.acting_as(spec.role.as_deref());
     let region = spec.region.as_ref().map_or(REGION, |region| region.as_str());
     match ask(&needs, region, clients, until).await {
         Ok(findings) => findings,
@@ -76,15 +76,15 @@ async fn ask(needs: &[AwsNeed], region: &str, clients: &Clients, until: Instant)
                 .api(aws_sdk_iam::Client::new)
                 .simulate_principal_policy()
                 .policy_source_arn(&us.arn)
-                .action_names(need.action)
+                .action_names(need.action.as_str())
                 .resource_arns(&on.name);
             let answer = aws::call("iam SimulatePrincipalPolicy", until, request.send()).await?;
             let found = answer.evaluation_results().first();
             let decision = found.map(|found| found.eval_decision());
             let missing = found.map(|found| found.missing_context_values().join(", ")).unwrap_or_default();
-            let finding = judged(need.action, &on, decision, &missing, &us.arn);
-            if findings.get(need.action).is_none_or(|worst| rank(&finding) > rank(worst)) {
-                findings.insert(need.action, finding);
+            let finding = judged(need.action.as_str(), &on, decision, &missing, &us.arn);
+            if findings.get(need.action.as_str()).is_none_or(|worst| rank(&finding) > rank(worst)) {
+                findings.insert(need.action.as_str(), finding);
             }
         }
     }

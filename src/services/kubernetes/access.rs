@@ -17,7 +17,7 @@ pub async fn permitted(needs: &[KubernetesNeed], clients: &Arc<Clients>, until: 
     let cluster = Cluster::new(first.on.cluster.clone(), Arc::clone(clients));
     let mut findings = Vec::new();
     // Of a resource whose name is a guess no answer means anything.
-    for need in needs.iter().filter(|need| !need.dispensable && !need.guessed) {
+    for need in needs.iter().filter(|need| !need.dispensable && !need.guessed && need.on.cluster == first.on.cluster) {
         let names = need.on.names.iter().map(|name| Some(name.as_str()));
         let all = need.on.names.is_empty().then_some(None);
         for name in names.chain(all) {

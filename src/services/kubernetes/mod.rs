@@ -16,12 +16,13 @@ use self::looks::LooksOnly;
 use crate::clients::Clients;
 use crate::ports::AnyAction;
 use crate::services::action::family::actions;
+use crate::services::action::like::scaled;
 
 pub use probe_settings::{KubernetesProbe, NodesReady};
 pub use settings::{
     KubernetesApply, KubernetesCordon, KubernetesCreateJob, KubernetesDeletePods, KubernetesEndpointsReady,
     KubernetesPodsReady, KubernetesRolloutRestart, KubernetesRolloutStatus, KubernetesRolloutUndo, KubernetesScale,
-    KubernetesSecret, KubernetesSetEnv, KubernetesWait,
+    KubernetesSecret, KubernetesSetEnv, KubernetesSuspend, KubernetesWait,
 };
 
 pub mod access;
@@ -31,6 +32,8 @@ pub mod contended;
 pub mod cordon;
 pub mod create_job;
 pub mod delete_pods;
+mod gitops;
+mod limits;
 mod looks;
 pub mod manifests;
 pub mod marks;
@@ -41,14 +44,19 @@ pub mod rollout;
 pub mod scale;
 pub mod secret;
 pub mod set_env;
+mod suspend;
 pub mod undo;
 pub mod wait;
 
 actions! {
     /// Kubernetes.
     KubernetesAction {
-        /// Scales a Deployment.
+        /// Scales a Deployment or a StatefulSet.
         Scale(KubernetesScale) = "kubernetes.scale",
+        /// Stops Argo CD or Flux from setting changes back.
+        Suspend(KubernetesSuspend) = "kubernetes.suspend",
+        /// Lets Argo CD or Flux work again.
+        Resume(KubernetesSuspend) = "kubernetes.resume",
         /// Sets and removes environment variables of a Deployment.
         SetEnv(KubernetesSetEnv) = "kubernetes.set_env",
         /// Restarts Deployments.
@@ -82,7 +90,9 @@ actions! {
 /// Where they contradict each other.
 pub fn build(action: KubernetesAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     Ok(match action {
-        KubernetesAction::Scale(params) => Box::new(Contended(scale::Scale::new(params, clients)?)),
+        KubernetesAction::Scale(params) => scaled(params.replicas.clone(), params, clients)?,
+        KubernetesAction::Suspend(params) => Box::new(Contended(suspend::Suspend::new(&params, true, clients)?)),
+        KubernetesAction::Resume(params) => Box::new(Contended(suspend::Suspend::new(&params, false, clients)?)),
         KubernetesAction::SetEnv(params) => Box::new(Contended(set_env::SetEnv::new(params, clients)?)),
         KubernetesAction::RolloutRestart(params) => Box::new(Contended(restart::RolloutRestart::new(params, clients)?)),
         KubernetesAction::RolloutUndo(params) => Box::new(Contended(undo::RolloutUndo::new(params, clients)?)),

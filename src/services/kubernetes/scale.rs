@@ -4,25 +4,24 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::core::ApiResource;
 use serde_json::Value;
 
-use super::cluster::{Cluster, Place, at, deployments, number};
+use super::cluster::{Cluster, Place, at, number, resource};
 use super::contended::Versioned;
-use super::{KubernetesScale, marks, quota};
+use super::{KubernetesScale, gitops, marks, quota};
 use crate::clients::{Clients, Failure};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
 use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
 use crate::services::ready::failed;
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
-/// Sets a Deployment's replicas, unless a newer epoch has done so.
-///
-/// A HorizontalPodAutoscaler that looks after the same Deployment may scale it down again: raise
-/// its `minReplicas` beforehand.
+/// Sets the replicas of a Deployment or a StatefulSet, unless a newer epoch has done so.
 /// <https://kubernetes.io/docs/reference/kubernetes-api/workload-resources/deployment-v1/>
 pub struct Scale {
-    cluster: Cluster,
-    place: Place,
+    pub(super) cluster: Cluster,
+    pub(super) kind: ApiResource,
+    pub(super) place: Place,
     replicas: i64,
     exact: bool,
 }
@@ -41,11 +40,12 @@ impl Scale {
     ///
     /// # Errors
     /// Where `deployment` is not `namespace/name`.
-    pub fn new(params: KubernetesScale, clients: Arc<Clients>) -> Result<Self, String> {
-        let replicas = i32::try_from(params.replicas).map_err(|_| "`replicas` is too large".to_owned())?;
+    pub fn new(params: &KubernetesScale, replicas: i32, clients: &Arc<Clients>) -> Result<Self, String> {
+        let (kind, plural, place) = params.workload();
         Ok(Self {
-            cluster: Cluster::new(params.cluster(), clients),
-            place: Place::parse(&params.deployment)?,
+            cluster: Cluster::new(params.cluster(), Arc::clone(clients)),
+            kind: resource("apps", "v1", kind, plural),
+            place: Place::parse(place)?,
             replicas: i64::from(replicas),
             exact: params.exact,
         })
@@ -53,7 +53,7 @@ impl Scale {
 
     /// What stands there, unless it was written under a higher epoch than ours.
     async fn seen(&self, context: &ActionContext, until: Instant) -> Result<Seen, Halt> {
-        let object = self.cluster.get(&deployments(), &self.place, until).await?;
+        let object = self.cluster.get(&self.kind, &self.place, until).await?;
         marks::ours(context, &object)?;
         Ok(Seen {
             // Kubernetes's own default.
@@ -95,7 +95,7 @@ impl Scale {
         };
         let patch = Patch::Merge(serde_json::json!({ "metadata": metadata, "spec": { "replicas": replicas } }));
         let params = PatchParams::default();
-        let patched = self.cluster.patch(context, &deployments(), &self.place, &params, &patch, until).await?;
+        let patched = self.cluster.patch(context, &self.kind, &self.place, &params, &patch, until).await?;
         Ok(match patched {
             Ok(now) => {
                 let version = now.metadata.resource_version.unwrap_or_default();
@@ -123,7 +123,7 @@ impl Action for Scale {
     }
 
     async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        let name = format!("Deployment {}", self.place);
+        let name = format!("{} {}", self.kind.kind, self.place);
         let until = until(&look.context, LOOK);
         let seen = match self.seen(&look.context, until).await {
             Ok(seen) => seen,
@@ -139,7 +139,11 @@ impl Action for Scale {
             .with("replicas", seen.wanted)
             .with("images", images.join(", "))
             .measuring("ready", seen.ready);
-        vec![found, quota::room(&self.cluster, &self.place, &seen.object, more, until).await]
+        let mut findings = vec![found, quota::room(&self.cluster, &self.place, &seen.object, more, until).await];
+        if more != 0 {
+            findings.extend(gitops::rival(&self.cluster, &seen.object, "replicas", until).await);
+        }
+        findings
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {

@@ -120,7 +120,9 @@ impl Session {
             return Ok(current.clone());
         }
         let cluster = &self.cluster;
-        let next = state.next.get_or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(connect(cluster.clone()))));
+        let next = state.next.get_or_insert_with(|| {
+            AbortOnDropHandle::new(tokio::spawn(connect(cluster.clone(), Arc::clone(&self.clients))))
+        });
         let usable = state.current.as_ref().filter(|_| age.is_some_and(|age| age < STALE)).cloned();
         if let (Some(current), false) = (&usable, next.is_finished()) {
             return Ok(current.clone());
@@ -214,8 +216,9 @@ impl Session {
     }
 }
 
-async fn connect(cluster: KubernetesCluster) -> Result<Connected, Failure> {
-    let config = kubernetes::configuration(&cluster).await?;
+async fn connect(cluster: KubernetesCluster, clients: Arc<Clients>) -> Result<Connected, Failure> {
+    let mut config = kubernetes::configuration(&cluster).await?;
+    clients.sign_in_to_eks(&mut config).await?;
     let url = &config.cluster_url;
     let port = url.port_u16().unwrap_or(if url.scheme_str() == Some("http") { 80 } else { 443 });
     let host = url.host().map(|host| (host.trim_matches(['[', ']']).to_owned(), port));

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aws_sdk_rds::types::{DbCluster, FailoverStatus, GlobalCluster};
+use aws_sdk_rds::types::{DbCluster, FailoverStatus, GlobalCluster, Tag};
 use serde_json::Value;
 
-use super::look::{mark, ours, rds};
+use super::look::{FAILOVER, mark, ours, plain, rds};
 use super::{RdsFailoverCluster, RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
 use crate::clients::{Api, Clients, Failure, aws};
 use crate::ports::{Action, ActionContext, Denied};
@@ -14,7 +14,7 @@ use crate::services::action::phases::{CHANGE, LOOK, until};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// A cluster by identifier or ARN.
-async fn cluster(clients: &Clients, region: &str, name: &str, until: Instant) -> Result<DbCluster, Failure> {
+pub(super) async fn cluster(clients: &Clients, region: &str, name: &str, until: Instant) -> Result<DbCluster, Failure> {
     let client = rds(clients, region, until).await?;
     let request = client.api(aws_sdk_rds::Client::new).describe_db_clusters().db_cluster_identifier(name);
     let answer = aws::call("rds DescribeDBClusters", until, request.send()).await?;
@@ -22,8 +22,12 @@ async fn cluster(clients: &Clients, region: &str, name: &str, until: Instant) ->
     found.ok_or_else(|| Failure::unknown(format!("rds DescribeDBClusters: an empty list for {name}")))
 }
 
-fn status(found: &DbCluster) -> &str {
+pub(super) fn status(found: &DbCluster) -> &str {
     found.status().unwrap_or("unknown")
+}
+
+pub(super) fn has_writer(found: &DbCluster) -> bool {
+    found.db_cluster_members().iter().any(|member| member.is_cluster_writer() == Some(true))
 }
 
 fn outputs(found: &DbCluster) -> Option<Outputs> {
@@ -33,7 +37,7 @@ fn outputs(found: &DbCluster) -> Option<Outputs> {
 }
 
 /// `Yes` once the cluster is available and can be connected to.
-fn serving(found: &DbCluster, evidence: String) -> Verified {
+pub(super) fn serving(found: &DbCluster, evidence: String) -> Verified {
     match outputs(found) {
         Some(outputs) if status(found) == "available" => Verified::Yes { evidence, outputs },
         _ => Verified::NotYet { evidence: format!("{evidence}; the cluster is {}", status(found)) },
@@ -55,15 +59,40 @@ impl FailoverCluster {
 
     async fn look(&self, until: Instant) -> Result<DbCluster, Failure> {
         let found = cluster(&self.clients, &self.params.region, &self.params.cluster, until).await?;
-        if found.db_cluster_members().iter().any(|member| self.is_wanted(member.db_instance_identifier())) {
-            return Ok(found);
+        let is_member = |name: &str| {
+            found
+                .db_cluster_members()
+                .iter()
+                .filter_map(|member| member.db_instance_identifier())
+                .any(|its| its.eq_ignore_ascii_case(name))
+        };
+        match &self.params.instance {
+            Some(wanted) if !is_member(wanted) => {
+                Err(Failure::refused(format!("{wanted} is not a member of {}", self.params.cluster)))
+            }
+            None if found.db_cluster_members().len() < 2 => {
+                Err(Failure::refused(format!("{} has no other instance to fail over to", self.params.cluster)))
+            }
+            _ => Ok(found),
         }
-        let (wanted, cluster) = (&self.params.instance, &self.params.cluster);
-        Err(Failure::refused(format!("{wanted} is not a member of {cluster}")))
     }
 
-    fn is_wanted(&self, name: Option<&str>) -> bool {
-        name.is_some_and(|name| name.eq_ignore_ascii_case(&self.params.instance))
+    /// The instance that RDS is asked for: Multi-AZ clusters of MySQL do not support that.
+    fn chosen(&self, found: &DbCluster) -> Option<&str> {
+        self.params.instance.as_deref().filter(|_| found.engine() != Some("mysql"))
+    }
+
+    /// What the tag begins with that this step has written; the old writer follows.
+    fn noted(context: &ActionContext) -> String {
+        plain(&format!("{} {} ", context.run.as_ref().map_or("-", |run| run.as_str()), context.step))
+    }
+
+    fn has_moved(&self, context: &ActionContext, found: &DbCluster) -> bool {
+        let writer = self.writer(found);
+        let note = found.tag_list().iter().find(|tag| tag.key() == Some(FAILOVER)).and_then(Tag::value);
+        let old = note.and_then(|note| note.strip_prefix(&Self::noted(context)));
+        self.params.instance.as_ref().is_some_and(|wanted| wanted.eq_ignore_ascii_case(writer))
+            || (has_writer(found) && old.is_some_and(|old| old != writer))
     }
 
     fn writer<'c>(&self, found: &'c DbCluster) -> &'c str {
@@ -86,7 +115,7 @@ impl Action for FailoverCluster {
         };
         let writer = self.writer(&found);
         let evidence = format!("{} is {}, and its writer is {writer}", self.params.cluster, status(&found));
-        match (self.is_wanted(Some(writer)), status(&found)) {
+        match (self.has_moved(context, &found), status(&found)) {
             (true, "available") => Observed::Done { evidence },
             (true, _) => Observed::InProgress { evidence },
             (false, "available") => match ours(context, &self.params.cluster, found.tag_list()) {
@@ -103,8 +132,8 @@ impl Action for FailoverCluster {
         let until = until(context, CHANGE);
         let ready = async {
             let found = self.look(until).await?;
-            if self.is_wanted(Some(self.writer(&found))) {
-                return Err(Failure::again(format!("{} is the writer by now", self.params.instance)));
+            if self.has_moved(context, &found) {
+                return Err(Failure::again(format!("{} is the writer by now", self.writer(&found))));
             }
             ours(context, &self.params.cluster, found.tag_list())?;
             Ok((rds(&self.clients, &self.params.region, until).await?, found))
@@ -114,6 +143,19 @@ impl Action for FailoverCluster {
             Err(failure) => return Ok(failure.not_sent()),
         };
         let told = mark(context, &region, found.db_cluster_arn(), found.tag_list(), until).await?;
+        let chosen = self.chosen(&found);
+        if chosen.is_none() {
+            let tag = Tag::builder().key(FAILOVER).value(Self::noted(context) + self.writer(&found)).build();
+            let request = region
+                .api(aws_sdk_rds::Client::new)
+                .add_tags_to_resource()
+                .set_resource_name(found.db_cluster_arn.clone())
+                .tags(tag);
+            context.permit()?;
+            if let Err(failure) = aws::call("rds AddTagsToResource", until, request.send()).await {
+                return Ok(failure.not_sent());
+            }
+        }
         if let Err(failure) = self.clients.pace(Api::Rds, until).await {
             return Ok(failure.not_sent());
         }
@@ -121,11 +163,15 @@ impl Action for FailoverCluster {
             .api(aws_sdk_rds::Client::new)
             .failover_db_cluster()
             .db_cluster_identifier(&self.params.cluster)
-            .target_db_instance_identifier(&self.params.instance);
+            .set_target_db_instance_identifier(chosen.map(str::to_owned));
         context.permit()?;
         Ok(match aws::call("rds FailoverDBCluster", until, request.send()).await {
             Ok(_) => Applied::Accepted {
-                evidence: format!("RDS took the failover of {} to {}{told}", self.params.cluster, self.params.instance),
+                evidence: format!(
+                    "RDS took the failover of {} to {}{told}",
+                    self.params.cluster,
+                    chosen.unwrap_or("another instance")
+                ),
             },
             Err(failure) => failure.applied(),
         })
@@ -136,7 +182,7 @@ impl Action for FailoverCluster {
             Err(failure) => failure.verified(),
             Ok(found) => {
                 let evidence = format!("the writer of {} is {}", self.params.cluster, self.writer(&found));
-                if self.is_wanted(Some(self.writer(&found))) {
+                if self.has_moved(context, &found) {
                     serving(&found, evidence)
                 } else {
                     Verified::NotYet { evidence: format!("{evidence}; the cluster is {}", status(&found)) }

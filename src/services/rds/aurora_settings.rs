@@ -13,12 +13,13 @@ use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
 
-const ENDPOINT: Output =
+pub(super) const ENDPOINT: Output =
     Output { name: "endpoint", meaning: "the writer endpoint of the cluster", sample: "endpoint.sample.example" };
-const PORT: Output = Output { name: "port", meaning: "the port to connect to", sample: "5432" };
+pub(super) const PORT: Output = Output { name: "port", meaning: "the port to connect to", sample: "5432" };
 
-/// `rds.failover_cluster` makes the given instance the writer of its DB cluster. Done when the cluster is `available`
-/// and the instance is its writer.
+/// `rds.failover_cluster` makes another instance the writer of its DB cluster. Done when the cluster is `available`
+/// and `instance` is its writer. If RDS chooses, it is done when the writer has changed; the tag `failoverd:failover`
+/// stores the old one, so that a crash does not cause a second failover.
 ///
 /// The writer endpoint stays the same. With Aurora no data is lost, because the instances share their storage.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_FailoverDBCluster.html>
@@ -29,8 +30,10 @@ pub struct RdsFailoverCluster {
     pub region: String,
     /// DB cluster identifier.
     pub cluster: String,
-    /// DB instance identifier of the new writer.
-    pub instance: String,
+    /// DB instance identifier of the new writer (default: RDS chooses). For a Multi-AZ cluster of MySQL, RDS always
+    /// chooses.
+    #[serde(default)]
+    pub instance: Option<String>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
     /// `cluster`).
     #[serde(default)]
@@ -52,6 +55,12 @@ impl Needing for RdsFailoverCluster {
     const NEEDS: &'static [Need<Self>] = &[
         Need::aws(&["rds:DescribeDBClusters", "rds:FailoverDBCluster"], Self::on),
         Need::aws_if(&["rds:AddTagsToResource"], Self::on, own_tags).dispensable("for the epoch's tag"),
+        Need::aws_if(
+            &["rds:AddTagsToResource"],
+            |it: &Self| if it.instance.is_none() { it.on() } else { Vec::new() },
+            own_tags,
+        )
+        .only("required if RDS chooses"),
     ];
 }
 
@@ -73,11 +82,20 @@ impl Parameters for RdsFailoverCluster {
     }
 
     fn target(&self) -> String {
-        format!("DB cluster {} in {}, over to {}", self.cluster, self.region, self.instance)
+        format!(
+            "DB cluster {} in {}, over to {}",
+            self.cluster,
+            self.region,
+            self.instance.as_deref().unwrap_or("another instance")
+        )
     }
 
     fn touches(&self) -> Vec<Touch> {
-        vec![cluster(&self.region, &self.cluster).touch(), instance(&self.region, &self.instance).touch()]
+        self.on()
+            .into_iter()
+            .chain(self.instance.iter().map(|name| instance(&self.region, name)))
+            .map(|arn| arn.touch())
+            .collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -92,7 +110,9 @@ impl Parameters for RdsFailoverCluster {
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         aws_region(report, &at.key("region"), &self.region);
         identifier(report, &at.key("cluster"), &self.cluster);
-        identifier(report, &at.key("instance"), &self.instance);
+        if let Some(instance) = &self.instance {
+            identifier(report, &at.key("instance"), instance);
+        }
         service(report, at, self.service.as_deref());
     }
 }
@@ -284,11 +304,11 @@ pub fn cluster_region(arn: &str) -> Option<&str> {
     region_in(arn, "rds", "cluster:")
 }
 
-fn cluster(region: &str, name: &str) -> Arn {
+pub(super) fn cluster(region: &str, name: &str) -> Arn {
     Arn::new("rds", region, "cluster:", name)
 }
 
 /// The global database, and then the cluster of it.
-fn global_on(region: &str, global_cluster: &str, name: &str) -> Vec<Arn> {
+pub(super) fn global_on(region: &str, global_cluster: &str, name: &str) -> Vec<Arn> {
     vec![Arn::global("rds", region, "global-cluster:", global_cluster), cluster(region, name)]
 }

@@ -16,7 +16,7 @@ use crate::services::action::phases::{CHANGE, LOOK, until};
 use kernel::model::{Applied, Observed, Verified};
 
 /// The tag that keeps what stood before: `RUN STEP ZONE TIME`.
-const MARK: &str = "failoverd:failover";
+const MARK: &str = super::look::FAILOVER;
 
 /// How far our clock may be from that of RDS. A failover that ended so shortly before ours was asked
 /// for is taken for it: another one would lead back to where things went wrong.

@@ -200,6 +200,7 @@ impl Needing for RdsCreateReadReplica {
             [new.on(), beside, vec![instance(&new.region, &new.source)]].concat()
         }),
         Need::aws_if(&["rds:AddTagsToResource"], Self::on, |new| made_tags(&new.tags)),
+        super::settings::key(),
     ];
 }
 

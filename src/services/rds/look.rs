@@ -17,6 +17,8 @@ pub(super) const RUN: &str = "failoverd:run";
 pub(super) const STEP: &str = "failoverd:step";
 /// The epoch that it was made under.
 pub(super) const EPOCH: &str = "failoverd:epoch";
+/// What stood before a failover.
+pub(super) const FAILOVER: &str = "failoverd:failover";
 /// What it was made from.
 pub(super) const FROM: &str = "failoverd:from";
 
@@ -70,8 +72,14 @@ pub(super) fn tag<'i>(instance: &'i DbInstance, key: &str) -> Option<&'i str> {
 
 /// Was it made by this very step of this very run? Never in a dry run.
 pub(super) fn is_ours(instance: &DbInstance, context: &ActionContext) -> bool {
-    let run = context.run.as_ref().map(|run| plain(run.as_str()));
-    run.is_some() && tag(instance, RUN) == run.as_deref() && tag(instance, STEP) == Some(&plain(context.step.as_str()))
+    are_ours(instance.tag_list(), context)
+}
+
+/// The same by the tags of anything.
+pub(super) fn are_ours(tags: &[Tag], context: &ActionContext) -> bool {
+    let has =
+        |key: &str, value: &str| tags.iter().any(|tag| tag.key() == Some(key) && tag.value() == Some(&plain(value)));
+    context.run.as_ref().is_some_and(|run| has(RUN, run.as_str())) && has(STEP, context.step.as_str())
 }
 
 /// The tags of what this step makes, with those of the owner.

@@ -2,14 +2,17 @@
 
 mod aurora;
 mod aurora_settings;
+mod cluster_settings;
 mod failover;
 mod instance_settings;
 mod look;
 pub(crate) mod probe;
 mod probe_settings;
 mod promote;
+mod promote_cluster;
 mod replica;
 mod restore;
+mod restore_cluster;
 mod restore_settings;
 mod settings;
 mod stop;
@@ -21,6 +24,7 @@ use crate::ports::AnyAction;
 use crate::services::action::family::actions;
 
 pub use aurora_settings::{RdsFailoverCluster, RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
+pub use cluster_settings::{RdsPromoteCluster, RdsRestoreCluster};
 pub use instance_settings::{RdsCreateReadReplica, RdsFailover, RdsStop};
 pub use probe_settings::RdsProbe;
 pub use restore_settings::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored};
@@ -47,6 +51,10 @@ actions! {
         FailoverGlobalCluster(RdsFailoverGlobalCluster) = "rds.failover_global_cluster",
         /// Promotes a secondary cluster of a healthy global database. Loses no data.
         SwitchoverGlobalCluster(RdsSwitchoverGlobalCluster) = "rds.switchover_global_cluster",
+        /// Detaches a secondary Aurora cluster, or promotes a read-replica cluster. Can lose data.
+        PromoteCluster(RdsPromoteCluster) = "rds.promote_cluster",
+        /// Restores an Aurora cluster from a snapshot or to a point in time.
+        RestoreCluster(RdsRestoreCluster) = "rds.restore_cluster",
     }
 }
 
@@ -57,6 +65,8 @@ pub fn build(action: RdsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyActi
         RdsAction::Failover(params) => Box::new(failover::Failover::new(params, clients)),
         RdsAction::RestoreSnapshot(params) => Box::new(restore::Restore::snapshot(params, clients)?),
         RdsAction::RestorePointInTime(params) => Box::new(restore::Restore::point_in_time(params, clients)?),
+        RdsAction::PromoteCluster(params) => Box::new(promote_cluster::PromoteCluster { params, clients }),
+        RdsAction::RestoreCluster(params) => Box::new(restore_cluster::RestoreCluster { params, clients }),
         RdsAction::Stop(params) => Box::new(stop::Stop::new(params, clients)),
         RdsAction::CreateReadReplica(params) => Box::new(replica::CreateReadReplica::new(params, clients)),
         RdsAction::FailoverCluster(params) => Box::new(aurora::FailoverCluster::new(params, clients)),

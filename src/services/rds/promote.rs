@@ -88,7 +88,7 @@ impl PromoteReadReplica {
     fn is_member(&self, cluster: &str) -> String {
         format!(
             "{} is a member of the cluster {cluster}, and is not promoted by itself: use rds.failover_cluster, or \
-             rds.failover_global_cluster where the writer is in another region",
+             rds.failover_global_cluster or rds.promote_cluster where the writer is in another region",
             self.params.instance
         )
     }

@@ -12,6 +12,7 @@ use super::promote::{is_lost, same_instance};
 use crate::clients::{Clients, Failure, aws};
 use crate::ports::{Action, ActionContext, Denied};
 use crate::services::action::phases::{CHANGE, LOOK, until};
+use crate::settings::arn::{Partition, region_in};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Creates a read replica. One of that name that follows the source already is as good as ours.
@@ -29,6 +30,27 @@ impl CreateReadReplica {
 
     async fn look(&self, context: &ActionContext) -> Result<Option<DbInstance>, Failure> {
         instance_if_there(&self.clients, &self.params.region, &self.params.instance, until(context, LOOK)).await
+    }
+
+    /// In GovCloud and China an encrypted source in another region needs the same request, signed for that region.
+    async fn signed_for_source(&self, until: Instant) -> Result<Option<String>, Failure> {
+        let RdsCreateReadReplica { region, instance, source, kms_key, .. } = &self.params;
+        let from = region_in(source, "rds", "db:").filter(|from| from != region && Partition::of(region).name != "aws");
+        let (Some(from), Some(key)) = (from, kms_key) else { return Ok(None) };
+        let query: [(&str, &str); 6] = [
+            ("Action", "CreateDBInstanceReadReplica"),
+            ("Version", "2014-10-31"),
+            ("DestinationRegion", region),
+            ("DBInstanceIdentifier", instance),
+            ("SourceDBInstanceIdentifier", source),
+            ("KmsKeyId", key),
+        ];
+        self.clients
+            .aws(from, until)
+            .await?
+            .presign("rds", &query, &[], Duration::from_secs(3600), until)
+            .await
+            .map(Some)
     }
 
     /// Why an instance of that name stands in the way, or will never be ready.
@@ -85,6 +107,10 @@ impl Action for CreateReadReplica {
             Ok(region) => region,
             Err(failure) => return Ok(failure.not_sent()),
         };
+        let signed = match self.signed_for_source(until).await {
+            Ok(signed) => signed,
+            Err(failure) => return Ok(failure.not_sent()),
+        };
         let params = self.params.clone();
         let groups = params.security_groups;
         let request = region
@@ -97,6 +123,7 @@ impl Action for CreateReadReplica {
             .set_vpc_security_group_ids((!groups.is_empty()).then_some(groups))
             .set_multi_az(params.multi_az)
             .set_kms_key_id(params.kms_key)
+            .set_pre_signed_url(signed)
             .set_tags(Some(marks(context, &params.source, &params.tags)));
         context.permit()?;
         Ok(match aws::call("rds CreateDBInstanceReadReplica", until, request.send()).await {

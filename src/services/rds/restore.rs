@@ -18,7 +18,7 @@ use crate::services::ready::failed;
 use kernel::model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
 
 /// The most pages of snapshots that are read, of 100 each; RDS keeps 100 manual ones by default.
-const PAGES: usize = 20;
+pub(super) const PAGES: usize = 20;
 
 /// What an instance is restored from.
 #[derive(Clone)]
@@ -47,13 +47,12 @@ pub struct Restore {
 /// The types of snapshots to ask for. `None` lists the manual and the automated ones of an instance; those of AWS Backup
 /// are listed only where they are asked for, and an automated one is found by its name only with its type.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_DescribeDBSnapshots.html>
-fn kinds(params: &RdsRestoreSnapshot) -> Vec<Option<&'static str>> {
-    let name = params.snapshot.rsplit(":snapshot:").next().unwrap_or_default();
-    match &params.source {
-        Some(_) => vec![None, Some("awsbackup")],
-        None if name.starts_with("rds:") => vec![Some("automated")],
-        None if name.starts_with("awsbackup:") => vec![Some("awsbackup")],
-        None => vec![None],
+pub(super) fn kinds(snapshot: &str, is_newest: bool) -> Vec<Option<&'static str>> {
+    match snapshot.rsplit("snapshot:").next().unwrap_or_default() {
+        _ if is_newest => vec![None, Some("awsbackup")],
+        name if name.starts_with("rds:") => vec![Some("automated")],
+        name if name.starts_with("awsbackup:") => vec![Some("awsbackup")],
+        _ => vec![None],
     }
 }
 
@@ -108,7 +107,7 @@ impl Restore {
 
     async fn find_snapshot(&self, params: &RdsRestoreSnapshot, until: Instant) -> Result<Found, Failure> {
         let mut snapshots = Vec::new();
-        for kind in kinds(params) {
+        for kind in kinds(&params.snapshot, params.source.is_some()) {
             snapshots.extend(self.list_snapshots(params, kind, until).await?);
         }
         let whose = params.source.as_deref().unwrap_or(&params.snapshot);
@@ -290,7 +289,7 @@ impl Restore {
 }
 
 /// `None` is the latest.
-fn wanted_time(text: &str) -> Result<Option<Timestamp>, String> {
+pub(super) fn wanted_time(text: &str) -> Result<Option<Timestamp>, String> {
     match text {
         "latest" => Ok(None),
         text => {
@@ -299,7 +298,7 @@ fn wanted_time(text: &str) -> Result<Option<Timestamp>, String> {
     }
 }
 
-fn timestamp(time: &DateTime) -> Option<Timestamp> {
+pub(super) fn timestamp(time: &DateTime) -> Option<Timestamp> {
     Timestamp::from_second(time.secs()).ok()
 }
 

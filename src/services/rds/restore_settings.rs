@@ -111,6 +111,7 @@ impl Needing for RdsRestoreSnapshot {
             [new.on(), new.settings.beside(&new.region), vec![new.backup()]].concat()
         }),
         Need::aws_if(&["rds:AddTagsToResource"], Self::on, |new| made_tags(&new.settings.tags)),
+        super::settings::key(),
     ];
 }
 
@@ -237,6 +238,7 @@ impl Needing for RdsRestorePointInTime {
             [new.on(), new.settings.beside(&new.region), new.source(), new.backup()].concat()
         }),
         Need::aws_if(&["rds:AddTagsToResource"], Self::on, |new| made_tags(&new.settings.tags)),
+        super::settings::key(),
     ];
 }
 

@@ -133,3 +133,8 @@ pub(super) fn made_tags(more: &BTreeMap<String, String>) -> Option<Value> {
     let ours = ["failoverd:epoch", "failoverd:from", "failoverd:run", "failoverd:step"];
     tags(ours.into_iter().chain(more.keys().map(String::as_str)))
 }
+
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/Overview.Encryption.Keys.html>
+pub(super) const fn key<P>() -> Need<P> {
+    Need::aws_unnamed(&["kms:CreateGrant", "kms:DescribeKey"], "the KMS key of an encrypted database")
+}

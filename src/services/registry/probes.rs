@@ -110,7 +110,13 @@ impl ProbeKind {
     /// SHA-256 of what is asked, in hexadecimal: another target has another one. A secret goes into
     /// it by its reference, never by its value.
     pub fn fingerprint(&self) -> TargetHash {
-        let json = serde_json::to_vec(self).unwrap_or_default();
+        self.fingerprint_in("")
+    }
+
+    /// The same in another account of AWS, where the same name is another target.
+    pub fn fingerprint_in(&self, account: &str) -> TargetHash {
+        let mut json = serde_json::to_vec(self).unwrap_or_default();
+        json.extend_from_slice(account.as_bytes());
         TargetHash::new(Sha256::digest(&json).iter().map(|byte| format!("{byte:02x}")).collect::<String>())
     }
 }

@@ -2,7 +2,11 @@
 
 pub(crate) mod records;
 pub(crate) mod settings;
+mod shift;
+mod shift_settings;
+mod target_zones;
 mod upsert_alias;
+mod zone;
 
 use std::sync::Arc;
 
@@ -11,12 +15,15 @@ use crate::ports::AnyAction;
 use crate::services::action::family::actions;
 
 pub use settings::{ROUTE53_REGION, Route53UpsertAlias};
+pub use shift_settings::Route53Shift;
 
 actions! {
     /// Amazon Route 53.
     Route53Action {
         /// Points a DNS record to another target.
         UpsertAlias(Route53UpsertAlias) = "route53.upsert_alias",
+        /// Moves traffic between weighted records, or swaps failover records.
+        Shift(Route53Shift) = "route53.shift",
     }
 }
 
@@ -24,9 +31,11 @@ actions! {
 ///
 /// # Errors
 /// Where they contradict each other.
-pub fn build(
-    Route53Action::UpsertAlias(params): Route53Action,
-    clients: Arc<Clients>,
-) -> Result<Box<dyn AnyAction>, String> {
-    upsert_alias::UpsertAlias::new(params, clients).map(|action| Box::new(action) as _)
+pub fn build(action: Route53Action, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    Ok(Box::new(match action {
+        Route53Action::UpsertAlias(params) => {
+            zone::Records::new(&params.named(), upsert_alias::Upsert::new(&params)?, clients)
+        }
+        Route53Action::Shift(params) => zone::Records::new(&params.named(), params.clone(), clients),
+    }))
 }

@@ -5,7 +5,7 @@ use aws_sdk_route53::error::BuildError;
 use aws_sdk_route53::types::{AliasTarget, Change, ChangeAction, ResourceRecord, ResourceRecordSet, RrType};
 use serde::{Deserialize, Serialize};
 
-use super::Route53UpsertAlias;
+use super::{Route53UpsertAlias, target_zones};
 use crate::services::dns::RouteRecordType;
 use kernel::model::{Epoch, RunId};
 
@@ -70,11 +70,14 @@ impl Route {
     pub fn wanted(params: &Route53UpsertAlias) -> Result<Self, String> {
         let record = params.record.as_str();
         let given = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
-        let to = match (given(&params.target), given(&params.target_zone), params.values.is_empty()) {
+        let written = given(&params.target_zone);
+        let zone =
+            target_zones::chosen(params.target.as_deref().unwrap_or_default(), written.as_deref().map(plain_zone));
+        let to = match (given(&params.target), zone, params.values.is_empty()) {
             (Some(name), Some(zone), true) => Target::Alias {
                 name: plain_name(&name),
-                zone: plain_zone(&zone).to_owned(),
-                evaluate_health: params.evaluate_target_health,
+                zone: zone.to_owned(),
+                evaluate_health: params.evaluate_target_health && zone != target_zones::CLOUDFRONT,
             },
             (None, None, false) => Target::Values { ttl: ttl(params)?, values: values(params.record, &params.values)? },
             (Some(_), None, true) => {
@@ -88,21 +91,12 @@ impl Route {
         if name.is_empty() {
             return Err("`name` is empty".into());
         }
-        Ok(Self { name, record: record.into(), to, health_check: None })
+        Ok(Self { name, record: record.into(), to, health_check: params.health_check.clone() })
     }
 
-    /// What stands in the zone.
-    ///
-    /// # Errors
-    /// Where it has a routing policy: a simple record cannot take its place, and it could not be
-    /// brought back.
-    pub fn standing(set: &ResourceRecordSet) -> Result<Self, String> {
+    /// What stands in the zone, but for its routing policy.
+    pub fn standing(set: &ResourceRecordSet) -> Self {
         let (name, record) = (plain_name(set.name()), set.r#type().as_str().to_owned());
-        if set.set_identifier().is_some() {
-            return Err(format!(
-                "{name} {record} has a routing policy (weighted, latency, failover, …); only a simple record can be changed"
-            ));
-        }
         let to = match set.alias_target() {
             Some(alias) => Target::Alias {
                 name: plain_name(alias.dns_name()),
@@ -115,7 +109,7 @@ impl Route {
                 Target::Values { ttl: set.ttl().unwrap_or(TTL), values }
             }
         };
-        Ok(Self { name, record, to, health_check: set.health_check_id().map(str::to_owned) })
+        Self { name, record, to, health_check: set.health_check_id().map(str::to_owned) }
     }
 
     /// Do both lead to the same place? `CNAME` values are names and compared as such.
@@ -129,6 +123,14 @@ impl Route {
             route
         };
         comparable(self) == comparable(other)
+    }
+
+    /// The names or addresses that it leads to.
+    pub fn targets(&self) -> &[String] {
+        match &self.to {
+            Target::Alias { name, .. } => std::slice::from_ref(name),
+            Target::Values { values, .. } => values,
+        }
     }
 
     /// As the API wants it.
@@ -307,7 +309,7 @@ mod tests {
             serde_json::json!({ "record": "CNAME", "values": ["backup.example"] }),
         ] {
             let wanted = Route::wanted(&params(json)).expect("wanted");
-            let standing = Route::standing(&wanted.set().expect("complete")).expect("simple");
+            let standing = Route::standing(&wanted.set().expect("complete"));
             assert!(standing.same(&wanted), "{standing} is not {wanted}");
             let kept: Route = serde_json::from_value(serde_json::to_value(&wanted).expect("JSON")).expect("back");
             assert_eq!(kept, wanted);

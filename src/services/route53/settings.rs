@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::target_zones;
 use crate::services::Parameters;
 use crate::services::action::needs::{Need, Needing};
 use crate::services::action::touches::record;
@@ -21,6 +22,9 @@ use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
 ///
 /// A TXT record next to it stores the epoch. It is deleted and created in the same all-or-nothing change batch, so that
 /// a batch with an older epoch is refused.
+///
+/// `INSYNC` does not mean that clients have moved: resolvers keep the old answer for its TTL, and open connections stay.
+/// AWS does not guarantee that records can be changed while us-east-1 is down.
 /// <https://docs.aws.amazon.com/Route53/latest/APIReference/API_ChangeResourceRecordSets.html>
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -32,10 +36,21 @@ pub struct Route53UpsertAlias {
     /// Type of the record: `A` (default), `AAAA` or `CNAME`.
     #[serde(default)]
     pub record: RouteRecordType,
+    /// Whether to change the `A` and the `AAAA` record together (default: false). `values` then has addresses of both.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dual_stack: bool,
+    /// Set identifier of an existing weighted, latency, failover or other non-simple record. It keeps its routing policy
+    /// and its health check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_identifier: Option<String>,
+    /// ID of the health check that the record gets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health_check: Option<String>,
     /// DNS name of the target, for an alias record. For a plain record, use `values`.
     #[serde(default)]
     pub target: Option<String>,
-    /// ID of the hosted zone of the target, for an alias record.
+    /// ID of the hosted zone of the target, for an alias record. Not needed for load balancers, CloudFront and Global
+    /// Accelerator.
     #[serde(default)]
     pub target_zone: Option<String>,
     /// Whether Route 53 checks the health of the target, for an alias record (default: false).
@@ -60,26 +75,63 @@ pub struct Route53UpsertAlias {
 /// Where Route 53's control plane is.
 pub const ROUTE53_REGION: &str = "us-east-1";
 
+/// The records of one name that a step changes.
+pub(super) struct Named<'p> {
+    pub zone: &'p str,
+    pub name: &'p String,
+    pub sentinel: &'p Option<String>,
+    pub region: &'p Option<String>,
+    pub types: Vec<&'static str>,
+}
+
 impl Route53UpsertAlias {
-    fn called(&self) -> String {
+    pub(super) fn named(&self) -> Named<'_> {
+        let types = if self.dual_stack { vec!["A", "AAAA"] } else { vec![self.record.as_str()] };
+        Named { zone: &self.zone, name: &self.name, sentinel: &self.sentinel, region: &self.region, types }
+    }
+
+    /// The same for each of its records alone.
+    pub(super) fn each(&self) -> Vec<Self> {
+        let of = |record, is_v6| {
+            let values = self.values.iter().filter(|value| value.contains(':') == is_v6).cloned().collect();
+            Self { record, values, dual_stack: false, ..self.clone() }
+        };
+        if self.dual_stack {
+            vec![of(RouteRecordType::A, false), of(RouteRecordType::Aaaa, true)]
+        } else {
+            vec![self.clone()]
+        }
+    }
+}
+
+impl Named<'_> {
+    pub(super) fn changes(&self) -> Vec<Arn> {
+        vec![Arn::unique("route53", &self.called(), "change/*")]
+    }
+
+    pub(super) fn touches(&self) -> Vec<Touch> {
+        vec![record("route53", self.zone_id(), self.name)]
+    }
+
+    pub(super) fn called(&self) -> String {
         self.region.clone().unwrap_or_else(|| ROUTE53_REGION.into())
     }
 
-    fn zone_id(&self) -> &str {
+    pub(super) fn zone_id(&self) -> &str {
         self.zone.rsplit('/').next().unwrap_or_default()
     }
 
-    fn on(&self) -> Vec<Arn> {
+    pub(super) fn on(&self) -> Vec<Arn> {
         vec![Arn::unique("route53", &self.called(), &format!("hostedzone/{}", self.zone_id()))]
     }
 
     /// One name and its sentinel, by the keys that Route 53 has for it.
     /// <https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/specifying-rrset-conditions.html>
-    fn one_name(&self) -> Value {
+    pub(super) fn one_name(&self) -> Value {
         let sentinel = self.sentinel.clone().unwrap_or_else(|| format!("_failoverd.{}", self.name));
         let names: Vec<String> =
-            [&self.name, &sentinel].into_iter().filter(|name| !name.is_empty()).map(|name| normalized(name)).collect();
-        let mut types = vec![self.record.as_str()];
+            [self.name, &sentinel].into_iter().filter(|name| !name.is_empty()).map(|name| normalized(name)).collect();
+        let mut types = self.types.clone();
         types.extend((!sentinel.is_empty()).then_some("TXT"));
         types.sort_unstable();
         let how = if self.name.contains(OPEN) || sentinel.contains(OPEN) { "StringLike" } else { "StringEquals" };
@@ -98,9 +150,9 @@ impl Route53UpsertAlias {
 impl Needing for Route53UpsertAlias {
     const REGIONAL: bool = false;
     const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["route53:ListResourceRecordSets"], Self::on),
-        Need::aws_if(&["route53:ChangeResourceRecordSets"], Self::on, |alias| Some(alias.one_name())),
-        Need::aws(&["route53:GetChange"], |alias| vec![Arn::unique("route53", &alias.called(), "change/*")]),
+        Need::aws(&["route53:ListResourceRecordSets"], |it| it.named().on()),
+        Need::aws_if(&["route53:ChangeResourceRecordSets"], |it| it.named().on(), |it| Some(it.named().one_name())),
+        Need::aws(&["route53:GetChange"], |it| it.named().changes()),
     ];
 }
 
@@ -121,11 +173,12 @@ impl Parameters for Route53UpsertAlias {
 
     fn target(&self) -> String {
         let to = self.target.clone().unwrap_or_else(|| self.values.join(", "));
-        format!("Route 53 record {} in zone {} to {to}", self.name, self.zone)
+        let set = self.set_identifier.as_ref().map(|set| format!(" ({set})")).unwrap_or_default();
+        format!("Route 53 record {}{set} in zone {} to {to}", self.name, self.zone)
     }
 
     fn touches(&self) -> Vec<Touch> {
-        vec![record("route53", self.zone_id(), &self.name)]
+        self.named().touches()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -139,6 +192,35 @@ impl Parameters for Route53UpsertAlias {
 }
 
 fn route53(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
+    check_name(report, at, &alias.named());
+    let lacks_one = !alias.values.is_empty() && alias.each().iter().any(|one| one.values.is_empty());
+    if alias.dual_stack && (alias.record != RouteRecordType::A || lacks_one) {
+        report.error(
+            "bad_record",
+            &at.key("dual_stack"),
+            "this changes an A and an AAAA record",
+            "leave `record` out; `values` needs an IPv4 and an IPv6 address",
+        );
+    }
+    match (&alias.target, alias.values.is_empty()) {
+        (Some(_), false) => report.error(
+            "not_exactly_one",
+            &at.key("values"),
+            "`target` makes an alias and `values` a plain record, and both are there",
+            "leave one of them out",
+        ),
+        (None, true) => report.error(
+            "not_exactly_one",
+            at,
+            "this leads nowhere",
+            "add `target` and `target_zone` for an alias, or `values` for a plain record",
+        ),
+        (Some(_), true) => alias_record(report, at, alias),
+        (None, false) => plain_record(report, at, alias),
+    }
+}
+
+pub(super) fn check_name(report: &mut Report<'_>, at: &Path, alias: &Named<'_>) {
     let zone = alias.zone.trim_start_matches("/hostedzone/");
     if zone.is_empty() || !zone.chars().all(|c| c.is_ascii_alphanumeric()) {
         report.error(
@@ -159,22 +241,6 @@ fn route53(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
     if let Some(region) = &alias.region {
         aws_region(report, &at.key("region"), region);
     }
-    match (&alias.target, alias.values.is_empty()) {
-        (Some(_), false) => report.error(
-            "not_exactly_one",
-            &at.key("values"),
-            "`target` makes an alias and `values` a plain record, and both are there",
-            "leave one of them out",
-        ),
-        (None, true) => report.error(
-            "not_exactly_one",
-            at,
-            "this leads nowhere",
-            "add `target` and `target_zone` for an alias, or `values` for a plain record",
-        ),
-        (Some(_), true) => alias_record(report, at, alias),
-        (None, false) => plain_record(report, at, alias),
-    }
     if alias.sentinel.as_deref() == Some("") {
         report.warn(
             "no_sentinel",
@@ -186,7 +252,15 @@ fn route53(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
 }
 
 fn alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
-    if alias.target_zone.is_none() {
+    let target = alias.target.as_deref().unwrap_or_default();
+    let known = target_zones::of(target);
+    if let Some((known, written)) =
+        known.zip(alias.target_zone.as_ref()).filter(|(known, written)| !written.ends_with(known))
+    {
+        let what = format!("{target} is in the zone {known}, and Route 53 refuses an alias to it in {written}");
+        report.warn("bad_zone", &at.key("target_zone"), what, "leave `target_zone` out");
+    }
+    if alias.target_zone.is_none() && known.is_none() {
         report.error(
             "missing_key",
             &at.key("target"),
@@ -194,10 +268,10 @@ fn alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) 
             "add it; for a load balancer: `aws elbv2 describe-load-balancers` says `CanonicalHostedZoneId`",
         );
     }
-    let target = alias.target.as_deref().unwrap_or_default().trim_end_matches('.');
-    if alias.evaluate_target_health && target.ends_with(".cloudfront.net") {
+
+    if alias.evaluate_target_health && known == Some(target_zones::CLOUDFRONT) {
         // <https://docs.aws.amazon.com/Route53/latest/APIReference/API_AliasTarget.html>
-        let what = "Route 53 refuses it for an alias to a CloudFront distribution";
+        let what = "Route 53 refuses it for an alias to a CloudFront distribution, so it is not sent";
         report.warn("bad_record", &at.key("evaluate_target_health"), what, "leave it out");
     }
     if alias.record == RouteRecordType::Cname {
@@ -224,6 +298,7 @@ fn plain_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) 
     let values = at.key("values");
     for (place, value) in alias.values.iter().enumerate() {
         let (well, wanted) = match alias.record {
+            _ if alias.dual_stack => (value.parse::<std::net::IpAddr>().is_ok(), "an IP address"),
             RouteRecordType::A => (value.parse::<Ipv4Addr>().is_ok(), "an IPv4 address"),
             RouteRecordType::Aaaa => (value.parse::<Ipv6Addr>().is_ok(), "an IPv6 address"),
             RouteRecordType::Cname => (!value.is_empty() && !value.contains(['/', ':', ' ']), "a name"),

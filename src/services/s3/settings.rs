@@ -83,6 +83,7 @@ impl Needing for S3Fetch {
             |fetch| listing(fetch.prefix.as_deref().unwrap_or_default()),
         )
         .only("with `prefix`"),
+        Need::aws_unnamed(&["kms:Decrypt"], "the KMS key of a bucket that has one"),
     ];
 }
 

@@ -38,7 +38,10 @@ impl SnsPublish {
 
 impl Needing for SnsPublish {
     const REGIONAL: bool = false;
-    const NEEDS: &'static [Need<Self>] = &[Need::aws(&["sns:Publish"], Self::on)];
+    const NEEDS: &'static [Need<Self>] = &[
+        Need::aws(&["sns:Publish"], Self::on),
+        Need::aws_unnamed(&["kms:Decrypt", "kms:GenerateDataKey"], "the KMS key of an encrypted topic"),
+    ];
 }
 
 impl Parameters for SnsPublish {

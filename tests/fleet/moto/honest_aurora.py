@@ -30,6 +30,8 @@ def failover_db_cluster(original):
             raise DBClusterNotFoundError(db_cluster_identifier)
         if cluster.status != "available":
             raise InvalidDBClusterStateFault(f"DBCluster {db_cluster_identifier} is {cluster.status}.")
+        if cluster.engine == "mysql" and target_db_instance_identifier:
+            raise InvalidParameterCombination("A target is not supported for Multi-AZ DB clusters of MySQL.")
         writer = cluster.writer
         original(self, db_cluster_identifier, target_db_instance_identifier)
         chosen = cluster.writer
@@ -120,6 +122,23 @@ def describe_global_clusters(self):
     return ActionResult({"GlobalClusters": found})
 
 
+def remove_from_global_cluster(self):
+    """APIReference/API_RemoveFromGlobalCluster.html: the cluster is named by its ARN, and stands alone afterwards."""
+    found, arn = self.global_backend.global_clusters[self.params["GlobalClusterIdentifier"]], self.params["DbClusterIdentifier"]
+    cluster = next((c for c in found.members if c.db_cluster_arn == arn), None)
+    if cluster is None:
+        raise DBClusterNotFoundError(arn)
+    cluster.status = "promoting"
+
+    def finish():
+        with LOCK:
+            found.members.remove(cluster)
+            cluster.status, cluster.global_cluster_identifier, cluster.replication_source_identifier = "available", None, None
+
+    later("rds_global", finish)
+    return ActionResult({"GlobalCluster": found})
+
+
 def set_cluster(region, id, status):
     """Puts a cluster into any status."""
     rds_backends[ACCOUNT][region].clusters[id].status = status
@@ -131,3 +150,4 @@ def install():
     RDSResponse.failover_global_cluster = failover_global_cluster
     RDSResponse.switchover_global_cluster = switchover_global_cluster
     RDSResponse.describe_global_clusters = describe_global_clusters
+    RDSResponse.remove_from_global_cluster = remove_from_global_cluster

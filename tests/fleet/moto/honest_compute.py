@@ -4,7 +4,7 @@ Each rule names its page below https://docs.aws.amazon.com/.
 """
 
 from moto.autoscaling.exceptions import ValidationError
-from moto.autoscaling.models import AutoScalingBackend
+from moto.autoscaling.models import AutoScalingBackend, InstanceState
 from moto.ecs.models import EC2ContainerServiceBackend
 from moto.eks.models import eks_backends
 
@@ -77,6 +77,12 @@ def update_service(original):
     return update
 
 
+def weighted_capacity(self):
+    """autoscaling/ec2/APIReference/API_Instance.html. moto launches without weights: the tag `weight` of a group stands
+    for that of its instance type."""
+    return next((tag["Value"] for tag in self.auto_scaling_group.tags if tag["Key"] == "weight"), None)
+
+
 def set_eks(region, name, status):
     """Puts an EKS cluster into any status (eks/latest/APIReference/API_Cluster.html)."""
     eks_backends[ACCOUNT][region].clusters[name].status = status
@@ -86,3 +92,4 @@ def set_eks(region, name, status):
 def install():
     AutoScalingBackend.set_desired_capacity = set_desired_capacity(AutoScalingBackend.set_desired_capacity)
     EC2ContainerServiceBackend.update_service = update_service(EC2ContainerServiceBackend.update_service)
+    InstanceState.weighted_capacity = property(weighted_capacity)

@@ -27,6 +27,7 @@ POST   /_rds_maintenance {arn, action, date}: maintenance is pending
 POST   /_elasticache_primary {region, id}: its node group loses its primary
 POST   /_elasticache_shard {region, id, status}: puts its node group into any status
 POST   /_iam_deny  {action, decision}: what the double of the policy simulator decides
+POST   /_presigned {url, headers}: is the signature of this address right?
 POST   /_publish   {zone, server, port, key, addresses}: see publish.py
 GET    /_state     DB instances and hosted zones as they are, and what the hooks did
 """
@@ -55,6 +56,7 @@ from moto.moto_server.werkzeug_app import (  # noqa: E402
 )
 from werkzeug.serving import run_simple  # noqa: E402
 
+import doubles  # noqa: E402
 import honest_aurora  # noqa: E402
 import honest_compute  # noqa: E402
 import honest_elasticache  # noqa: E402
@@ -64,6 +66,7 @@ import honest_rds_backups  # noqa: E402
 import honest_route53  # noqa: E402
 import publish  # noqa: E402
 import settings  # noqa: E402
+import signatures  # noqa: E402
 import simulated_iam  # noqa: E402
 
 # What a rule can do. `success_then_*` carry the call out first: the caller cannot know.
@@ -149,6 +152,7 @@ class Fleet:
     def api(self, environ, body):
         text = body.decode("utf-8", "replace")
         call = describe(environ, text)
+        call["signed"] = signatures.is_right(environ, body)
         raw = f"{call['path']} {text}"
         with self.guard:
             call["n"] = len(self.calls)
@@ -167,7 +171,7 @@ class Fleet:
             rule.wait(5)
         elif kind and not kind.startswith("success_then"):
             return self.refuse(call, rule.given)
-        status, headers, answer = self.run(environ)
+        status, headers, answer = doubles.zonal_shift(call) if call["service"] == "arc-zonal-shift" else self.run(environ)
         call["status"] = int(status.split()[0])
         call["carried_out"] = call["status"] < 400
         if kind == "success_then_timeout":
@@ -268,6 +272,7 @@ class Fleet:
             "/_elasticache_primary": honest_looks.lose_primary,
             "/_elasticache_shard": honest_looks.set_shard,
             "/_iam_deny": simulated_iam.deny,
+            "/_presigned": signatures.presigned,
         }
         if method != "POST" or path not in post:
             raise ValueError(f"no control endpoint {method} {path}")
@@ -345,6 +350,7 @@ def serve(port):
 
 
 logging.getLogger("werkzeug").setLevel(logging.ERROR)
+doubles.install()
 honest_rds.install()
 honest_rds_backups.install()
 honest_aurora.install()

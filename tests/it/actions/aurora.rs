@@ -25,13 +25,17 @@ async fn cluster(moto: &Moto, region: &str, name: &str, more: &[(&str, &str)]) -
 }
 
 async fn member(moto: &Moto, cluster: &str, name: &str) -> Result<()> {
+    member_of(moto, (EAST, "aurora-postgresql"), cluster, name).await
+}
+
+async fn member_of(moto: &Moto, (region, engine): (&str, &str), cluster: &str, name: &str) -> Result<()> {
     let params = [
         ("DBInstanceIdentifier", name),
         ("DBClusterIdentifier", cluster),
         ("DBInstanceClass", "db.r6g.large"),
-        ("Engine", "aurora-postgresql"),
+        ("Engine", engine),
     ];
-    moto.query("rds", EAST, "CreateDBInstance", &params).await.map(drop)
+    moto.query("rds", region, "CreateDBInstance", &params).await.map(drop)
 }
 
 const OWNER: [(&str, &str); 2] = [("MasterUsername", "postgres"), ("MasterUserPassword", "rds-s3cret-password")];
@@ -192,5 +196,103 @@ async fn a_global_database_that_cannot_go_there_is_left_alone() -> Result<()> {
     accepted(lossy(json!({ "allow_data_loss": true })).apply().await)?;
     done(lossy(east).observe().await)?;
     refused(lossy(json!({ "allow_data_loss": true })).apply().await, true)?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn where_rds_chooses_the_writer_it_is_asked_once() -> Result<()> {
+    let (moto, _) = aurora().await?;
+    moto.query(
+        "rds",
+        EAST,
+        "CreateDBCluster",
+        &[("DBClusterIdentifier", "my"), ("Engine", "mysql"), OWNER[0], OWNER[1]],
+    )
+    .await?;
+    for name in ["my-1", "my-2", "my-3"] {
+        member_of(&moto, (EAST, "mysql"), "my", name).await?;
+    }
+    for (cluster, instance) in [("shop", None), ("my", Some("my-3"))] {
+        let step = || {
+            Subject::new(
+                "rds.failover_cluster",
+                json!({ "region": EAST, "cluster": cluster, "instance": instance }),
+                &aws(moto.port()),
+            )
+        };
+        step().run().await?;
+        ensure!(done(step().observe().await)?.contains(&format!("its writer is {cluster}-2")));
+        refused(step().apply().await, true)?;
+    }
+    assert_eq!(moto.calls_of("FailoverDBCluster").await?.len(), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_secondary_and_a_replica_cluster_come_to_stand_alone() -> Result<()> {
+    let (moto, clients) = global().await?;
+    cluster(&moto, WEST, "copy", &[OWNER[0], OWNER[1], ("ReplicationSourceIdentifier", &arn(EAST, "shop-east"))])
+        .await?;
+    let step = |name: &str, global: Option<&str>| {
+        Subject::new(
+            "rds.promote_cluster",
+            json!({ "region": WEST, "cluster": name, "global_cluster": global }),
+            &clients,
+        )
+    };
+    for (name, global, call) in
+        [("shop-west", Some("world"), "RemoveFromGlobalCluster"), ("copy", None, "PromoteReadReplicaDBCluster")]
+    {
+        let subject = step(name, global);
+        ensure!(impossible(subject.observe().await)?.contains("no instance"));
+        member_of(&moto, (WEST, "aurora-postgresql"), name, &format!("{name}-1")).await?;
+        if global.is_some() {
+            ensure!(impossible(step(name, None).observe().await)?.contains("global_cluster = "));
+        }
+        before(subject.observe().await)?;
+        moto.fault(Fault::new(Kind::SuccessThenReset).action(call)).await?;
+        unknown(subject.apply().await)?;
+        ensure!(subject.yields().await?.1["endpoint"].starts_with(name));
+        done(subject.observe().await)?;
+        refused(subject.apply().await, true)?;
+        assert_eq!(moto.calls_of(call).await?.len(), 1);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_cluster_is_restored_once_and_gets_its_writer() -> Result<()> {
+    let (moto, _) = aurora().await?;
+    moto.query(
+        "rds",
+        EAST,
+        "CreateDBClusterSnapshot",
+        &[("DBClusterIdentifier", "shop"), ("DBClusterSnapshotIdentifier", "nightly")],
+    )
+    .await?;
+    let step = |name: &str, key: &str, value: &str| {
+        let params = json!({
+            "region": EAST, "cluster": name, "source": "shop", key: value, "class": "db.r6g.large", "security_groups": [],
+        });
+        Subject::new("rds.restore_cluster", params, &aws(moto.port()))
+    };
+    for (key, value, call) in [
+        ("snapshot", "newest", "RestoreDBClusterFromSnapshot"),
+        ("restore_time", "latest", "RestoreDBClusterToPointInTime"),
+    ] {
+        let subject = step(value, key, value);
+        before(subject.observe().await)?;
+        moto.fault(Fault::new(Kind::SuccessThenReset).action(call)).await?;
+        unknown(subject.apply().await)?;
+        subject.run().await?;
+        done(subject.observe().await)?;
+        assert_eq!(moto.calls_of(call).await?.len(), 1);
+    }
+    assert_eq!(moto.calls_of("CreateDBInstance").await?.len(), 2);
+    ensure!(impossible(step("shop", "snapshot", "newest").observe().await)?.contains("did not make it"));
+    ensure!(
+        impossible(step("new", "restore_time", "2001-01-01T00:00:00Z").observe().await)?
+            .contains("can be restored from")
+    );
     Ok(())
 }

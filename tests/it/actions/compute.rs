@@ -12,17 +12,22 @@ use crate::fleet::moto::{Fault, HOLD, Kind, Moto};
 const WEST: &str = "us-west-2";
 
 async fn scaling_group(moto: &Moto) -> Result<()> {
+    scaling_group_in(moto, WEST).await
+}
+
+async fn scaling_group_in(moto: &Moto, region: &str) -> Result<()> {
+    let zone = format!("{region}a");
     let launch = [("LaunchConfigurationName", "web"), ("ImageId", "ami-12c6146b"), ("InstanceType", "t3.micro")];
-    moto.query("autoscaling", WEST, "CreateLaunchConfiguration", &launch).await?;
+    moto.query("autoscaling", region, "CreateLaunchConfiguration", &launch).await?;
     let group = [
         ("AutoScalingGroupName", "web"),
         ("LaunchConfigurationName", "web"),
         ("MinSize", "0"),
         ("MaxSize", "4"),
         ("DesiredCapacity", "1"),
-        ("AvailabilityZones.member.1", "us-west-2a"),
+        ("AvailabilityZones.member.1", &zone),
     ];
-    moto.query("autoscaling", WEST, "CreateAutoScalingGroup", &group).await.map(drop)
+    moto.query("autoscaling", region, "CreateAutoScalingGroup", &group).await.map(drop)
 }
 
 #[tokio::test]
@@ -32,7 +37,7 @@ async fn a_group_grows_once_and_is_waited_for() -> Result<()> {
     moto.set_delay("autoscaling_launch", HOLD).await?;
     let clients = aws(moto.port());
     let to = |group: &str, desired: u32| {
-        let params = json!({ "region": WEST, "group": group, "desired": desired });
+        let params = json!({ "region": WEST, "group": group, "desired": desired, "keep_limits": true });
         Subject::new("autoscaling.set_desired", params, &clients)
     };
     let subject = to("web", 3);
@@ -186,5 +191,130 @@ async fn a_cluster_is_waited_for_and_never_changed() -> Result<()> {
     ensure!(reason.contains("ResourceNotFound"), "{reason}");
     let calls = moto.calls().await?;
     ensure!(calls.iter().all(|call| call.action.as_deref() == Some("DescribeCluster")), "{calls:?}");
+    Ok(())
+}
+
+/// Minimum, desired and maximum size.
+async fn sizes(moto: &Moto) -> Result<String> {
+    let xml = moto.query("autoscaling", WEST, "DescribeAutoScalingGroups", &[]).await?;
+    let of = |name: &str| xml.split(&format!("<{name}>")).nth(1).and_then(|rest| rest.split('<').next()).unwrap_or("?");
+    Ok(["MinSize", "DesiredCapacity", "MaxSize"].map(of).join(" "))
+}
+
+fn group_to(moto: &Moto, desired: u32, exact: bool) -> Subject {
+    Subject::new(
+        "autoscaling.set_desired",
+        json!({ "region": WEST, "group": "web", "desired": desired, "exact": exact }),
+        &aws(moto.port()),
+    )
+}
+
+#[tokio::test]
+async fn the_limits_of_a_group_are_raised_and_put_back() -> Result<()> {
+    let moto = Moto::start().await?;
+    scaling_group(&moto).await?;
+    moto.set_delay("autoscaling_launch", Duration::ZERO).await?;
+    let grow = group_to(&moto, 6, false);
+    let stood = grow.run().await?;
+    assert_eq!(sizes(&moto).await?, "0 6 6");
+    accepted(grow.compensate(&stood).await)?;
+    assert_eq!(sizes(&moto).await?, "0 1 4");
+
+    let policy = [
+        ("AutoScalingGroupName", "web"),
+        ("PolicyName", "in"),
+        ("AdjustmentType", "ChangeInCapacity"),
+        ("ScalingAdjustment", "-1"),
+    ];
+    moto.query("autoscaling", WEST, "PutScalingPolicy", &policy).await?;
+    grow.run().await?;
+    assert_eq!(sizes(&moto).await?, "6 6 6");
+    group_to(&moto, 2, true).run().await?;
+    assert_eq!(sizes(&moto).await?, "0 2 4", "the failback knows the owner's limits");
+
+    // With the permissions of an earlier release.
+    moto.fault(Fault::new(Kind::AccessDenied).action("DescribePolicies")).await?;
+    ensure!(accepted(group_to(&moto, 3, false).apply().await)?.contains("may undo it"));
+    assert_eq!(sizes(&moto).await?, "0 3 4");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_instance_counts_with_its_weight() -> Result<()> {
+    let moto = Moto::start().await?;
+    scaling_group(&moto).await?;
+    moto.set_delay("autoscaling_launch", HOLD).await?;
+    let tag = [("Tags.member.1.ResourceId", "web"), ("Tags.member.1.Key", "weight"), ("Tags.member.1.Value", "4")];
+    moto.query("autoscaling", WEST, "CreateOrUpdateTags", &tag).await?;
+    let subject = group_to(&moto, 3, true);
+    subject.run().await?;
+    ensure!(subject.verify().await?.contains("4 are in service"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_limits_of_a_service_are_raised_and_put_back() -> Result<()> {
+    let moto = Moto::start().await?;
+    service(&moto).await?;
+    moto.set_delay("ecs_deploy", Duration::ZERO).await?;
+    let scaling = async |call: &str, input| {
+        moto.json("application-autoscaling", WEST, &format!("AnyScaleFrontendService.{call}"), input).await
+    };
+    let target = json!({
+        "ServiceNamespace": "ecs", "ResourceId": "service/shop/api", "ScalableDimension": "ecs:service:DesiredCount",
+        "MinCapacity": 1, "MaxCapacity": 3,
+    });
+    scaling("RegisterScalableTarget", target).await?;
+    let to = |count: u32, flag: &str| {
+        Subject::new(
+            "ecs.update_service",
+            json!({ "region": WEST, "cluster": "shop", "service": "api", "desired_count": count, flag: count < 5 }),
+            &aws(moto.port()),
+        )
+    };
+    for (count, limits) in [(5, [5, 5]), (2, [1, 3])] {
+        to(count, "exact").run().await?;
+        let seen =
+            &scaling("DescribeScalableTargets", json!({ "ServiceNamespace": "ecs" })).await?["ScalableTargets"][0];
+        assert_eq!(json!([seen["MinCapacity"], seen["MaxCapacity"]]), json!(limits));
+    }
+    let anew = to(1, "force_new_deployment");
+    accepted(anew.apply().await)?;
+    ensure!(anew.verify().await?.contains("2 tasks wanted"), "a new deployment does not scale down");
+    // A policy wants more than can start.
+    moto.set_delay("ecs_deploy", HOLD).await?;
+    ecs(&moto, "UpdateService", json!({ "cluster": "shop", "service": "api", "desiredCount": 3 })).await?;
+    to(2, "keep_limits").verify().await.map(drop)
+}
+
+#[tokio::test]
+async fn capacity_is_like_the_peak_of_a_region_that_is_lost() -> Result<()> {
+    const EAST: &str = "us-east-1";
+    let (moto, dir) = (Moto::start().await?, tempfile::tempdir()?);
+    for region in [EAST, WEST] {
+        scaling_group_in(&moto, region).await?;
+    }
+    // Each is of another process.
+    let like = |like: Value| {
+        let home = failoverd::clients::Home { region: None, capacity: Some(dir.path().join("capacity")) };
+        let clients = std::sync::Arc::new(aws(moto.port()).acting_as(None).at(home));
+        Subject::new("autoscaling.set_desired", json!({ "region": WEST, "group": "web", "desired": like }), &clients)
+    };
+    for count in ["4", "1"] {
+        moto.query(
+            "autoscaling",
+            EAST,
+            "SetDesiredCapacity",
+            &[("AutoScalingGroupName", "web"), ("DesiredCapacity", count)],
+        )
+        .await?;
+        like(json!({ "like": EAST })).measure().await?;
+    }
+    moto.fault(Fault::new(Kind::Error503).region(EAST)).await?;
+    like(json!({ "like": EAST, "percent": 60 })).run().await?;
+    assert_eq!(sizes(&moto).await?, "0 3 4");
+    ensure!(super::unseen(like(json!({ "like": EAST, "name": "other" })).observe().await)?.contains("never measured"));
+    like(json!({ "like": EAST, "name": "other", "at_least": 4 })).run().await?;
+    assert_eq!(sizes(&moto).await?, "0 4 4");
     Ok(())
 }

@@ -4,6 +4,7 @@
 mod address;
 mod arc;
 mod aurora;
+mod aws_call;
 pub mod cloudflare;
 mod compute;
 mod dns;
@@ -13,6 +14,7 @@ mod fencing;
 mod health_switch;
 mod http;
 mod iam;
+mod identity;
 pub mod kube;
 mod kubernetes;
 mod notices;
@@ -27,6 +29,7 @@ mod rds_restore;
 mod redis;
 mod redis_more;
 mod route53;
+mod route53_policies;
 mod s3;
 mod secretsmanager;
 
@@ -159,6 +162,10 @@ impl Subject {
 
     pub async fn compensate(&self, before: &Value) -> Result<Applied, Denied> {
         self.call("compensate", self.action.compensate(&self.now(), before)).await
+    }
+
+    pub async fn measure(&self) -> Result<()> {
+        self.action.measure().await.map_err(anyhow::Error::msg)
     }
 
     pub async fn verify_once(&self) -> Verified {

@@ -72,7 +72,11 @@ async fn a_record_is_pointed_elsewhere_and_marked() -> Result<()> {
 async fn a_step_acts_as_the_role_that_it_names() -> Result<()> {
     let (moto, zone, subject) = zone().await?;
     before(subject.observe().await)?;
-    let role = AwsRole { arn: "arn:aws:iam::222222222222:role/dns".into(), external_id: Some("x-1".into()) };
+    let role = AwsRole {
+        arn: Some("arn:aws:iam::222222222222:role/dns".into()),
+        profile: None,
+        external_id: Some("x-1".into()),
+    };
     let there = Arc::new(aws(moto.port()).acting_as(Some(&role)));
     let reason = impossible(upsert(&zone, &there).observe().await)?;
     ensure!(reason.contains("NoSuchHostedZone"), "it is asked as another account: {reason}");
@@ -82,7 +86,7 @@ async fn a_step_acts_as_the_role_that_it_names() -> Result<()> {
     moto.fault(Fault::error(403, "AccessDenied").action("AssumeRole")).await?;
     let refused = Arc::new(aws(moto.port()).acting_as(Some(&role)));
     let reason = impossible(upsert(&zone, &refused).observe().await)?;
-    ensure!(reason.contains(&role.arn) && reason.contains("AccessDenied"), "{reason}");
+    ensure!(reason.contains("222222222222:role/dns") && reason.contains("AccessDenied"), "{reason}");
     Ok(())
 }
 

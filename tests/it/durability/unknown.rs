@@ -11,7 +11,7 @@ use crate::rig::{Edit, Rig};
 /// So that no answer is given up for soon.
 const IMPATIENT: &[Edit] = &[
     ("replica_of = \"shop\" }\ntimeout = \"30s\"", "replica_of = \"shop\" }\ntimeout = \"4s\""),
-    ("target_zone = \"Z0987654321XYZ\" }\ntimeout = \"30s\"", "target_zone = \"Z0987654321XYZ\" }\ntimeout = \"4s\""),
+    ("target_zone = \"Z1H1FL5HABSF5\" }\ntimeout = \"30s\"", "target_zone = \"Z1H1FL5HABSF5\" }\ntimeout = \"4s\""),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

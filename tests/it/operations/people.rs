@@ -154,3 +154,34 @@ async fn a_thread_outlives_a_crash() -> Result<()> {
     assert!(all[1..].iter().all(|message| message["thread_ts"] == "17.1"), "{all:#?}");
     stop(&mut daemon).await
 }
+
+#[tokio::test]
+async fn what_waits_for_a_person_pages_by_itself_until_it_is_answered() -> Result<()> {
+    let more = "[severities.P0]\nrespond_within = '300ms'\n\
+                [notify.pager]\npagerduty = { routing_key = { env = 'KEY' }, url = 'HOOKS' }";
+    let plan = "[plans.failover.steps.stuck]\nexec.run = { argv = ['/bin/false'] }\nestimate = '1s'";
+    let mut shop = Shop::open(Sketch { mode: "approve", more, plan, ..Sketch::default() }).await?;
+    shop.set_env("KEY", "0123456789abcdef0123456789abcdef");
+    let mut daemon = shop.start().await?;
+    let is = async |alert: &str, action: &str| {
+        eventually(SOON, &format!("{action} of {alert}"), async || {
+            let all = sent(&shop, "/v2/enqueue");
+            let last = all.iter().rfind(|event| event["dedup_key"].as_str().is_some_and(|key| key.ends_with(alert)));
+            ensure!(last.is_some_and(|event| event["event_action"] == action), "{last:?}");
+            Ok(())
+        })
+        .await
+    };
+    shop.break_api();
+    is("/escalation", "trigger").await?;
+    shop.ok(&["ack"]).await?;
+    is("/escalation", "resolve").await?;
+    is("/question", "trigger").await?;
+    daemon.kill9();
+    let _daemon = shop.up_again().await?;
+    eventually(SOON, "the approval", async || shop.ok(&["approve", "--yes"]).await).await?;
+    is("/question", "resolve").await?;
+    is("/stopped", "trigger").await?;
+    shop.ok(&["step", "skip", "stuck"]).await?;
+    is("/stopped", "resolve").await
+}

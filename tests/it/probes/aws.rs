@@ -378,3 +378,33 @@ async fn an_open_issue_is_degraded_and_never_down() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_global_table_needs_its_replica() -> Result<()> {
+    let moto = Moto::start().await?;
+    let table = json!({
+        "TableName": "carts", "BillingMode": "PAY_PER_REQUEST", "KeySchema": [{ "AttributeName": "id", "KeyType": "HASH" }],
+        "AttributeDefinitions": [{ "AttributeName": "id", "AttributeType": "S" }],
+    });
+    moto.json("dynamodb", EAST, "DynamoDB_20120810.CreateTable", table).await?;
+    let replica =
+        probe(&aws(moto.port()), json!({ "dynamodb": { "region": EAST, "table": "carts", "replica": "us-west-2" } }));
+    assert_sees(&replica, Health::Down, CauseKind::NotFound).await;
+    let update = json!({ "TableName": "carts", "ReplicaUpdates": [{ "Create": { "RegionName": "us-west-2" } }] });
+    moto.json("dynamodb", EAST, "DynamoDB_20120810.UpdateTable", update).await?;
+    assert_well(&replica).await;
+    assert_blames_nobody(&moto, &replica, "dynamodb").await
+}
+
+#[tokio::test]
+async fn aws_health_is_asked_in_its_other_region_after_a_failure() -> Result<()> {
+    let moto = Moto::start().await?;
+    moto.fault(Fault::new(Kind::Error503)).await?;
+    let events = probe(&aws(moto.port()), json!({ "aws_health": { "region": EAST } }));
+    for _ in 0..2 {
+        assert_sees(&events, Health::Unknown, CauseKind::ControlPlane).await;
+    }
+    let regions: Vec<String> = moto.calls().await?.into_iter().filter_map(|call| call.region).collect();
+    assert_eq!(regions, [EAST, "us-east-2"]);
+    Ok(())
+}

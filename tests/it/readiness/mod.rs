@@ -2,6 +2,7 @@
 //! in the wrong region is found, and nothing is changed by the looks.
 
 mod aws;
+mod controllers;
 mod databases;
 mod kubernetes;
 mod targets;

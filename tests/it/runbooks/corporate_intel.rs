@@ -94,7 +94,7 @@ impl Company {
         let zone = self.moto.create_zone("corporate-intel.com").await?;
         let dns = Dns::start("corporate-intel.com", &["api 60 IN A 127.0.0.1", "backup-lb 60 IN A 127.0.0.2"]).await?;
         self.moto.publish(&zone, &dns, &[("old.corporate-intel.com", "127.0.0.1"), (BALANCER, "127.0.0.2")]).await?;
-        self.moto.upsert_alias(&zone, "api.corporate-intel.com", "old.corporate-intel.com", "Z0987654321XYZ").await?;
+        self.moto.upsert_alias(&zone, "api.corporate-intel.com", "old.corporate-intel.com", "Z1H1FL5HABSF5").await?;
         self.stage.replace("Z1234567890ABC", &zone)?;
         let at = dns.addr();
         let verify = format!("dns.verify = {{ servers = [\"{at}\"], via = \"{at}\", ");

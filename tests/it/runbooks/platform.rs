@@ -465,7 +465,7 @@ async fn the_region_is_recovered_on_a_real_api_server() -> Result<()> {
     let dns = Dns::start("platform.example.com", &["api 60 IN A 127.0.0.1", "dr-lb 60 IN A 127.0.0.2"]).await?;
     let addresses = [("old.platform.example.com", "127.0.0.1"), (BALANCER, "127.0.0.2")];
     platform.moto.publish(&zone, &dns, &addresses).await?;
-    platform.moto.upsert_alias(&zone, "api.platform.example.com", "old.platform.example.com", "Z0987654321XYZ").await?;
+    platform.moto.upsert_alias(&zone, "api.platform.example.com", "old.platform.example.com", "Z1H1FL5HABSF5").await?;
     platform.stage.replace("Z1234567890ABC", &zone)?;
     platform.stage.replace("dr-lb.us-west-2.elb.amazonaws.com", BALANCER)?;
     let at = dns.addr();

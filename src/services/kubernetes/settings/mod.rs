@@ -1,7 +1,9 @@
 //! Kubernetes.
 
+mod gitops;
 pub mod kinds;
 mod objects;
+mod scale;
 mod waits;
 mod workloads;
 
@@ -9,11 +11,11 @@ use crate::outside::redact::is_secret_key;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 
+pub use gitops::{Controller, KubernetesSuspend};
 pub use objects::{KubernetesApply, KubernetesCordon, KubernetesCreateJob, KubernetesDeletePods, KubernetesSecret};
+pub use scale::KubernetesScale;
 pub use waits::{KubernetesEndpointsReady, KubernetesPodsReady, KubernetesWait};
-pub use workloads::{
-    KubernetesRolloutRestart, KubernetesRolloutStatus, KubernetesRolloutUndo, KubernetesScale, KubernetesSetEnv,
-};
+pub use workloads::{KubernetesRolloutRestart, KubernetesRolloutStatus, KubernetesRolloutUndo, KubernetesSetEnv};
 
 /// Parameters that name a cluster: the two keys that all of them share, and their own.
 macro_rules! in_cluster {

@@ -1,0 +1,109 @@
+//! The minimum and maximum size of a group, and its size in another region.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use aws_sdk_autoscaling::Client;
+use aws_sdk_autoscaling::types::Tag;
+use futures::future::BoxFuture;
+
+use super::AutoscalingSetDesired;
+use super::set_desired::SetDesired;
+use crate::clients::{Clients, Failure, aws};
+use crate::ports::{ActionContext, AnyAction, Denied};
+use crate::services::action::autoscaler::{Autoscaler, Bounds, Found, TAG, WithLimits};
+use crate::services::action::count::Like;
+use crate::services::action::like::Scaling;
+
+impl Scaling for AutoscalingSetDesired {
+    fn action(&self, count: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+        let action = SetDesired { params: self.clone(), desired: count, clients: Arc::clone(clients) };
+        if self.keep_limits {
+            return Ok(Box::new(action));
+        }
+        Ok(Box::new(WithLimits {
+            autoscaler: Group(action.clone()),
+            action: Box::new(action),
+            count,
+            exact: self.exact,
+        }))
+    }
+
+    fn source(&self, like: &Like) -> String {
+        format!("Auto Scaling group {} in {}", like.name.as_ref().unwrap_or(&self.group), like.like)
+    }
+
+    fn wanted_there<'a>(
+        &'a self,
+        like: &'a Like,
+        clients: &'a Arc<Clients>,
+        until: Instant,
+    ) -> BoxFuture<'a, Result<i32, Failure>> {
+        let params = Self {
+            region: like.like.clone(),
+            group: like.name.as_ref().unwrap_or(&self.group).clone(),
+            ..self.clone()
+        };
+        let there = SetDesired { params, desired: 0, clients: Arc::clone(clients) };
+        Box::pin(async move { Ok(there.look(until).await?.desired_capacity().unwrap_or_default()) })
+    }
+}
+
+struct Group(SetDesired);
+
+impl Group {
+    async fn client(&self, until: Instant) -> Result<Client, Failure> {
+        Ok(self.0.clients.aws_turn(&self.0.params.region, until).await?.api(Client::new))
+    }
+}
+
+impl Autoscaler for Group {
+    type Handle = ();
+
+    async fn find(&self, until: Instant) -> Result<Option<Found<()>>, Failure> {
+        let (name, group) = (&self.0.params.group, self.0.look(until).await?);
+        let bounds = Bounds { min: group.min_size().unwrap_or(0), max: group.max_size().unwrap_or(i32::MAX) };
+        let request = self.client(until).await?.describe_policies().auto_scaling_group_name(name);
+        let scales_in = match aws::call("autoscaling DescribePolicies", until, request.send()).await {
+            Ok(answer) => answer.scaling_policies().iter().any(|policy| policy.enabled() != Some(false)),
+            // The limits have to change whether there is a policy or not.
+            Err(_) if !(bounds.min..=bounds.max).contains(&self.0.desired) => false,
+            Err(failure) => return Err(failure),
+        };
+        let note = group.tags().iter().find(|tag| tag.key() == Some(TAG)).and_then(|tag| tag.value.clone());
+        Ok(Some(Found { name: format!("Auto Scaling group {name}"), bounds, scales_in, note, handle: () }))
+    }
+
+    /// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_UpdateAutoScalingGroup.html>
+    async fn set(
+        &self,
+        context: &ActionContext,
+        (): &(),
+        to: Bounds,
+        note: &str,
+        until: Instant,
+    ) -> Result<Result<(), Failure>, Denied> {
+        let client = match self.client(until).await {
+            Ok(client) => client,
+            Err(failure) => return Ok(Err(failure)),
+        };
+        let name = &self.0.params.group;
+        let tag = Tag::builder()
+            .resource_type("auto-scaling-group")
+            .resource_id(name)
+            .key(TAG)
+            .value(note)
+            .propagate_at_launch(false)
+            .build();
+        context.permit()?;
+        if let Err(failure) =
+            aws::call("autoscaling CreateOrUpdateTags", until, client.create_or_update_tags().tags(tag).send()).await
+        {
+            return Ok(Err(failure));
+        }
+        let request =
+            client.update_auto_scaling_group().auto_scaling_group_name(name).min_size(to.min).max_size(to.max);
+        context.permit()?;
+        Ok(aws::call("autoscaling UpdateAutoScalingGroup", until, request.send()).await.map(drop))
+    }
+}

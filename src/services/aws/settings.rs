@@ -1,0 +1,196 @@
+//! The parameters of `aws.call`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::request::AwsRequest;
+use crate::services::action::needs::{Need, Needing};
+use crate::services::action::parameters::service;
+use crate::services::{AwsNeed, Parameters};
+use crate::settings::arn::{Arn, Partition};
+use crate::settings::common::{aws_region, is_host};
+use crate::settings::path::Path;
+use crate::settings::report::Report;
+use kernel::model::{EffectKind, HumanDuration, Syntax, Touch};
+
+/// `aws.call` sends one signed request to any AWS API. Done when the answer to `look` matches `done_when`.
+///
+/// A pattern is a part of the answer. A list in the answer matches if one of its items does. `{ absent = true }`
+/// matches what is missing or empty. Answers are never shown, because they can hold secrets.
+///
+/// AWS does not guarantee that a read shows a write at once. If the answer to `request` is lost and `look` shows no
+/// change yet, the request is sent again. No epoch is stored.
+/// <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv.html>
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AwsCall {
+    /// Region to call. For CloudFront, IAM and Route 53: `us-east-1`.
+    pub region: String,
+    /// Signing name of the API, such as `events`, `lambda` or `elasticloadbalancing`.
+    pub api: String,
+    /// Host of the API (default: `API.REGION.amazonaws.com`). It must belong to AWS.
+    #[serde(default)]
+    pub host: Option<String>,
+    /// Permissions that the requests need on `touches`, such as `events:EnableRule`.
+    pub needs: Vec<String>,
+    /// Permissions that AWS does not limit to resources.
+    #[serde(default)]
+    pub needs_everywhere: Vec<String>,
+    /// ARNs of what the request changes.
+    pub touches: Vec<String>,
+    /// Request that makes the change. It has `target` (JSON APIs), `action` and `version` (query APIs), or `method` and
+    /// `path` (REST APIs); and `input`.
+    pub request: Box<AwsRequest>,
+    /// Request that shows the state: a `GET`, or an operation that begins with `Describe`, `Get` or `List`.
+    pub look: Box<AwsRequest>,
+    /// Pattern that the answer to `look` matches when the change is complete.
+    pub done_when: Map<String, Value>,
+    /// Pattern that it matches while the change is under way. The request is then not sent again.
+    #[serde(default)]
+    pub busy_when: Map<String, Value>,
+    /// Request that undoes the change. In it, `{ before = "/JSON/pointer" }` is a value of the answer to `look` before
+    /// the change. That value is stored in the journal.
+    #[serde(default)]
+    pub undo: Option<Box<AwsRequest>>,
+    /// Whether the request creates what `look` asks for, so that "not found" means "not done" (default: false).
+    #[serde(default)]
+    pub creates: bool,
+    /// Kind of change, for the guards: `call` (default), `fence`, `promote`, `route` or `scale`.
+    #[serde(default)]
+    pub effect: AwsEffect,
+    /// Name of the promoted service, for the guard "one promotion per service and epoch". Required for `promote`.
+    #[serde(default)]
+    pub service: Option<String>,
+}
+
+/// Kind of change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AwsEffect {
+    /// None of the others.
+    #[default]
+    Call,
+    /// Stops writes.
+    Fence,
+    /// Makes a copy writable.
+    Promote,
+    /// Moves traffic.
+    Route,
+    /// Changes capacity.
+    Scale,
+}
+
+impl AwsCall {
+    fn on(&self) -> Vec<Arn> {
+        self.touches.iter().map(|name| Arn::new(&self.api, &self.region, "", name)).collect()
+    }
+
+    /// What is wrong: the key, what, and what to do.
+    pub(super) fn faults(&self) -> Vec<(&'static str, &'static str, &'static str)> {
+        let is_word = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+        let is_permission =
+            |text: &String| text.split_once(':').is_some_and(|(api, verb)| is_word(api) && is_word(verb));
+        let suffix = format!(".{}", Partition::of(&self.region).suffix);
+        let is_of_aws = |host: &String| is_host(host) && (host.ends_with(&suffix) || host.ends_with(".api.aws"));
+        let permissions: Vec<&String> = self.needs.iter().chain(&self.needs_everywhere).collect();
+        let rules = [
+            (is_word(&self.api), "api", "this is not the name of an API", "write it like `events`"),
+            (is_word(&self.region), "region", "this is not a region", "write it like `us-west-2`"),
+            (self.host.iter().all(is_of_aws), "host", "signed requests go to AWS only", "leave it out"),
+            (
+                !permissions.is_empty() && permissions.into_iter().all(is_permission),
+                "needs",
+                "these are not permissions",
+                "write them like `events:EnableRule`",
+            ),
+            (!self.touches.is_empty(), "touches", "nothing says what is changed", "write its ARN"),
+            (
+                self.look.only_reads(),
+                "look",
+                "this may change something, and is sent in dry runs too",
+                "use a `GET`, or `Describe…`, `Get…` or `List…`",
+            ),
+            (!self.done_when.is_empty(), "done_when", "every answer would count as done", "write a part of the answer"),
+            (
+                (self.effect == AwsEffect::Promote) == self.service.is_some(),
+                "effect",
+                "`promote` and `service` go together",
+                "write both, or neither",
+            ),
+        ];
+        let requests = [("request", Some(&self.request)), ("look", Some(&self.look)), ("undo", self.undo.as_ref())];
+        let of_requests = requests
+            .into_iter()
+            .filter_map(|(key, request)| Some((key, "this is not a request", request?.shape().err()?)));
+        of_requests
+            .chain(rules.into_iter().filter(|rule| !rule.0).map(|(_, key, what, fix)| (key, what, fix)))
+            .collect()
+    }
+}
+
+impl Needing for AwsCall {
+    // Nothing tells whether the API only answers from its region.
+    const REGIONAL: bool = false;
+    const NEEDS: &'static [Need<Self>] = &[Need::aws_declared(|call| {
+        let need = |action: &String, on| AwsNeed { action: action.clone(), on, condition: None, dispensable: false };
+        let named = call.needs.iter().map(|action| need(action, Some(call.on())));
+        named.chain(call.needs_everywhere.iter().map(|action| need(action, None))).collect()
+    })];
+}
+
+impl Parameters for AwsCall {
+    fn effect(&self) -> EffectKind {
+        match self.effect {
+            AwsEffect::Call => EffectKind::Call,
+            AwsEffect::Fence => EffectKind::Fence,
+            AwsEffect::Promote => EffectKind::Promote,
+            AwsEffect::Route => EffectKind::Route,
+            AwsEffect::Scale => EffectKind::Scale,
+        }
+    }
+
+    fn service(&self) -> Option<String> {
+        self.service.clone()
+    }
+
+    fn region(&self) -> Option<String> {
+        Some(self.region.clone())
+    }
+
+    fn makes(&self) -> bool {
+        self.creates
+    }
+
+    fn target(&self) -> String {
+        format!("{} {} on {}", self.api, self.request.operation(), self.touches.join(", "))
+    }
+
+    fn touches(&self) -> Vec<Touch> {
+        self.on().iter().map(Arn::touch).collect()
+    }
+
+    fn estimate(&self) -> HumanDuration {
+        HumanDuration::secs(30)
+    }
+
+    fn syntax(&self, pointer: &str) -> Option<Syntax> {
+        ["/request/path", "/look/path", "/undo/path"].contains(&pointer).then_some(Syntax::Url)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        aws_region(report, &at.key("region"), &self.region);
+        service(report, at, self.service.as_deref());
+        for (key, what, fix) in self.faults() {
+            report.error("bad_call", &at.key(key), what, fix);
+        }
+        for (place, name) in self.touches.iter().enumerate().filter(|(_, name)| Arn::parse(name).is_none()) {
+            report.error(
+                "bad_call",
+                &at.key("touches").index(place),
+                format!("{name:?} is not an ARN"),
+                "write `arn:aws:…`",
+            );
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Amazon DynamoDB.
+
+mod probe;
+mod settings;
+
+pub use settings::DynamodbProbe;

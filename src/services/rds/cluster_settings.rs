@@ -1,0 +1,267 @@
+//! Amazon Aurora: a cluster that stands alone afterwards, by promotion or from a backup.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::aurora_settings::{ENDPOINT, PORT, cluster, global_on};
+use super::restore::wanted_time;
+use super::restore_settings::{beside, tags};
+use super::settings::{identifier, instance, key, made_tags, own_tags};
+use crate::services::action::needs::{Need, Needing};
+use crate::services::action::parameters::service;
+use crate::services::{Output, Parameters};
+use crate::settings::arn::Arn;
+use crate::settings::common::{aws_region, not_empty, not_zero, one_of};
+use crate::settings::path::Path;
+use crate::settings::report::Report;
+use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
+
+/// `rds.promote_cluster` makes an Aurora cluster stand alone and accept writes. With `global_cluster`, it detaches a
+/// secondary cluster from that global database. Without it, it promotes a read-replica cluster. Done when the cluster
+/// follows nobody, is `available` and has a writer. A cluster without instances is refused.
+///
+/// Data that was not replicated is lost. AWS does not stop writes to the old primary, and the cluster cannot join it
+/// again. Prefer `rds.failover_global_cluster` if the engine versions allow it.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RemoveFromGlobalCluster.html>
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_PromoteReadReplicaDBCluster.html>
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RdsPromoteCluster {
+    /// Region of the cluster.
+    pub region: String,
+    /// DB cluster identifier.
+    pub cluster: String,
+    /// Identifier of the global database that the cluster leaves.
+    #[serde(default)]
+    pub global_cluster: Option<String>,
+    /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
+    /// `global_cluster`, else of `cluster`).
+    #[serde(default)]
+    pub service: Option<String>,
+}
+
+impl RdsPromoteCluster {
+    /// What it hands on.
+    pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
+
+    fn on(&self) -> Vec<Arn> {
+        vec![cluster(&self.region, &self.cluster)]
+    }
+
+    fn global(&self) -> Vec<Arn> {
+        self.global_cluster.iter().flat_map(|global| global_on(&self.region, global, &self.cluster)).collect()
+    }
+}
+
+impl Needing for RdsPromoteCluster {
+    const NEEDS: &'static [Need<Self>] = &[
+        Need::aws(&["rds:DescribeDBClusters"], Self::on),
+        Need::aws(&["rds:DescribeGlobalClusters"], |it: &Self| it.global().into_iter().take(1).collect())
+            .only("with `global_cluster`"),
+        Need::aws(&["rds:RemoveFromGlobalCluster"], Self::global).only("likewise"),
+        Need::aws(
+            &["rds:PromoteReadReplicaDBCluster"],
+            |it: &Self| if it.global_cluster.is_none() { it.on() } else { Vec::new() },
+        )
+        .only("without it"),
+        Need::aws_if(&["rds:AddTagsToResource"], Self::on, own_tags).dispensable("for the epoch's tag"),
+    ];
+}
+
+impl Parameters for RdsPromoteCluster {
+    fn effect(&self) -> EffectKind {
+        EffectKind::Promote
+    }
+
+    fn service(&self) -> Option<String> {
+        Some(self.service.as_ref().or(self.global_cluster.as_ref()).unwrap_or(&self.cluster).clone())
+    }
+
+    fn region(&self) -> Option<String> {
+        Some(self.region.clone())
+    }
+
+    fn target(&self) -> String {
+        let from = self.global_cluster.as_ref().map(|global| format!(", detached from {global}")).unwrap_or_default();
+        format!("DB cluster {} in {}{from}", self.cluster, self.region)
+    }
+
+    fn touches(&self) -> Vec<Touch> {
+        self.on().iter().chain(self.global().first()).map(Arn::touch).collect()
+    }
+
+    fn estimate(&self) -> HumanDuration {
+        HumanDuration::secs(300)
+    }
+
+    fn outputs(&self) -> &'static [Output] {
+        Self::OUTPUTS
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        aws_region(report, &at.key("region"), &self.region);
+        identifier(report, &at.key("cluster"), &self.cluster);
+        if let Some(global) = &self.global_cluster {
+            identifier(report, &at.key("global_cluster"), global);
+        }
+        service(report, at, self.service.as_deref());
+    }
+}
+
+/// `rds.restore_cluster` restores an Aurora cluster from a snapshot or to a point in time, and creates its writer,
+/// `CLUSTER-1`. Done when both are `available` and have the tags of this run and step.
+///
+/// A cluster or instance of that name without these tags is left alone, and the step fails. AWS does not say how long a
+/// restore takes: give the step a long `timeout`. A point in time can only be restored in the region of the source.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBClusterFromSnapshot.html>
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBClusterToPointInTime.html>
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RdsRestoreCluster {
+    /// Region of the backup and of the new cluster.
+    pub region: String,
+    /// DB cluster identifier of the new cluster.
+    pub cluster: String,
+    /// Name or ARN of the cluster snapshot, or `newest`. Give either this or `restore_time`.
+    #[serde(default)]
+    pub snapshot: Option<String>,
+    /// Point in time in RFC 3339 format, or `latest`.
+    #[serde(default)]
+    pub restore_time: Option<String>,
+    /// DB cluster identifier of the source, for `restore_time` and for `snapshot = "newest"`.
+    #[serde(default)]
+    pub source: Option<String>,
+    /// Maximum age of the backup. An older one is refused, because it would lose more data.
+    #[serde(default)]
+    pub max_age: Option<HumanDuration>,
+    /// DB instance class of the writer, such as `db.r6g.large`. `db.serverless` is not supported.
+    pub class: String,
+    /// VPC security groups.
+    pub security_groups: Vec<String>,
+    /// DB subnet group (default: that of the default VPC).
+    #[serde(default)]
+    pub subnet_group: Option<String>,
+    /// DB cluster parameter group (default: that of the engine).
+    #[serde(default)]
+    pub parameter_group: Option<String>,
+    /// Tags, in addition to those of failoverd.
+    #[serde(default)]
+    pub tags: BTreeMap<String, String>,
+}
+
+impl RdsRestoreCluster {
+    /// What it hands on.
+    pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
+
+    pub(super) fn writer(&self) -> String {
+        format!("{}-1", self.cluster)
+    }
+
+    fn on(&self) -> Vec<Arn> {
+        vec![cluster(&self.region, &self.cluster), instance(&self.region, &self.writer())]
+    }
+
+    fn clusters(&self) -> Vec<Arn> {
+        self.source.iter().chain([&self.cluster]).map(|name| cluster(&self.region, name)).collect()
+    }
+
+    /// All that a restore names, where it is one by this parameter.
+    fn named(&self, by: Option<&String>) -> Vec<Arn> {
+        let of = |kind: &str, name: Option<&str>| Arn::new("rds", &self.region, kind, name.unwrap_or(OPEN));
+        let mut all = self.clusters();
+        all.extend([
+            of("subgrp:", self.subnet_group.as_deref()),
+            of("cluster-pg:", self.parameter_group.as_deref()),
+            of("og:", None),
+        ]);
+        all.extend(
+            self.snapshot.as_deref().map(|name| of("cluster-snapshot:", Some(name).filter(|name| *name != "newest"))),
+        );
+        by.map(|_| all).unwrap_or_default()
+    }
+}
+
+impl Needing for RdsRestoreCluster {
+    const NEEDS: &'static [Need<Self>] = &[
+        Need::aws(&["rds:DescribeDBClusters"], Self::clusters),
+        Need::aws(&["rds:DescribeDBInstances"], |new| new.on()[1..].to_vec()),
+        Need::aws(&["rds:DescribeDBClusterSnapshots", "rds:RestoreDBClusterFromSnapshot"], |new: &Self| {
+            new.named(new.snapshot.as_ref())
+        })
+        .only("with `snapshot`"),
+        Need::aws(&["rds:RestoreDBClusterToPointInTime"], |new: &Self| new.named(new.restore_time.as_ref()))
+            .only("with `restore_time`"),
+        Need::aws(&["rds:CreateDBInstance"], |new| {
+            [new.on(), beside(&new.region, new.subnet_group.as_deref(), None)].concat()
+        }),
+        Need::aws_if(&["rds:AddTagsToResource"], Self::on, |new| made_tags(&new.tags)),
+        key(),
+    ];
+}
+
+impl Parameters for RdsRestoreCluster {
+    fn makes(&self) -> bool {
+        true
+    }
+
+    /// It waits for the cluster between its two calls.
+    fn works(&self) -> bool {
+        true
+    }
+
+    fn effect(&self) -> EffectKind {
+        EffectKind::Call
+    }
+
+    fn region(&self) -> Option<String> {
+        Some(self.region.clone())
+    }
+
+    fn target(&self) -> String {
+        let from: Vec<&str> =
+            [&self.source, &self.snapshot, &self.restore_time].into_iter().filter_map(Option::as_deref).collect();
+        format!("DB cluster {} in {}, restored from {}", self.cluster, self.region, from.join(", "))
+    }
+
+    fn touches(&self) -> Vec<Touch> {
+        self.on().iter().map(Arn::touch).collect()
+    }
+
+    fn estimate(&self) -> HumanDuration {
+        HumanDuration::secs(1800)
+    }
+
+    fn outputs(&self) -> &'static [Output] {
+        Self::OUTPUTS
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        aws_region(report, &at.key("region"), &self.region);
+        identifier(report, &at.key("cluster"), &self.writer());
+        not_empty(report, &at.key("class"), &self.class);
+        not_zero(report, &at.key("max_age"), self.max_age);
+        tags(report, at, &self.tags);
+        one_of(report, at, &[("snapshot", self.snapshot.is_some()), ("restore_time", self.restore_time.is_some())]);
+        if self.snapshot.as_ref().is_none_or(|name| name == "newest") != self.source.is_some() {
+            report.error(
+                "which_backup",
+                &at.key("source"),
+                "`source` goes with `restore_time` and with `snapshot = \"newest\"`",
+                "add it, or leave it out",
+            );
+        }
+        if let Some(Err(why)) = self.restore_time.as_deref().map(wanted_time) {
+            report.error("bad_restore_time", &at.key("restore_time"), why, "write it so, or `latest`");
+        }
+        if self.class == "db.serverless" {
+            report.error(
+                "bad_class",
+                &at.key("class"),
+                "the cluster would have no capacity range",
+                "write a provisioned class, and change it later",
+            );
+        }
+    }
+}
