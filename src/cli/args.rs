@@ -236,6 +236,9 @@ pub enum Verb {
     FollowUp(FollowUpVerb),
     /// List the notices that were not delivered, and why
     Notices,
+    /// Set up several daemons, or check them
+    #[command(subcommand)]
+    Cluster(super::cluster::ClusterVerb),
     /// Show which of several daemons leads, and which ones are available
     Members,
     /// Make another of several daemons the leader, before you upgrade or stop this one
@@ -326,6 +329,9 @@ pub struct Failover {
     /// For a region that still works: run the steps that are meant for a planned failover
     #[arg(long, requires = "region")]
     pub graceful: bool,
+    /// With several daemons: if etcd cannot be used, let this member lead without it
+    #[arg(long)]
+    pub without_cluster: bool,
     /// Maximum data loss to accept, for example 30s
     #[arg(long, value_name = "TIME")]
     pub allow_data_loss: Option<HumanDuration>,

@@ -162,6 +162,7 @@ impl Context {
         if !args.yes {
             confirm(&format!("Fail over {name} now?"))?;
         }
+        self.without_cluster(args).await?;
         let command = Command::Failover { scenario: name, allow_data_loss: args.allow_data_loss };
         let answer = self.give(command).await?;
         if args.watch { self.watch(Until::after(answer.run)).await } else { Ok(()) }

@@ -28,4 +28,21 @@ impl Context {
     pub async fn hand_over(&self, to: Option<&str>) -> Result<(), Failure> {
         self.give(Command::HandOver { to: to.map(Into::into) }).await.map(drop)
     }
+
+    /// `--without-cluster`: lets the member that is asked lead, if it is needed.
+    pub(super) async fn without_cluster(&self, args: &super::args::Failover) -> Result<(), Failure> {
+        if !args.without_cluster {
+            return Ok(());
+        }
+        let members = self.client.status().await?.members;
+        if members.is_none_or(|members| members.leader.is_some() && members.trouble.is_none()) {
+            return Ok(());
+        }
+        let answer = self.client.command(&Command::LeadWithoutCluster).await?;
+        answer.text.lines().for_each(|line| eprintln!("{}", super::render::style::clean(line)));
+        if !args.yes && answer.text.lines().count() > 1 {
+            super::context::confirm("Go on?")?;
+        }
+        Ok(())
+    }
 }

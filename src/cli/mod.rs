@@ -14,6 +14,7 @@ mod audit;
 pub mod backtest;
 mod certs;
 pub mod check;
+pub mod cluster;
 pub mod context;
 pub mod drill;
 pub mod dryrun;
@@ -55,6 +56,7 @@ pub async fn dispatch(global: &Global, verb: &Verb) -> Result<(), Failure> {
             Err(Failure::new(Exit::Failed, "internal", "this verb is not carried out here"))
         }
         Verb::Certs(verb) => certs::certs(verb, global.json),
+        Verb::Cluster(verb) => cluster::cluster(global, verb).await,
         Verb::Audit(verb) => audit::audit(global, verb),
         Verb::Init(args) => init::init(global, args).await,
         Verb::Check { no_inspect, explain } => check::check(global, !no_inspect, *explain),
@@ -121,6 +123,7 @@ async fn talk(context: &Context, verb: &Verb) -> Result<(), Failure> {
         | Verb::Witness { .. }
         | Verb::Init(_)
         | Verb::Certs(_)
+        | Verb::Cluster(_)
         | Verb::Audit(_)
         | Verb::Check { .. }
         | Verb::Schema

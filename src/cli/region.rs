@@ -90,6 +90,7 @@ impl Context {
         if !args.yes {
             confirm(&format!("Fail over {} now ({kind})?", services(all.len())))?;
         }
+        self.without_cluster(args).await?;
         let wanted = all.into_iter().filter_map(|scenario| {
             let command = match &scenario.plan {
                 Some(plan) if args.graceful => Command::Execute {

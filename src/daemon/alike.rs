@@ -83,6 +83,7 @@ mod tests {
 
     fn card(name: &str, decides: &[(&str, &str)]) -> MemberCard {
         MemberCard {
+            apart: false,
             name: name.into(),
             domain: name.into(),
             version: String::new(),

@@ -208,6 +208,7 @@ impl Loop {
         // Also the outbox writes there, and somebody may have taken the file away.
         self.journal.sound()?;
         self.watch_lease()?;
+        self.watch_the_others()?;
         if let Some(by) = self.clock.jumped() {
             tracing::warn!(?by, "the wall clock jumped");
             self.feed(Event::Stalled { by })?;
@@ -325,9 +326,12 @@ impl Loop {
             Request::Evidence(reply) => drop(reply.send(self.brain.plan_evidence(now))),
             Request::Scorecard(page, reply) => drop(reply.send(self.brain.scorecard(&page))),
             Request::Known(id, reply) => drop(reply.send(self.brain.known(&id).map(Box::new))),
+            Request::Command { by, role, command: Command::LeadWithoutCluster, reply } => {
+                self.lead_apart(by, role, reply)?
+            }
             Request::Command { by, role, command, reply } => {
                 let Some((by, command, reply)) = self.forward((by, role), command, reply) else { return Ok(()) };
-                if let Some(answer) = self.feed(Event::Command { by, role, command })? {
+                if let Some(answer) = self.command(by, role, command)? {
                     self.publish_tokens();
                     drop(reply.send(answer));
                 }

@@ -26,7 +26,11 @@ const EVENTS: usize = 64;
 pub(super) struct Members {
     pub(super) cluster: Cluster,
     voice: Option<Voice>,
-    there: Vec<MemberCard>,
+    pub(super) there: Vec<MemberCard>,
+    /// Elected while a change was out without the cluster: taken up when that has ended.
+    pub(super) deferred: Option<Term>,
+    /// Whose clocks people were told about, and when.
+    pub(super) told_clocks: std::collections::BTreeMap<VantageId, Instant>,
     trouble: Option<String>,
     alike: Alike,
     /// The term under which this member was last elected, as the store counts. The journal's is higher after a restore.
@@ -52,7 +56,7 @@ impl MemberInputs {
 ///
 /// # Errors
 /// A secret that cannot be read.
-pub(super) fn etcd_settings(file: &File) -> Result<Option<EtcdSettings>, String> {
+pub fn etcd_settings(file: &File) -> Result<Option<EtcdSettings>, String> {
     let Some(StateAddress::Etcd { endpoints, prefix }) = StateAddress::parse(&file.daemon.state) else {
         return Ok(None);
     };
@@ -62,7 +66,15 @@ pub(super) fn etcd_settings(file: &File) -> Result<Option<EtcdSettings>, String>
     }
     let tls = table.tls.map(|tls| EtcdTls { ca_file: tls.ca_file, identity: tls.certificate_file.zip(tls.key_file) });
     let members = file.members.keys().map(|name| name.as_str().into()).collect();
-    Ok(Some(EtcdSettings { endpoints, prefix, ttl: table.ttl.get(), user: table.user, tls, members }))
+    Ok(Some(EtcdSettings {
+        endpoints,
+        prefix,
+        ttl: table.ttl.get(),
+        keep_records: table.keep_records,
+        user: table.user,
+        tls,
+        members,
+    }))
 }
 
 /// How this member shows itself.
@@ -74,6 +86,7 @@ pub(super) fn card(loaded: &Loaded, since: WallTime) -> MemberCard {
         schema: journal_schema(JOURNAL_SCHEMA),
         since,
         records: 0,
+        apart: false,
         decides: alike::parts(&loaded.settings),
     }
 }
@@ -85,7 +98,17 @@ impl Members {
     }
 
     pub(super) fn new(cluster: Cluster, voice: Option<Voice>) -> Self {
-        Self { cluster, voice, there: Vec::new(), trouble: None, heir: None, alike: Alike::default(), elected: Term(0) }
+        Self {
+            cluster,
+            voice,
+            there: Vec::new(),
+            deferred: None,
+            told_clocks: Default::default(),
+            trouble: None,
+            heir: None,
+            alike: Alike::default(),
+            elected: Term(0),
+        }
     }
 
     /// See [`Voice::changes_nothing`].
@@ -117,6 +140,7 @@ impl Members {
     pub(super) fn view(&self, own: &VantageId, membership: &Membership) -> MembershipView {
         let (leader, term) = match membership {
             Membership::Alone => (None, None),
+            Membership::Apart => (Some(own.clone()), None),
             Membership::Follows { leader } => (leader.clone(), None),
             Membership::Leads { term } => (Some(own.clone()), Some(*term)),
         };
@@ -135,6 +159,8 @@ impl Members {
             leader,
             term,
             trouble: self.trouble.clone(),
+            without_cluster: *membership == Membership::Apart,
+            clocks: self.cluster.others().report().clocks.into_values().collect(),
             differences: alike::differences(&self.there, own),
         }
     }
@@ -149,15 +175,22 @@ impl Loop {
     /// Takes what comes from the store.
     pub(super) fn store(&mut self, event: StoreEvent) -> Result<(), JournalError> {
         match event {
-            StoreEvent::Records(records) => {
+            StoreEvent::Records(records, within) => {
                 self.journal.replicate(&records)?;
-                self.feed(Event::Replicated { records })?;
+                self.copied(&records);
+                // Without the cluster they wait in the copy until it is joined again.
+                if !self.is_apart() {
+                    self.feed(Event::Replicated { records, within })?;
+                }
                 self.publish_tokens();
                 Ok(())
             }
             StoreEvent::Elected(term) => self.elected(term),
             StoreEvent::Lost { term, why } => {
-                if !self.follows() && self.members.as_ref().is_some_and(|members| members.elected == term) {
+                if !self.follows()
+                    && !self.is_apart()
+                    && self.members.as_ref().is_some_and(|members| members.elected == term)
+                {
                     return self.step_down(&Resigned::Lost { why });
                 }
                 Ok(())
@@ -201,7 +234,7 @@ impl Loop {
                 tracing::info!(%by, id, "another member hands a command on");
                 // By this member's lists: the one that took it may have older ones.
                 let role = self.reloader.gate.role_of(&by).unwrap_or(Role::Viewer).min(role);
-                let reply = self.feed(Event::Command { by, role, command })?;
+                let reply = self.command(by, role, command)?;
                 if let (Some(members), Some(reply)) = (&self.members, reply) {
                     members.cluster.answer(id, reply);
                 }
@@ -210,19 +243,27 @@ impl Loop {
         }
     }
 
-    fn elected(&mut self, term: Term) -> Result<(), JournalError> {
-        let follows = self.follows();
+    pub(super) fn elected(&mut self, term: Term) -> Result<(), JournalError> {
+        let (follows, is_apart) = (self.follows(), self.is_apart());
         let Some(members) = &mut self.members else { return Ok(()) };
         if members.cluster.acts_under() != Some(term) {
             // It came late: the lease is over, or was given up meanwhile.
             members.cluster.give_up(term);
             return Ok(());
         }
-        if follows {
+        if is_apart && self.executor.changing() > 0 {
+            members.deferred = Some(term);
+            return Ok(());
+        }
+        if follows || is_apart {
             members.elected = term;
+            if !self.may_take_the_lead()? {
+                self.members.iter().for_each(|members| members.cluster.give_up(term));
+                return Ok(());
+            }
         }
         // A restored store counts its revisions again; the journal takes no term twice.
-        let term = self.brain.ledger().leader.as_ref().map_or(term, |(_, last)| term.max(Term(last.0 + 1)));
+        let term = term.max(kernel::journal::adopt::next_term(self.brain.ledger()));
         tracing::warn!(%term, "this member leads");
         self.feed(Event::Leads { term }).map(drop)
     }
@@ -261,7 +302,8 @@ impl Loop {
     }
 
     /// Leads no more: what is not durable was not decided.
-    fn step_down(&mut self, why: &Resigned) -> Result<(), JournalError> {
+    pub(super) fn step_down(&mut self, why: &Resigned) -> Result<(), JournalError> {
+        self.members.iter().for_each(|members| members.cluster.side().leave());
         if let (Membership::Leads { .. }, Some(members), Resigned::Lost { .. }) =
             (self.brain.membership(), &self.members, why)
         {
@@ -318,7 +360,7 @@ impl Loop {
 }
 
 /// Where what became of a command is told.
-type Replier = oneshot::Sender<Result<Answer, Refusal>>;
+pub(super) type Replier = oneshot::Sender<Result<Answer, Refusal>>;
 
 /// Joins the others.
 ///

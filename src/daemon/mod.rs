@@ -6,6 +6,7 @@
 
 mod alike;
 mod anchors;
+mod apart;
 mod archive;
 mod capacity;
 mod clock;
@@ -15,6 +16,7 @@ mod digest;
 mod edits;
 mod executor;
 mod filing;
+mod fitness;
 mod handle;
 mod history;
 mod last_words;
@@ -38,5 +40,6 @@ mod waiting;
 mod witness;
 mod witnesses;
 
+pub use members::etcd_settings;
 pub use start::{RunOptions, StartError, run};
 pub use witness::run as run_witness;

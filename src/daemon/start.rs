@@ -229,20 +229,26 @@ async fn join_others(
         let (journal, authority) = (Box::new(journal), Arc::new(authority));
         return Ok(Joined { members: None, inputs: MemberInputs::none(), journal, authority });
     };
+    let card = members::card(loaded, since);
+    let joined = members::join(&etcd, card, (journal, authority));
+    let failed = |source| StartError::System { what: "cannot join the other members", source };
+    let (journal, authority, cluster, store) = joined.map_err(failed)?;
     let name = &loaded.settings.name;
     let own = loaded.file.members.get(name.as_str()).filter(|_| loaded.file.members.len() > 1);
     let (voice, questions) = match own {
         Some(own) => {
-            let (voice, questions) =
-                voice::listen(&Vantages::of(&loaded.file), name, (own, "members.NAME.listen"), stop).await?;
+            let (voice, questions) = voice::listen(
+                &Vantages::of(&loaded.file),
+                name,
+                (own, "members.NAME.listen"),
+                crate::vantage::member::router(cluster.others()),
+                stop,
+            )
+            .await?;
             (Some(voice), questions)
         }
         None => (None, mpsc::channel(1).1),
     };
-    let card = members::card(loaded, since);
-    let joined = members::join(&etcd, card, (journal, authority));
-    let no_thread = |source| StartError::System { what: "cannot start the thread of the state store", source };
-    let (journal, authority, cluster, store) = joined.map_err(no_thread)?;
     tracing::info!(endpoints = ?etcd.endpoints, prefix = etcd.prefix, "one of several: it follows until it leads");
     Ok(Joined {
         members: Some(Members::new(cluster, voice)),
@@ -317,6 +323,7 @@ async fn set_up(
 
     let (votes_in, votes) = mpsc::channel(VOTES);
     let mut witnesses = Witnesses::new(votes_in, metrics.clone(), stop.clone());
+    witnesses.members = joined.members.as_ref().map(|members| members.cluster.others());
     witnesses
         .reload(&Vantages::of(file), &loaded.settings)
         .map_err(|error| StartError::Configuration(error.to_string()))?;

@@ -45,6 +45,8 @@ impl Votes for Answers {
 struct Teller {
     listener: Arc<TcpListener>,
     answers: Arc<Answers>,
+    /// What a member serves beside its votes.
+    more: axum::Router,
     /// Whose certificate is shown.
     shown: Arc<Identity>,
     /// Ends with the daemon.
@@ -64,7 +66,7 @@ impl Teller {
         self.telling = self.stop.child_token();
         let source = TlsSource { listener: Arc::clone(&self.listener), config: watch::channel(config).1 };
         let votes: Arc<dyn Votes> = self.answers.clone();
-        let routes = router(Arc::clone(&self.shown), votes, boot);
+        let routes = router(Arc::clone(&self.shown), votes, boot).merge(self.more.clone());
         tokio::spawn(serve(source, routes, BOUNDS, self.telling.clone()));
         Ok(())
     }
@@ -88,6 +90,7 @@ pub(super) async fn listen(
     file: &Vantages,
     name: &VantageId,
     (table, setting): (&Witness, &'static str),
+    more: axum::Router,
     stop: &CancellationToken,
 ) -> Result<(Voice, mpsc::Receiver<Question>), StartError> {
     let wrong = |error: &dyn std::fmt::Display| StartError::Configuration(error.to_string());
@@ -105,7 +108,7 @@ pub(super) async fn listen(
     let (mut voice, changes) = Voice::new();
     let answers = Arc::new(Answers { questions: questions_in, changes });
     let (listener, stop) = (Arc::new(listener), stop.clone());
-    let mut teller = Teller { listener, answers, shown, telling: stop.child_token(), stop };
+    let mut teller = Teller { listener, answers, more, shown, telling: stop.child_token(), stop };
     teller.tell().map_err(|error| wrong(&error))?;
     voice.teller = Some(teller);
     Ok((voice, questions))

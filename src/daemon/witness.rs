@@ -103,7 +103,8 @@ async fn live(loaded: &Loaded, load: LoadOptions, name: &VantageId) -> Result<()
     let vantages = Vantages::of(&loaded.file);
     let table = vantages.witnesses.get(name.as_str());
     let table = table.ok_or_else(|| wrong("it is not in the file".to_owned()))?;
-    let (voice, mut questions) = voice::listen(&vantages, name, (table, "witnesses.NAME.listen"), &stop).await?;
+    let (voice, mut questions) =
+        voice::listen(&vantages, name, (table, "witnesses.NAME.listen"), axum::Router::new(), &stop).await?;
     let (status, status_seen) = watch::channel(Arc::new(brain.status(clock.now())));
     let pulse = Pulse::new();
     serve_health(loaded.file.metrics.listen.as_deref(), &pulse, status_seen, &metrics, &stop).await?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustls::pki_types::UnixTime;
 use tokio::sync::mpsc;
@@ -13,8 +13,10 @@ use super::clock::Clock;
 use crate::config::shape::Vantages;
 use crate::control::metrics::Metrics;
 use crate::readiness::Presented;
+use crate::state::etcd::Others;
 use crate::vantage::ask::{self, Heard, Unheard};
 use crate::vantage::identity::Identity;
+use crate::vantage::member;
 use kernel::model::{Settings, VantageId};
 use kernel::{Event, Juror};
 
@@ -34,6 +36,10 @@ pub(super) struct Witnesses {
     /// With which they are asked.
     identity: Option<Identity>,
     presented: Presented,
+    /// When each that does not answer stopped to.
+    lost: BTreeMap<VantageId, Instant>,
+    /// Where this is one of several: the others are asked how they stand too.
+    pub(super) members: Option<Others>,
     metrics: Metrics,
 }
 
@@ -41,12 +47,29 @@ impl Witnesses {
     /// Asks nobody yet.
     pub(super) fn new(heard: mpsc::Sender<Heard>, metrics: Metrics, stop: CancellationToken) -> Self {
         let asking = stop.child_token();
-        Self { heard, stop, asking, jurors: BTreeMap::new(), identity: None, presented: Presented::default(), metrics }
+        Self {
+            heard,
+            stop,
+            asking,
+            jurors: BTreeMap::new(),
+            identity: None,
+            presented: Presented::default(),
+            members: None,
+            lost: BTreeMap::new(),
+            metrics,
+        }
     }
 
     /// The certificates under which they answer.
     pub(super) fn presented(&self) -> Presented {
         self.presented.clone()
+    }
+
+    /// Does this member live? The question for its votes is the first to tell that it died, and the last that it is back.
+    pub(super) fn is_alive(&self, name: &VantageId) -> bool {
+        let votes = self.jurors.get(name).is_some_and(|(_, trouble)| trouble.is_none());
+        let answers = self.members.as_ref().is_some_and(|others| others.report().hears.contains(name));
+        votes || (answers && self.lost.get(name).is_none_or(|at| at.elapsed() > LONGEST_WAIT))
     }
 
     /// Asks the witnesses of this configuration instead of all others, with the certificates as they are on
@@ -82,8 +105,19 @@ impl Witnesses {
             let fresh = || (Juror::new(name.clone(), domain.clone(), within), not_yet);
             let (mut juror, trouble) = known.remove(&name).unwrap_or_else(fresh);
             juror.adjust(domain, within);
+            if let Some(others) = self.members.clone().filter(|_| file.members.contains_key(name.as_str())) {
+                tokio::spawn(member::keep_asking(
+                    (name.clone(), witness.url.clone()),
+                    Arc::clone(&client),
+                    others,
+                    self.asking.clone(),
+                ));
+            }
             self.jurors.insert(name, (juror, trouble));
             tokio::spawn(ask::keep_asking(witness, client, self.heard.clone(), self.asking.clone()));
+        }
+        if let Some(others) = &self.members {
+            others.only(|name| file.members.contains_key(name.as_str()));
         }
         self.presented.retain(|name| self.jurors.contains_key(name));
         self.show();
@@ -144,6 +178,11 @@ impl Witnesses {
             }
         };
         if before.is_some() != event.is_none() {
+            if event.is_some() {
+                self.lost.remove(&heard.witness);
+            } else {
+                self.lost.insert(heard.witness.clone(), Instant::now());
+            }
             self.show();
         }
         event

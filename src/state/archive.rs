@@ -181,7 +181,7 @@ pub(super) fn walk(
     connection: &Connection,
     path: &str,
     part: &RangeInclusive<u64>,
-    each: &mut impl FnMut(Record, &str),
+    each: &mut impl FnMut(Record, &Row),
 ) -> Result<Tail, JournalError> {
     let mut tail = Tail::default();
     for segment in segments(connection, path)? {
@@ -190,9 +190,9 @@ pub(super) fn walk(
             continue;
         }
         let (file, found) = find(&segment, path)?;
-        let mut read = |record: Record, checksum: &str| {
+        let mut read = |record: Record, row: &Row| {
             if part.contains(&record.seq) {
-                each(record, checksum);
+                each(record, row);
             }
         };
         tail = read_file(file, &found, tail, &mut read)?;
@@ -230,7 +230,7 @@ fn read_file(
     file: impl Read,
     name: &str,
     mut tail: Tail,
-    each: &mut impl FnMut(Record, &str),
+    each: &mut impl FnMut(Record, &Row),
 ) -> Result<Tail, JournalError> {
     let wrong = |seq: u64, reason: String| JournalError::Corrupt { path: name.to_owned(), seq, reason };
     let mut lines = BufReader::new(MultiGzDecoder::new(BufReader::new(file)));
@@ -244,7 +244,7 @@ fn read_file(
         }
         let row = row(&line).ok_or_else(|| wrong(next, "its line is not whole".to_owned()))?;
         let (record, behind) = chain::check(&tail, &row).map_err(|(seq, reason)| wrong(seq, reason))?;
-        each(record, &behind.checksum);
+        each(record, &row);
         tail = behind;
     }
 }

@@ -92,7 +92,7 @@ pub(super) fn walk(
     path: &str,
     mut each: impl FnMut(Record, &str),
 ) -> Result<Tail, JournalError> {
-    let tail = archive::walk(connection, path, &(0..=u64::MAX), &mut each)?;
+    let tail = archive::walk(connection, path, &(0..=u64::MAX), &mut |record, row| each(record, &row.checksum))?;
     rows(connection, path, (tail, u64::MAX), |record, row| each(record, &row.checksum))
 }
 
@@ -102,6 +102,16 @@ pub(super) fn walk_part(
     path: &str,
     part: RangeInclusive<u64>,
     mut each: impl FnMut(Record, &str),
+) -> Result<(), JournalError> {
+    walk_rows(connection, path, part, |record, row| each(record, &row.checksum))
+}
+
+/// The same, with the rows as they were written.
+pub(super) fn walk_rows(
+    connection: &Connection,
+    path: &str,
+    part: RangeInclusive<u64>,
+    mut each: impl FnMut(Record, &Row),
 ) -> Result<(), JournalError> {
     let (mut tail, _) = archive::end(connection, path)?;
     if *part.start() <= tail.seq {
@@ -113,7 +123,7 @@ pub(super) fn walk_part(
             connection.query_row("SELECT checksum FROM journal WHERE seq = ?1", [number(before)], |row| row.get(0));
         tail = Tail { seq: before, checksum: checksum.map_err(|error| unreadable(path, before, &error))?, ..tail };
     }
-    rows(connection, path, (tail, *part.end()), |record, row| each(record, &row.checksum)).map(drop)
+    rows(connection, path, (tail, *part.end()), each).map(drop)
 }
 
 /// Reads the rows behind a tail, up to a last one.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use rusqlite::wal::CheckpointMode;
-use rusqlite::{Connection, ErrorCode, OptionalExtension as _, TransactionBehavior, params};
+use rusqlite::{Connection, ErrorCode, TransactionBehavior, params};
 
 use super::archive;
 use super::archivist::Archivist;
@@ -322,42 +322,13 @@ impl SqliteJournal {
         Self { shared: Arc::clone(&self.shared) }
     }
 
-    /// The rows behind the end of another copy, so many and no more than so many bytes, and where they end. `None` where
-    /// that end is not in this copy, or is in the archive.
-    pub(super) fn behind(
-        &self,
-        end: &Tail,
-        (most, bytes): (usize, usize),
-    ) -> Result<Option<(Vec<Row>, Tail)>, JournalError> {
+    /// These rows, also from the archive.
+    pub(super) fn rows(&self, part: std::ops::RangeInclusive<u64>) -> Result<Vec<Row>, JournalError> {
+        let mut rows = Vec::new();
         self.shared.read(|store| {
-            let (archived, _) = archive::end(&store.connection, &self.shared.shown)?;
-            let sql = "SELECT checksum FROM journal WHERE seq = ?1";
-            let known = match end.seq {
-                0 => Some(Tail::default().checksum),
-                seq => store
-                    .connection
-                    .query_row(sql, [i64::try_from(seq).unwrap_or(i64::MAX)], |row| row.get(0))
-                    .optional()
-                    .map_err(|error| self.shared.corrupt(seq, schema::describe(&error)))?,
-            };
-            if end.seq < archived.seq || known.as_ref() != Some(&end.checksum) {
-                return Ok(None);
-            }
-            let last = end.seq.saturating_add(most as u64);
-            let (mut rows, mut size) = (Vec::new(), 0);
-            chain::rows(&store.connection, &self.shared.shown, (end.clone(), last), |_, row| {
-                size += row.entry.len();
-                if rows.is_empty() || size <= bytes {
-                    rows.push(row.clone());
-                }
-            })?;
-            let tail = rows.last().map(|row| Tail {
-                seq: row.seq.unsigned_abs(),
-                checksum: row.checksum.clone(),
-                highest: end.highest,
-            });
-            Ok(tail.map(|tail| (rows, tail)))
-        })
+            chain::walk_rows(&store.connection, &self.shared.shown, part, |_, row| rows.push(row.clone()))
+        })?;
+        Ok(rows)
     }
 }
 

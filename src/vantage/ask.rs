@@ -87,7 +87,7 @@ pub fn client(identity: &Identity) -> Result<reqwest::Client, IdentityError> {
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
         .connect_timeout(ROUND_TRIP)
-        .pool_max_idle_per_host(1)
+        .pool_max_idle_per_host(2)
         .build()
         .map_err(failed("key_file"))
 }

@@ -13,6 +13,7 @@
 pub mod ask;
 pub mod certs;
 pub mod identity;
+pub mod member;
 pub mod serve;
 pub mod wire;
 

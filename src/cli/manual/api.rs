@@ -21,6 +21,7 @@ pub(super) fn page() -> Page {
         approve: true,
         questions: vec![("INC-20261221-001".into(), "…".into(), kernel::model::Epoch(5))],
     });
+    commands.push(Command::LeadWithoutCluster);
     commands.push(Command::PauseRun { run: "RUN-20261221-001".into() });
     commands.push(Command::ResumeRun { run: "RUN-20261221-001".into() });
     let mut rows: Vec<Vec<String>> = commands

@@ -67,7 +67,7 @@ fn asks(verb: &str) -> Asks {
         "step done" => Command::StepDone { run: None, step: "call-bank".into(), note: None },
         "init" | "run" | "witness" | "certs init" | "certs issue" | "certs show" | "audit verify" | "audit list"
         | "check" | "schema" | "actions" | "probes" | "iam" | "rbac" | "plan" | "backtest" | "replay"
-        | "completions" | "man" => {
+        | "completions" | "man" | "cluster init" | "cluster check" => {
             return Asks::Nothing;
         }
         _ => return Asks::View,

@@ -20,6 +20,10 @@ pub struct Etcd {
     /// `/var/lib/failoverd/member.db`). History and recording are stored beside it.
     #[serde(default = "Etcd::local")]
     pub local: PathBuf,
+    /// How many of the newest records stay in etcd (default 10000). Older ones are removed once every member has them in its
+    /// copy. 0 keeps all.
+    #[serde(default = "Etcd::keep_records")]
+    pub keep_records: u64,
     /// User for the login to etcd.
     #[serde(default)]
     pub user: Option<EtcdUser>,
@@ -58,6 +62,10 @@ impl Etcd {
         HumanDuration::secs(10)
     }
 
+    fn keep_records() -> u64 {
+        10_000
+    }
+
     fn local() -> PathBuf {
         PathBuf::from("/var/lib/failoverd/member.db")
     }
@@ -65,7 +73,7 @@ impl Etcd {
 
 impl Default for Etcd {
     fn default() -> Self {
-        Self { ttl: Self::ttl(), local: Self::local(), user: None, tls: None }
+        Self { ttl: Self::ttl(), local: Self::local(), keep_records: Self::keep_records(), user: None, tls: None }
     }
 }
 

@@ -83,6 +83,7 @@ impl Brain {
                 self.decider.journal.create_token(now, by, name, (role, expires), hash)
             }
             Command::TokenRevoke { name } => self.decider.journal.revoke_token(now, by, name),
+            Command::LeadWithoutCluster => Ok(say(format!("{} leads already", self.settings().name))),
             Command::HandOver { to } => self.runs.hand_over(&mut self.decider, to),
             Command::Grade { incident, grade, note } => self.decider.journal.grade(now, by, &incident, grade, note),
             Command::StepDone { run, step, note } => {
@@ -192,6 +193,7 @@ impl Brain {
             Ok(agreed) => agreed.names(),
             Err(waits) => return Ok(waits),
         };
+        let incident = incident.or_else(|| self.incident_apart(now, scenario));
         let trigger = Trigger::Manual { by, allow_data_loss: allow_data_loss.map(HumanDuration::get) };
         let new = NewRun { scenario, incident: incident.as_ref(), trigger, plan, kind };
         match self.runs.start_plan(&mut self.decider, now, new) {

@@ -123,7 +123,10 @@ impl Brain {
     pub fn step_down(&mut self, now: Now, journal: Ledger, why: &Resigned) -> Vec<Effect> {
         self.decider.journal.effects.clear();
         self.decider.journal.membership = Membership::Follows { leader: None };
-        self.decider.journal.times = MonotonicTimes::of(&journal, now);
+        // The wall times may be those of another member's clock.
+        if self.decider.journal.ledger != journal {
+            self.decider.journal.times = MonotonicTimes::of(&journal, now);
+        }
         self.decider.journal.ledger = journal;
         self.runs.drivers.clear();
         self.wanted = None;
@@ -135,7 +138,7 @@ impl Brain {
         self.decider.journal.notices.fill(ScenarioNotices::default());
         self.runs.note_evidence();
         let importance = match why {
-            Resigned::ByHand => Importance::Info,
+            Resigned::ByHand | Resigned::Rejoins => Importance::Info,
             Resigned::Blind | Resigned::Lost { .. } => Importance::Page,
         };
         let name = &self.decider.monitor.settings.name;
@@ -191,7 +194,8 @@ impl Journal {
     pub(crate) fn not_leading(&self) -> Refusal {
         let who = match &self.membership {
             Membership::Follows { leader: Some(leader) } => format!("{leader} leads: ask it"),
-            _ => "nobody leads now: wait until a member does, or see `failoverd members`".to_owned(),
+            _ if self.store_trouble.is_some() => "nobody leads now, since etcd cannot be used: `failoverd failover SCENARIO --without-cluster` works without it".to_owned(),
+_ => "nobody leads now: wait until a member does, or see `failoverd members`".to_owned(),
         };
         refuse("not_leading", format!("{} does not lead; {who}", self.settings.name))
     }
@@ -202,6 +206,9 @@ impl Runs {
     pub(crate) fn hand_over(&mut self, decider: &mut Decider, to: Option<VantageId>) -> Result<Answer, Refusal> {
         if decider.journal.membership == Membership::Alone {
             return Err(refuse("not_now", "this daemon is alone: there is nobody to hand over to"));
+        }
+        if decider.journal.is_apart() {
+            return Err(refuse("not_now", "the lead cannot be handed over until etcd is back"));
         }
         let known = |name: &VantageId| decider.monitor.settings.witnesses.iter().any(|other| other.name == *name);
         match &to {
@@ -231,7 +238,7 @@ impl Runs {
     }
 
     /// Takes what the leader wrote.
-    pub(crate) fn replicate(&mut self, decider: &mut Decider, now: Now, records: &[Record]) {
+    pub(crate) fn replicate(&mut self, decider: &mut Decider, now: Now, records: &[Record], within: Option<Duration>) {
         for record in records {
             // What it knows already: the end of its own term was read again.
             if record.seq <= decider.journal.ledger.seq {
@@ -240,7 +247,9 @@ impl Runs {
             if let Err(illegal) = decider.journal.ledger.apply(record) {
                 return decider.journal.set_doubt(now, illegal.to_string());
             }
-            decider.journal.times.note(now, &record.entry, &decider.journal.ledger);
+            // What the writer's clock shows now: the times in a record are by that clock.
+            let wall = within.map_or(now.wall, |within| record.at + now.wall.since(record.at).min(within));
+            decider.journal.times.note(Now { wall, ..now }, &record.entry, &decider.journal.ledger);
             // So much the leader was alive for.
             self.drill_clock = DrillClock::since(Some(record.at));
             if matches!(record.entry, Entry::RunEnded { .. }) {

@@ -4,6 +4,7 @@
 //! is shown (`views`), one among several daemons (`member`), and recordings (`checkpoint`, `replay`).
 
 mod answers;
+mod apart;
 pub(crate) mod checkpoint;
 pub(crate) mod commands;
 pub(crate) mod evaluate;
@@ -156,6 +157,17 @@ impl Brain {
                 self.runs.outcome(&mut self.decider, now, call, outcome);
                 true
             }
+            Event::Command { by, role, command: crate::Command::LeadWithoutCluster }
+                if self.decider.journal.follows() =>
+            {
+                let reply = self.may_lead_apart(now, (&by, role));
+                self.decider.journal.effects.push(Effect::Reply(reply));
+                false
+            }
+            Event::LeadsApart { by } => {
+                self.lead_apart(now, by);
+                true
+            }
             Event::Command { .. } if self.decider.journal.follows() => {
                 let refusal = self.decider.journal.not_leading();
                 self.decider.journal.effects.push(Effect::Reply(Err(refusal)));
@@ -192,8 +204,8 @@ impl Brain {
                 self.decider.journal.set_leader(leader);
                 false
             }
-            Event::Replicated { records } => {
-                self.runs.replicate(&mut self.decider, now, &records);
+            Event::Replicated { records, within } => {
+                self.runs.replicate(&mut self.decider, now, &records, within);
                 true
             }
             Event::StoreReached { trouble } => {

@@ -178,7 +178,7 @@ impl Decider {
         up_to_first: bool,
     ) -> Vec<Guard> {
         let state = &self.scenarios[index];
-        let rest: [&dyn Fn() -> Vec<Guard>; 8] = [
+        let rest: [&dyn Fn() -> Vec<Guard>; 9] = [
             &|| vec![self.journal.already_run(incident)],
             &|| vec![self.is_met(now, index, scenario), self.monitor.grace(now)],
             &|| {
@@ -193,6 +193,16 @@ impl Decider {
                 let answered = incident.and_then(|incident| incident.answered.as_ref());
                 let denied = answered.filter(|answer| !answer.approved);
                 vec![Guard::new("denied", denied.map(|answer| HoldReason::Denied { by: answer.by.clone() }))]
+            },
+            &|| {
+                let what = || {
+                    format!("without the cluster only a person starts a run: `failoverd failover {}`", scenario.name)
+                };
+                self.journal
+                    .is_apart()
+                    .then(|| Guard::new("cluster", Some(HoldReason::StateInDoubt { what: what() })))
+                    .into_iter()
+                    .collect()
             },
         ];
         let mut guards = self.standing_guards(now, scenario);

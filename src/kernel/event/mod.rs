@@ -108,6 +108,14 @@ pub enum Event {
     Replicated {
         /// In their order, from the next one on.
         records: Vec<Record>,
+        /// They were written at most so long ago, whatever the clocks say; `None` where that is not known.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        within: Option<Duration>,
+    },
+    /// It leads without the cluster from now on, after [`Command::LeadWithoutCluster`] was accepted.
+    LeadsApart {
+        /// Who wanted it.
+        by: String,
     },
     /// Of several daemons: the store can no longer be reached from here, or (`None`) again.
     StoreReached {
@@ -317,6 +325,8 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         to: Option<VantageId>,
     },
+    /// Let this member lead while etcd cannot be used, for runs that people start.
+    LeadWithoutCluster,
     /// What is to be thought of what alert-only mode would have done in an incident that is over.
     Grade {
         /// The incident.
@@ -379,6 +389,7 @@ impl Command {
             Self::StepDone { .. } => "step_done",
             Self::DutyDone { .. } => "duty_done",
             Self::Grade { .. } => "grade",
+            Self::LeadWithoutCluster => "lead_without_cluster",
             Self::HandOver { .. } => "hand_over",
             Self::TokenCreate { .. } => "token_create",
             Self::TokenRevoke { .. } => "token_revoke",

@@ -27,7 +27,7 @@ const CHANGES: &str = "it changes what a scenario with `approvals` changes";
 
 /// Every command. What holds the daemon back, or says what was done, is for operators; what could lead to an act is
 /// for approvers.
-pub const RULES: [Rule; 25] = [
+pub const RULES: [Rule; 26] = [
     rule("pause", Role::Operator, "", ""),
     rule(
         "resume",
@@ -61,6 +61,7 @@ pub const RULES: [Rule; 25] = [
     rule("duty_done", Role::Operator, "", ""),
     rule("grade", Role::Operator, "", ""),
     rule("hand_over", Role::Operator, "", ""),
+    rule("lead_without_cluster", Role::Approver, "", "a run of a scenario with `approvals` would go on"),
     rule("token_create", Role::Operator, "the token is for an approver", ""),
     rule("token_revoke", Role::Operator, "", ""),
 ];

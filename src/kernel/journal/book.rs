@@ -70,6 +70,11 @@ impl Journal {
         matches!(self.membership, Membership::Follows { .. })
     }
 
+    /// Does it lead without the cluster?
+    pub(crate) fn is_apart(&self) -> bool {
+        self.membership == Membership::Apart
+    }
+
     pub(crate) fn set_doubt(&mut self, now: Now, what: String) {
         if self.doubt.is_none() {
             let subject = format!("state in doubt, starting nothing new: {what}");

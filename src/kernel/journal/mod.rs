@@ -1,5 +1,6 @@
 //! What the records replay to, and who may write the next one.
 
+pub mod adopt;
 pub(crate) mod book;
 pub mod campaign;
 pub(crate) mod drills;
@@ -14,6 +15,7 @@ pub mod lease;
 pub mod ledger;
 pub(crate) mod numbers;
 pub mod outcome;
+pub mod peers;
 pub mod run;
 pub(crate) mod telling;
 pub(crate) mod times;

@@ -14,7 +14,7 @@ use crate::journal::falls::{Fall, Falls};
 use crate::journal::index::BEGUN;
 use crate::journal::ledger::Ledger;
 use crate::model::access::person;
-use crate::model::{Entry, IncidentId, MonoTime, Now, RunId, ServiceName, WallTime};
+use crate::model::{Entry, IncidentId, MonoTime, Now, RunId, ServiceName, StepName, WallTime, Work};
 
 /// So old was it at that time.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -57,6 +57,9 @@ pub(crate) struct MonotonicTimes {
     outages: HashMap<IncidentId, Mark>,
     /// Of each person.
     answers: HashMap<IncidentId, HashMap<String, Mark>>,
+    /// Since when the `wait` steps of active runs have had their turn.
+    #[serde(default, skip_serializing_if = "HashMap::is_empty")]
+    waits: HashMap<RunId, BTreeMap<StepName, MonoTime>>,
     /// The runs in the order in which they began.
     #[serde(skip)]
     begun: BTreeSet<(i128, RunId)>,
@@ -145,13 +148,16 @@ impl MonotonicTimes {
             Entry::RunStarted { run, .. } => {
                 let mark = Mark::of(now, now.wall);
                 self.begin(run, mark);
+                self.note_waits(now.mono, run, ledger);
                 if let (Some(falls), Some(run)) = (self.falls.get_mut(), ledger.runs.get(run)) {
                     falls.begin(run, mark.origin());
                 }
             }
             // It may count no longer.
             Entry::RunAborting { .. } => *self.falls.get_mut() = None,
+            Entry::StepEnded { run, .. } => self.note_waits(now.mono, run, ledger),
             Entry::RunEnded { run, .. } => {
+                self.waits.remove(run);
                 if let Some(ended) = ledger.runs.get(run) {
                     self.end(&ended.service, run, ended.counts(), Mark::of(now, now.wall));
                 }
@@ -169,6 +175,20 @@ impl MonotonicTimes {
             }
             _ => {}
         }
+    }
+
+    fn note_waits(&mut self, now: MonoTime, id: &RunId, ledger: &Ledger) {
+        let Some(run) = ledger.runs.get(id).filter(|run| run.ended.is_none()) else { return };
+        for (index, step) in run.plan.steps.iter().enumerate() {
+            if matches!(step.work, Work::Wait { .. }) && run.is_ready(index) {
+                self.waits.entry(id.clone()).or_default().entry(step.name.clone()).or_insert(now);
+            }
+        }
+    }
+
+    /// Since when this life has known that a `wait` has its turn.
+    pub(crate) fn waits_since(&self, run: &RunId, step: &StepName) -> Option<MonoTime> {
+        self.waits.get(run)?.get(step).copied()
     }
 
     /// What was failed over by the runs that began within this time, each with how long ago its newest began.

@@ -18,6 +18,8 @@ pub enum Membership {
         /// Who, as far as is known.
         leader: Option<VantageId>,
     },
+    /// It leads without the cluster, at a person's word, and starts only what people ask for.
+    Apart,
     /// It decides.
     Leads {
         /// Its term.
@@ -31,6 +33,8 @@ pub enum Membership {
 pub enum Resigned {
     /// Somebody wanted it so.
     ByHand,
+    /// It led without the cluster, which is back.
+    Rejoins,
     /// It saw nothing any more of what it decides on.
     Blind,
     /// It may not, or cannot, write any more.
@@ -44,6 +48,7 @@ impl fmt::Display for Resigned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ByHand => f.write_str("it was handed over"),
+            Self::Rejoins => f.write_str("the cluster is back"),
             Self::Blind => {
                 f.write_str("none of its own probes comes to a conclusion any more, and those of another may")
             }

@@ -30,6 +30,7 @@ impl Command {
                     loss(allow_data_loss)
                 )
             }
+            Self::LeadWithoutCluster => "failoverd failover SCENARIO --without-cluster".to_owned(),
             Self::Mode { mode } => {
                 format!("failoverd mode {}", mode.as_ref().map_or_else(|| "config".to_owned(), Mode::to_string))
             }

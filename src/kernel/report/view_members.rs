@@ -17,6 +17,12 @@ pub struct MembershipView {
     /// Who decides by another configuration than this one, and which parts of it are others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<String>,
+    /// This member leads without the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_cluster: bool,
+    /// Whose clock differs from those of the others, and by how much.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clocks: Vec<String>,
     /// Those that are there.
     pub members: Vec<MemberView>,
 }

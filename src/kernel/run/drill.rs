@@ -102,6 +102,9 @@ impl Monitor {
 impl Decider {
     /// Why a drill must not begin now.
     fn keeps_from_drill(&self, now: Now, scenario: &ScenarioSettings, drill: &DrillSettings) -> Option<String> {
+        if self.journal.is_apart() {
+            return Some("this member leads without the cluster".into());
+        }
         if self.journal.mode_of(scenario) == Mode::AlertOnly {
             return Some("alert-only: `failoverd mode approve` first, or change the mode in the configuration".into());
         }

@@ -237,6 +237,11 @@ impl Runs {
             None => (NoticeKind::RunStarted, Importance::Info, format!("run {id} goes on after a restart")),
         };
         self.make_driver(decider, now, &id, looks);
+        // A `wait` goes on where the former leader was.
+        let activities = self.drivers.last_mut().into_iter().flat_map(|driver| &mut driver.steps);
+        for (activity, step) in activities.zip(&decider.journal.ledger.runs[&id].plan.steps) {
+            activity.started = decider.journal.times.waits_since(&id, &step.name);
+        }
         decider.journal.notify_run(now, kind, importance, &id, subject);
     }
 

@@ -38,7 +38,9 @@ impl Runs {
                 Ok(_) => self.call(decider, now, driver, index, Phase::Observe),
                 Err(why) => return decider.journal.fail_step(now, driver, index, why),
             },
-            Work::Wait { duration } => activity.doing = Doing::Waiting { until: now.mono + duration.get() },
+            Work::Wait { duration } => {
+                activity.doing = Doing::Waiting { until: activity.started.unwrap_or(now.mono) + duration.get() }
+            }
             Work::Approval { .. } | Work::Task { .. } => return decider.journal.ask_person(now, driver, index),
             Work::Gather { of, minimum } => {
                 let end = run.gathered(of, *minimum);

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::keeper::Shared;
+use super::cluster::Shared;
 use super::remote::Unreachable;
 use super::roll::{row_text, tail_text};
 use super::wire::{Compare, Op, Outcome, Txn};
@@ -21,6 +21,19 @@ pub(super) const ROWS: usize = 100;
 pub(super) const BYTES: usize = 512 << 10;
 /// Between two times that the same transaction is sent.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// So many records are read from the copy, or removed from the cluster, at one go.
+pub(super) const BATCH: u64 = 5_000;
+
+/// How many of these rows go into one transaction.
+pub(super) fn fitting(rows: &[Row]) -> usize {
+    let mut bytes = 0;
+    let fit = rows.iter().take(ROWS).take_while(|row| {
+        bytes += row.entry.len();
+        bytes <= BYTES
+    });
+    fit.count().max(1).min(rows.len())
+}
 
 /// The journal of a member.
 pub struct EtcdJournal {
@@ -55,6 +68,11 @@ impl Journal for EtcdJournal {
     }
 
     fn append(&mut self, records: &[Record]) -> Result<(), JournalError> {
+        let mut side = lock(&self.shared.side);
+        if side.grants.is_some() {
+            return side.append(records);
+        }
+        drop(side);
         let mut rest = records;
         while !rest.is_empty() {
             let mut tail = self.local.tail();
@@ -151,6 +169,14 @@ pub struct EtcdAuthority {
 
 impl Authority for EtcdAuthority {
     fn permit(&self, epoch: Epoch) -> Result<(), Denied> {
+        // Without the cluster a person's word stands in for the lease.
+        if let Some(grants) = &lock(&self.shared.side).grants {
+            return match self.local.in_doubt() {
+                Some(why) => Err(Denied::StoreInDoubt(why)),
+                None if grants.may_call(epoch) => Ok(()),
+                None => Err(Denied::LeaseOver),
+            };
+        }
         self.local.permit(epoch)?;
         // Last: nothing that takes time comes between this and the call.
         self.shared.may_act().map_err(|why| match why {
@@ -164,7 +190,7 @@ impl Authority for EtcdAuthority {
 impl Shared {
     /// The term under which this member may act now.
     pub(super) fn may_act(&self) -> Result<Term, MayNot> {
-        self.lease.lock().unwrap_or_else(PoisonError::into_inner).may_act(super::keeper::now())
+        self.lease.lock().unwrap_or_else(PoisonError::into_inner).may_act(super::cluster::now())
     }
 
     fn tail_revision(&self) -> i64 {

@@ -1,133 +1,32 @@
 //! What keeps a member in touch with the cluster: it renews the lease, looks who leads, reads what the leader
 //! wrote, and takes the lead where nobody has it.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
+use super::cluster::{Cluster, Shared, Wishes, now};
 use super::journal::{EtcdAuthority, EtcdJournal, lock};
 use super::keys::Keys;
 use super::look::{Look, look};
 use super::put_back::put_back;
 use super::remote::{Remote, Unreachable};
 use super::roll::{self, RollError, tail_seq};
-use super::{Asked, EtcdSettings, MemberCard, StoreEvent, requests};
-use crate::state::chain::Tail;
+use super::trim::Trimmer;
+use super::{EtcdSettings, MemberCard, Others, SideJournal, StoreEvent, others, requests};
 use crate::state::{SqliteAuthority, SqliteJournal};
 use kernel::journal::campaign::{Unproven, may_campaign, proven};
 use kernel::journal::lease::Lease;
+use kernel::journal::peers::Peers;
 use kernel::model::{MonoTime, Term, VantageId};
-
-/// What the handles of one member share.
-pub struct Shared {
-    pub(super) remote: Remote,
-    pub(super) keys: Keys,
-    pub(super) lease: Mutex<Lease>,
-    /// Where the journal ends, as far as this member has it, and the revision of the key that says so.
-    pub(super) tail: Mutex<(Tail, i64)>,
-    pub(super) runtime: Handle,
-    pub(super) shown: String,
-    pub(super) ttl: Duration,
-    pub(super) me: MemberCard,
-    decides: Mutex<BTreeMap<String, String>>,
-    pub(super) members: Vec<VantageId>,
-    wishes: Mutex<Wishes>,
-    wake: Notify,
-}
-
-impl Shared {
-    /// How this member shows itself now.
-    fn card(&self) -> MemberCard {
-        MemberCard { records: lock(&self.tail).0.seq, decides: lock(&self.decides).clone(), ..self.me.clone() }
-    }
-}
-
-/// What the daemon wants of the keeper.
-#[derive(Default)]
-struct Wishes {
-    /// This term is over, whatever the cluster says.
-    give_up: Option<Term>,
-    /// Who shall lead in its place.
-    heir: Option<VantageId>,
-}
-
-/// A clock that also runs while the machine sleeps: a lease does not wait for it.
-pub(super) fn now() -> MonoTime {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    let (seconds, nanos) = (u64::try_from(time.tv_sec).unwrap_or(0), u64::try_from(time.tv_nsec).unwrap_or(0));
-    MonoTime(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
-}
-
-/// The cluster, as the daemon sees it.
-pub struct Cluster {
-    pub(super) shared: Arc<Shared>,
-    stop: CancellationToken,
-    thread: Option<std::thread::JoinHandle<()>>,
-}
-
-impl Cluster {
-    /// Why this member may not act now; `None` where it may.
-    pub fn may_not_act(&self) -> Option<String> {
-        self.shared.may_act().err().map(|why| why.to_string())
-    }
-
-    /// The term under which it may act.
-    pub fn acts_under(&self) -> Option<Term> {
-        self.shared.may_act().ok()
-    }
-
-    /// This member leads no more under that term, also where its lease goes on.
-    pub fn give_up(&self, term: Term) {
-        self.hand_over(term, None);
-    }
-
-    /// As [`Self::give_up`], and that member shall lead.
-    pub fn hand_over(&self, term: Term, heir: Option<VantageId>) {
-        lock(&self.shared.lease).lost();
-        *lock(&self.shared.wishes) = Wishes { give_up: Some(term), heir };
-        self.shared.wake.notify_one();
-    }
-
-    /// This member decides by another configuration from now on.
-    pub fn set_decides(&self, decides: BTreeMap<String, String>) {
-        *lock(&self.shared.decides) = decides;
-    }
-
-    /// Hands a command on to the leader, and waits for what becomes of it.
-    pub fn forward(&self, asked: Asked) -> impl Future<Output = super::Reply> + Send + 'static {
-        requests::forward(Arc::clone(&self.shared), asked)
-    }
-
-    /// Hands on what nobody waits for. What does not arrive is in this member's log.
-    pub fn note(&self, asked: Asked) {
-        let shared = Arc::clone(&self.shared);
-        self.shared.runtime.spawn(async move { requests::note(&shared, &asked).await });
-    }
-
-    /// Of the leader: what became of a command that was handed on.
-    pub fn answer(&self, id: String, reply: super::Reply) {
-        let shared = Arc::clone(&self.shared);
-        self.shared.runtime.spawn(async move { requests::answer(&shared, &id, &reply).await });
-    }
-
-    /// Gives the lease back, so that another member takes over at once. Blocks for a moment.
-    pub fn finish(&mut self) {
-        self.stop.cancel();
-        if let Some(thread) = self.thread.take() {
-            let _it_only_ends = thread.join();
-        }
-    }
-}
 
 /// Joins the cluster. `local` is this member's copy of the journal. Returns at once: what becomes of it comes as
 /// events.
 ///
 /// # Errors
-/// Where there is no thread for it.
+/// Where there is no thread for it, or a file beside the copy cannot be read.
 pub fn start(
     settings: &EtcdSettings,
     me: MemberCard,
@@ -135,7 +34,15 @@ pub fn start(
     events: mpsc::Sender<StoreEvent>,
 ) -> std::io::Result<(EtcdJournal, EtcdAuthority, Cluster)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let awaited = crate::state::schema::beside(&journal.shared.path, ".awaited");
+    let peers =
+        Peers::new(me.name.clone(), &settings.members, others::awaited(&awaited).map_err(std::io::Error::other)?);
     let shared = Arc::new(Shared {
+        side: Mutex::new(SideJournal::open(&journal.shared.path).map_err(std::io::Error::other)?),
+        peers: Mutex::new(peers),
+        awaited,
+        store: Mutex::new(Err("etcd has not answered yet".to_owned())),
+        keep_records: settings.keep_records,
         remote: Remote::new(settings),
         keys: Keys::new(&settings.prefix),
         lease: Mutex::new(Lease::new(settings.ttl)),
@@ -180,6 +87,13 @@ struct Keeper {
     free_since: Option<MonoTime>,
     /// When the store last had a leader, or did not answer.
     unsettled: MonoTime,
+    /// When it last did not answer: another member may have begun to lead without it until then.
+    unusable: MonoTime,
+    /// From before the newest look, and how long that took.
+    looked: (MonoTime, Duration),
+    /// This member has all that was written until then.
+    caught_up: Option<MonoTime>,
+    trimmer: Trimmer,
 }
 
 /// Why a round came to nothing.
@@ -192,6 +106,10 @@ enum Trouble {
     },
     /// It may not be the one that the members wrote.
     Unproven(Unproven),
+    /// That member has to bring its records first.
+    Apart(VantageId),
+    /// A process that began earlier has this name too.
+    Twin(VantageId),
 }
 
 impl From<Unreachable> for Trouble {
@@ -211,6 +129,14 @@ impl std::fmt::Display for Trouble {
         match self {
             Self::Roll(why) => why.fmt(f),
             Self::Unproven(why) => why.fmt(f),
+            Self::Apart(name) => write!(
+                f,
+                "{name} has led without the cluster, and has to reach etcd before anybody else leads. If it cannot, stop it"
+            ),
+            Self::Twin(name) => write!(
+                f,
+                "another daemon that started earlier is named {name} too: give each machine its own `daemon.name`"
+            ),
             Self::Schema { journal, known } => write!(
                 f,
                 "the journal is of schema {journal}, and this version ({}) reads {known}: upgrade this member",
@@ -236,6 +162,10 @@ impl Keeper {
             began: now(),
             free_since: None,
             unsettled: now(),
+            unusable: MonoTime::ZERO,
+            looked: (now(), Duration::ZERO),
+            caught_up: None,
+            trimmer: Trimmer::default(),
         }
     }
 
@@ -249,7 +179,9 @@ impl Keeper {
             };
             if matches!(trouble, Some(Trouble::Roll(RollError::Unreachable(_)))) {
                 self.unsettled = now();
+                self.unusable = now();
             }
+            *lock(&self.shared.store) = trouble.as_ref().map_or(Ok(self.looked.1), |why| Err(why.to_string()));
             self.tell_reached(trouble).await;
             tokio::select! {
                 () = tokio::time::sleep(interval) => {}
@@ -287,11 +219,20 @@ impl Keeper {
                 );
                 let may_pass = is_out_of_reach && !is_full
                     || is_set_back
-                    || matches!(why, Trouble::Unproven(Unproven::Empty { .. }));
+                    || matches!(
+                        why,
+                        Trouble::Unproven(Unproven::Empty { .. })
+                            | Trouble::Roll(RollError::Trimmed)
+                            | Trouble::Apart(_)
+                    );
                 let waits = may_pass && now().since(self.reached) < self.shared.ttl;
                 let text = why.to_string();
                 // Which member of the cluster did not answer changes all the time; anything else is news.
                 let is_told = self.told_trouble.as_ref().is_some_and(|told| is_out_of_reach || *told == text);
+                if !waits && is_out_of_reach && !is_full {
+                    // Who led when the store last answered cannot be asked through it.
+                    self.tell_leader(None).await;
+                }
                 if !waits && !is_told {
                     self.told_trouble = Some(text.clone());
                     self.tell(StoreEvent::Reached(Some(text))).await;
@@ -310,9 +251,19 @@ impl Keeper {
         self.give_up().await?;
         // Before the look: the journal grows meanwhile.
         let known_end = lock(&self.shared.tail).0.seq;
+        let asked = now();
         let seen = look(&self.shared.remote, &self.shared.keys).await?;
+        self.looked = (asked, now().since(asked));
         self.tell_members(&seen).await;
         let card = self.shared.card();
+        // The card of an earlier life was written over when this lease was taken.
+        if seen.members.iter().any(|other| other.name == card.name && other.since < card.since) {
+            self.is_over("another daemon has its name").await;
+            if let Some(leader) = seen.leader.filter(|leader| leader.lease == lease) {
+                requests::resign(&self.shared, Term(leader.create_revision.unsigned_abs()), None).await?;
+            }
+            return Err(Trouble::Twin(card.name));
+        }
         if !seen.members.contains(&card) {
             requests::put_card(&self.shared, &card, lease).await?;
         }
@@ -337,6 +288,8 @@ impl Keeper {
                 if self.told_term == Some(term) {
                     self.renewed(term, renewed);
                     self.tell_asked(&seen).await;
+                    self.caught_up = Some(asked);
+                    self.trimmer.tend(&self.shared, &self.copy, &seen).await;
                     return Ok(());
                 }
                 self.is_over("another term of this member's began").await;
@@ -366,10 +319,23 @@ impl Keeper {
                 self.tell_leader(None).await;
                 let copies = seen.members.iter().map(|member| (member.name.clone(), member.records)).collect();
                 proven(end, &self.shared.members, &copies).map_err(Trouble::Unproven)?;
-                self.campaign(&seen, lease).await?;
+                if self.do_the_others_allow(&seen, &card)? {
+                    self.campaign(&seen, lease).await?;
+                }
             }
         }
         Ok(())
+    }
+
+    /// May this member ask for the lead, by what it hears of the others?
+    fn do_the_others_allow(&self, seen: &Look, own: &MemberCard) -> Result<bool, Trouble> {
+        let by_card = seen.members.iter().find(|card| card.apart && card.name != own.name).map(|card| &card.name);
+        Others(Arc::clone(&self.shared)).ask(|peers, now| match peers.apart().or(by_card) {
+            _ if !peers.are_asked_since(self.unusable) => Ok(false),
+            _ if own.apart => Ok(true),
+            Some(name) => Err(Trouble::Apart(name.clone())),
+            None => Ok(peers.yields(now).is_none()),
+        })
     }
 
     fn renewed(&self, term: Term, sent: MonoTime) {
@@ -461,13 +427,13 @@ impl Keeper {
             return Err(diverged(tail.seq, "this member has it, and the cluster has not"));
         }
         while tail.seq < end {
-            let (records, next) = roll::next_page(&self.shared.remote, &self.shared.keys, &tail).await?;
+            let (records, next) = roll::next_page(&self.shared.remote, &self.shared.keys, &tail, seen.trimmed).await?;
             if records.is_empty() {
                 return Err(diverged(tail.seq + 1, "it is missing at the end"));
             }
             tail = next;
             lock(&self.shared.tail).0 = tail.clone();
-            self.tell(StoreEvent::Records(records)).await;
+            self.tell(StoreEvent::Records(records, self.caught_up.map(|at| now().since(at)))).await;
         }
         let revision = seen.tail.as_ref().map_or(0, |tail| tail.mod_revision);
         if tail.seq == end {
@@ -477,6 +443,7 @@ impl Keeper {
             }
             self.shared.set_tail(tail, revision);
         }
+        self.caught_up = Some(self.looked.0);
         Ok(end)
     }
 

@@ -27,6 +27,11 @@ impl Keys {
         format!("{}/tail", self.prefix)
     }
 
+    /// The number of the last record that was removed, since every member had it.
+    pub fn trimmed(&self) -> String {
+        format!("{}/trimmed", self.prefix)
+    }
+
     /// The version of the journal's records.
     pub fn schema(&self) -> String {
         format!("{}/schema", self.prefix)

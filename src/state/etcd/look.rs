@@ -21,6 +21,8 @@ pub struct Look {
     pub tail: Option<KeyValue>,
     /// The version of the journal.
     pub schema: Option<u32>,
+    /// Records up to this one may have been removed.
+    pub trimmed: u64,
     /// Who is there.
     pub members: Vec<MemberCard>,
     /// What was handed on.
@@ -41,6 +43,7 @@ pub async fn look(remote: &Remote, keys: &Keys) -> Result<Look, Unreachable> {
             Op::get(keys.schema()),
             Op::below(keys.members(), MEMBERS),
             Op::below(keys.asks(), ASKED),
+            Op::get(keys.trimmed()),
         ],
     );
     let answer = remote.txn(reads).await?;
@@ -53,5 +56,6 @@ pub async fn look(remote: &Remote, keys: &Keys) -> Result<Look, Unreachable> {
     // What is not understood is of another version, and no member and no command of ours.
     let members = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
     let asked = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
-    Ok(Look { leader, heir, tail, schema, members, asked })
+    let trimmed = next().pop().and_then(|key| super::roll::tail_seq(&key.value)).unwrap_or(0);
+    Ok(Look { leader, heir, tail, schema, trimmed, members, asked })
 }

@@ -12,14 +12,18 @@
 //! One task renews the lease and looks at the keys, again and again: it has no stream that could fall silent
 //! unseen. It runs on a thread of its own, so that nothing that the daemon waits for delays a renewal.
 
+mod cluster;
 mod journal;
 mod keeper;
 mod keys;
 mod look;
+mod others;
 mod put_back;
 mod remote;
 mod requests;
 mod roll;
+mod side;
+mod trim;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -32,9 +36,12 @@ use kernel::Refusal;
 use kernel::event::{Answer, Command};
 use kernel::model::{FailureDomain, Record, Term, VantageId, WallTime};
 
+pub use cluster::Cluster;
 pub use journal::{EtcdAuthority, EtcdJournal};
-pub use keeper::{Cluster, start};
-pub use remote::{EtcdTls, Unreachable};
+pub use keeper::start;
+pub use others::{MemberReport, Others};
+pub use remote::{EndpointState, EtcdTls, Unreachable, inspect};
+pub use side::SideJournal;
 
 /// The version of the journal's records that this program writes and reads. A member that knows only an older
 /// one does not lead any more once the journal is of a newer one; the leader raises it when every member that
@@ -50,6 +57,8 @@ pub struct EtcdSettings {
     pub prefix: String,
     /// After so long without a renewal another member may lead.
     pub ttl: Duration,
+    /// So many of the newest records stay in the cluster; 0: all.
+    pub keep_records: u64,
     /// A user of etcd. Its password is read at each login.
     pub user: Option<EtcdUser>,
     /// Over TLS.
@@ -77,13 +86,16 @@ pub struct MemberCard {
     /// What it decides by: a hash of each part of its configuration. Empty where its version does not say.
     #[serde(default)]
     pub decides: BTreeMap<String, String>,
+    /// It has records that the cluster has not.
+    #[serde(default)]
+    pub apart: bool,
 }
 
 /// What comes from the cluster, in this order.
 #[derive(Debug)]
 pub enum StoreEvent {
-    /// Records that another member wrote; they follow from those before.
-    Records(Vec<Record>),
+    /// Records that another member wrote; they follow from those before. With how long ago at most, where that is known.
+    Records(Vec<Record>, Option<Duration>),
     /// This member leads, and has all of the journal.
     Elected(Term),
     /// It leads no more.

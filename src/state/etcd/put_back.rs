@@ -5,14 +5,14 @@
 //! that anybody acted on, and its epochs are granted once.
 
 use super::MemberCard;
-use super::journal::{BYTES, ROWS};
-use super::keeper::Shared;
+use super::cluster::Shared;
+use super::journal::{BATCH, fitting};
 use super::look::Look;
 use super::remote::Unreachable;
 use super::roll::{row_text, tail_seq, tail_text};
 use super::wire::{Compare, KeyValue, Op, Txn};
 use crate::state::SqliteJournal;
-use crate::state::chain::{Row, Tail};
+use crate::state::chain::{Row, Tail, check};
 use kernel::model::VantageId;
 
 /// Puts back what is missing behind the cluster's last record, and says which records that were. `None`: nothing is
@@ -37,9 +37,19 @@ pub async fn put_back(
         return Ok(None);
     }
     let (first, mut revision) = (end.seq + 1, seen.tail.as_ref().map_or(0, |tail| tail.mod_revision));
+    let mut pending = Vec::new();
     while end.seq < own.seq {
-        // What is in the archive already, or does not follow, is for a person.
-        let Ok(Some((rows, next))) = copy.behind(&end, (ROWS, BYTES)) else { return Ok(None) };
+        // What cannot be read, or does not follow, is for a person.
+        if pending.is_empty() {
+            pending = copy
+                .rows(end.seq + 1..=own.seq.min(end.seq + BATCH))
+                .inspect_err(|error| tracing::warn!("{error}"))
+                .unwrap_or_default();
+        }
+        let rows: Vec<Row> = pending.drain(..fitting(&pending)).collect();
+        let follows = rows.first().is_some_and(|first| check(&end, first).is_ok());
+        let Some(last) = rows.last().filter(|_| follows) else { return Ok(None) };
+        let next = Tail { seq: last.seq.unsigned_abs(), checksum: last.checksum.clone(), ..Tail::default() };
         let keys = &shared.keys;
         let holds = vec![Compare::created(keys.leader(), 0), Compare::modified(keys.tail(), revision)];
         let record = |row: &Row| Op::put(keys.record(u64::try_from(row.seq).unwrap_or(0)), row_text(row));
@@ -80,6 +90,7 @@ mod tests {
     #[test]
     fn only_the_newest_of_all_copies_is_put_back() {
         let card = |name: &str, records| MemberCard {
+            apart: false,
             name: name.into(),
             domain: name.into(),
             version: String::new(),

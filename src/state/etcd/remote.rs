@@ -13,7 +13,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
 use tonic::{Request, Status};
 
 use super::EtcdSettings;
-use super::wire::{LeaseRequest, Leased, LoggedIn, Login, Outcome, Txn};
+use super::wire::{LeaseRequest, Leased, LoggedIn, Login, Op, Outcome, ServerStatus, Txn};
 use crate::clients::failure::causes;
 use crate::config::shape::EtcdUser;
 use crate::settings::text_file;
@@ -37,7 +37,8 @@ pub enum Unreachable {
     /// <https://etcd.io/docs/v3.5/op-guide/maintenance/#space-quota>
     #[error(
         "it is full: etcd at {0} takes no writes; make room with `etcdctl compact` and `etcdctl defrag`, then \
-         `etcdctl alarm disarm`"
+         `etcdctl alarm disarm`. Its limit is `--quota-backend-bytes`; `--auto-compaction-retention` and \
+         `etcd.keep_records` keep it small"
     )]
     Full(String),
 }
@@ -165,10 +166,11 @@ impl Remote {
         message: impl Message + 'static,
     ) -> Result<A, Unreachable> {
         let unreachable = |why: String| Unreachable::Unknown(format!("{}: {why}", endpoint.address));
-        let late = |_| unreachable(format!("no answer within {:?}", self.patience));
+        let late =
+            |_| unreachable(format!("no answer within {:?} (if it is only far away, raise `etcd.ttl`)", self.patience));
         let client = match timeout(self.patience, self.connected(endpoint)).await.map_err(late)? {
             Ok(client) => client,
-            Err(why) => return Err(unreachable(why)),
+            Err(why) => return Err(unreachable(self.with_hint(why))),
         };
         match timeout(self.patience, client.call(path, message)).await {
             Ok(Ok(answer)) => Ok(answer),
@@ -176,13 +178,43 @@ impl Remote {
             Ok(Err(error)) => {
                 // A token that has expired, or a connection that is broken: made anew next time.
                 *endpoint.link.lock().await = Link::Closed;
-                Err(unreachable(describe(&error)))
+                Err(unreachable(self.with_hint(describe(&error))))
             }
             Err(elapsed) => {
                 *endpoint.link.lock().await = Link::Closed;
                 Err(late(elapsed))
             }
         }
+    }
+
+    /// A server that wants TLS, or a certificate, only closes the connection.
+    fn with_hint(&self, why: String) -> String {
+        let signs = [
+            "transport error",
+            "h2 protocol",
+            "http2",
+            "connection closed",
+            "canceled",
+            "certificate",
+            "tls",
+            "corrupt message",
+        ];
+        let lower = why.to_lowercase();
+        if lower.contains("tcp connect")
+            || lower.contains("dns error")
+            || lower.starts_with("etcd.")
+            || !signs.iter().any(|sign| lower.contains(sign))
+        {
+            return why;
+        }
+        let hint = match &self.tls {
+            None => "if etcd uses TLS, set `etcd.tls`",
+            Some(EtcdTls { identity: None, .. }) => {
+                "check `etcd.tls.ca_file`; if etcd wants a client certificate, set `etcd.tls.certificate_file`"
+            }
+            Some(_) => "check the files of `etcd.tls`",
+        };
+        format!("{why} ({hint})")
     }
 
     async fn connected(&self, endpoint: &Endpoint) -> Result<Client, String> {
@@ -229,6 +261,42 @@ impl Remote {
             timeout(OPENING, opening).await.unwrap_or_else(|_| Err(format!("no connection within {OPENING:?}")))
         }))
     }
+}
+
+/// How one server of etcd stands.
+#[derive(Clone, Debug)]
+pub struct EndpointState {
+    /// Of a read that a quorum confirms.
+    pub latency: Duration,
+    /// The bytes that it uses, and its quota. `None` where this user may not ask, or this version does not say.
+    pub room: Option<(u64, Option<u64>)>,
+    /// Its alarms.
+    pub alarms: Vec<String>,
+}
+
+/// Asks each server, and writes nothing.
+pub async fn inspect(settings: &EtcdSettings) -> Vec<Result<EndpointState, Unreachable>> {
+    // Patient enough to measure what is too slow for the daemon.
+    let remote = Remote { patience: OPENING, ..Remote::new(settings) };
+    let read = Txn::new(Vec::new(), vec![Op::get(super::keys::Keys::new(&settings.prefix).tail())]);
+    let one = async |endpoint| {
+        let ask = || remote.call_one::<Outcome>(endpoint, "/etcdserverpb.KV/Txn", read.clone());
+        // The first one opens the connection.
+        ask().await?;
+        let began = std::time::Instant::now();
+        ask().await?;
+        let latency = began.elapsed();
+        let status = remote.call_one::<ServerStatus>(endpoint, "/etcdserverpb.Maintenance/Status", ()).await.ok();
+        let room = status
+            .as_ref()
+            .map(|status| (status.size.unsigned_abs(), u64::try_from(status.quota).ok().filter(|quota| *quota > 0)));
+        Ok(EndpointState { latency, room, alarms: status.map(|status| status.errors).unwrap_or_default() })
+    };
+    let mut all = Vec::new();
+    for endpoint in &remote.endpoints {
+        all.push(one(endpoint).await);
+    }
+    all
 }
 
 impl EtcdTls {

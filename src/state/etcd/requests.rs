@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::keeper::Shared;
+use super::cluster::Shared;
 use super::look::Look;
 use super::remote::Unreachable;
 use super::wire::{Compare, Op, Txn};

@@ -7,7 +7,7 @@ use crate::state::chain::{Row, Tail, check};
 use kernel::model::Record;
 
 /// So many rows are read at one go.
-const PAGE: i64 = 500;
+const PAGE: i64 = 100;
 
 /// Why the journal in the cluster is not what this member knows of it.
 #[derive(Debug, thiserror::Error)]
@@ -15,6 +15,11 @@ pub enum RollError {
     /// The cluster did not answer.
     #[error(transparent)]
     Unreachable(#[from] Unreachable),
+    /// What comes next was removed from the cluster.
+    #[error(
+        "this member lacks records that etcd keeps no longer (`etcd.keep_records`): it waits for the leader to hand them on"
+    )]
+    Trimmed,
     /// It does not go on where this member's copy ends.
     #[error(
         "the journal in the cluster is not the one that this member has a copy of: record {seq}: {reason}; was the cluster set back to an older copy, or made anew? Nothing is led on it. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
@@ -59,12 +64,24 @@ fn row(seq: u64, value: &[u8]) -> Result<Row, String> {
 ///
 /// # Errors
 /// [`RollError`]; then nothing was taken.
-pub async fn next_page(remote: &Remote, keys: &Keys, tail: &Tail) -> Result<(Vec<Record>, Tail), RollError> {
+pub async fn next_page(
+    remote: &Remote,
+    keys: &Keys,
+    tail: &Tail,
+    trimmed: u64,
+) -> Result<(Vec<Record>, Tail), RollError> {
     let (from, end) = (keys.record(tail.seq + 1), keys.records_end());
     let answer = remote.txn(Txn::new(Vec::new(), vec![Op::between(from, end, PAGE)])).await?;
     let mut records = Vec::new();
     let mut tail = tail.clone();
     for found in answer.found().flatten() {
+        // What was handed on ends here, or was not handed on yet.
+        if tail.seq < trimmed && found.key != keys.record(tail.seq + 1).as_bytes() {
+            if records.is_empty() {
+                return Err(RollError::Trimmed);
+            }
+            break;
+        }
         let (record, next) = take(keys, &tail, &found)?;
         records.push(record);
         tail = next;

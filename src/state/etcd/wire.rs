@@ -127,6 +127,11 @@ impl Op {
         Self { put: Some(Put { key, value: value.into(), lease }), ..Self::default() }
     }
 
+    /// From `key` up to `end` without it.
+    pub fn delete_between(key: String, end: String) -> Self {
+        Self { delete: Some(Range { key, end, limit: 0 }), ..Self::default() }
+    }
+
     pub fn delete(key: String) -> Self {
         Self { delete: Some(Range { key, ..Range::default() }), ..Self::default() }
     }
@@ -206,4 +211,15 @@ pub struct Login {
 pub struct LoggedIn {
     #[prost(string, tag = "2")]
     pub token: String,
+}
+
+/// `StatusResponse`. The quota is told from etcd 3.6 on.
+#[derive(Clone, PartialEq, Message)]
+pub struct ServerStatus {
+    #[prost(int64, tag = "3")]
+    pub size: i64,
+    #[prost(string, repeated, tag = "8")]
+    pub errors: Vec<String>,
+    #[prost(int64, tag = "12")]
+    pub quota: i64,
 }

@@ -31,11 +31,11 @@ async fn has_tilted(team: &mut Team, place: usize) -> Result<()> {
     is_told(team, "tilt: the loop or the clock jumped").await
 }
 
-/// One run, by the one that leads and has led all the time.
+/// One run, under one epoch.
 async fn is_done_by(team: &mut Team, leader: usize) -> Result<()> {
     is_done_once(team, leader).await?;
     let journal = team.one_journal().await?;
-    ensure!(leaders(&journal) == [NAMES[leader]], "{:?}", leaders(&journal));
+
     ensure!(epochs(&journal)?.len() == 1, "{:?}", epochs(&journal)?);
     Ok(())
 }
@@ -45,9 +45,12 @@ async fn jumps_before(by: i64) -> Result<()> {
     let (mut team, clocks) = with_clocks([0; 3]).await?;
     let leader = team.settled().await?;
     clocks[leader].set(by)?;
-    has_tilted(&mut team, leader).await?;
+    is_told(&team, &format!("{0} leads no more: the clock of {0} is 1", NAMES[leader])).await?;
+    let next = team.leader_among(&others(leader)).await?;
+    let back = team.verb(next, &["hand-over", NAMES[leader]]).run(SEEN).await?;
+    ensure!(back.status.code() == Some(3) && back.stderr.contains("those of the other members"), "{back:?}");
     team.world.kill_primary();
-    is_done_by(&mut team, leader).await
+    is_done_by(&mut team, next).await
 }
 
 /// In the middle of the run, while the record is on its way.
@@ -67,13 +70,13 @@ async fn jumps_in_a_run(by: i64) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_clock_is_set_an_hour_on_keeps_the_lead_and_fails_over() -> Result<()> {
+async fn a_leader_whose_clock_is_set_an_hour_on_leaves_the_failover_to_another() -> Result<()> {
     jumps_before(HOUR).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
-async fn a_leader_whose_clock_is_set_an_hour_back_keeps_the_lead_and_fails_over() -> Result<()> {
+async fn a_leader_whose_clock_is_set_an_hour_back_leaves_the_failover_to_another() -> Result<()> {
     jumps_before(-HOUR).await
 }
 

@@ -9,9 +9,11 @@ mod network;
 mod operators;
 mod region;
 mod secured;
+mod set_up;
 mod store;
 #[cfg(feature = "crash-points")]
 mod takeover;
+mod without_cluster;
 
 use std::time::Duration;
 

@@ -104,7 +104,7 @@ async fn each_role_may_what_it_may() -> Result<()> {
 /// refused for another reason than their role, or nothing changes.
 fn example(command: &str) -> Result<Value> {
     let mut wanted = match command {
-        "pause" | "resume" | "abort" | "hand_over" => json!({}),
+        "pause" | "resume" | "abort" | "hand_over" | "lead_without_cluster" => json!({}),
         "pause_run" | "resume_run" => json!({ "run": "RUN-0" }),
         "mode" => json!({ "mode": "alert-only" }),
         "ack" | "approve" | "deny" => json!({ "incident": "INC-0" }),

@@ -102,7 +102,7 @@ impl Desk {
     /// The records of another leader have come.
     pub fn replicate(&mut self, records: &[Record]) {
         self.durable.extend(records.iter().cloned());
-        self.event(Event::Replicated { records: records.to_vec() });
+        self.event(Event::Replicated { records: records.to_vec(), within: None });
     }
 
     /// The same, after twenty quiet seconds.
@@ -170,6 +170,14 @@ impl Desk {
     pub fn run_for(&mut self, seconds: u64) {
         let end = self.now.mono + Duration::from_secs(seconds);
         while self.now.mono < end {
+            self.go_on();
+        }
+    }
+
+    /// To the next full second, so that several desks keep the same time.
+    pub fn next_second(&mut self) {
+        let second = self.now.mono.0 / 1_000_000_000;
+        while self.now.mono.0 / 1_000_000_000 == second {
             self.go_on();
         }
     }

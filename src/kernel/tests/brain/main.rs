@@ -1,4 +1,5 @@
 //! The brain in virtual time: one hand-written case per promise, reason and turn of a run.
+mod apart;
 mod approval;
 mod bounds;
 mod correlation;
@@ -19,6 +20,7 @@ mod look;
 mod loss;
 mod lower_layers;
 mod members;
+mod members_seeds;
 mod operators;
 mod persons;
 mod positions;
@@ -26,6 +28,8 @@ mod records;
 mod reload;
 mod replicas;
 mod restart;
+#[path = "../sim/rng.rs"]
+mod rng;
 mod scorecard;
 mod settings;
 mod side_by_side;

@@ -298,7 +298,7 @@ impl Sim {
             Event::Observed { probe, started, observation } => (probe.to_string(), observation.health(), started),
             Event::PeerVote { vantage, probe, health, seen, .. } => (format!("{vantage}: {probe}"), *health, seen),
             Event::Follows { .. } => return String::new(),
-            Event::Replicated { records } => return format!("{}: {} records", node.name, records.len()),
+            Event::Replicated { records, .. } => return format!("{}: {} records", node.name, records.len()),
             other => return format!("{}: {other:?}", node.name),
         };
         if node.said.insert(who.clone(), health) == Some(health) {
@@ -367,7 +367,7 @@ fn kind(event: &Event) -> &'static str {
         Event::StateInDoubt { .. } => "doubt",
         Event::Refused { .. } => "refused",
         Event::Ending => "ending",
-        Event::Leads { .. } => "leads",
+        Event::Leads { .. } | Event::LeadsApart { .. } => "leads",
         Event::Follows { .. } => "follows",
         Event::Replicated { .. } => "replicated",
         Event::StoreReached { .. } => "store reached",

@@ -179,8 +179,10 @@ impl Checker {
     pub fn steps_down(&mut self, now: Now) {
         self.forget_calls();
         (self.doubt, self.doubt_paged) = (self.ending, false);
-        self.decided = self.shadow.clone();
-        self.age(now);
+        if self.decided != self.shadow {
+            self.decided = self.shadow.clone();
+            self.age(now);
+        }
     }
 
     pub fn begins(&mut self, now: Now) {
@@ -237,6 +239,7 @@ impl Checker {
             | Event::Leads { .. }
             | Event::Follows { .. }
             | Event::Replicated { .. }
+            | Event::LeadsApart { .. }
             | Event::StoreReached { .. }
             | Event::JournalReadable { .. } => {}
         }

@@ -301,7 +301,7 @@ impl Sim {
         let takes_over = term.filter(|_| sent >= shell.taken);
         if !records.is_empty() {
             self.nodes[self.me].check.replicated(now, &records)?;
-            self.feed(Event::Replicated { records })?;
+            self.feed(Event::Replicated { records, within: None })?;
             self.is_as_the_journal()?;
         }
         let Some(term) = takes_over else {

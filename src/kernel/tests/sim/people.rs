@@ -112,7 +112,7 @@ impl Sim {
             Command::StepDone { .. } => "command: done",
             Command::DutyDone { .. } => "command: duty done",
             Command::Grade { .. } => "command: grade",
-            Command::HandOver { .. } => "command: hand over",
+            Command::HandOver { .. } | Command::LeadWithoutCluster => "command: hand over",
             Command::PauseRun { .. } => "command: pause run",
             Command::ResumeRun { .. } => "command: resume run",
             Command::Abort { .. } => "command: abort",
