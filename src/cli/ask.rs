@@ -152,7 +152,10 @@ impl Context {
     pub async fn failover(&self, args: &Failover) -> Result<(), Failure> {
         let given = args.scenario.as_deref().unwrap_or_default();
         let name = ScenarioName::from(given);
-        let view = self.client.status().await?;
+        let mut view = self.client.status().await?;
+        if args.without_cluster {
+            view.scenarios.iter_mut().for_each(|scenario| scenario.guards.retain(|guard| guard.name != "leads"));
+        }
         let scenario =
             view.scenarios.iter().find(|scenario| scenario.name == name).ok_or_else(|| {
                 unknown("scenario", given, view.scenarios.iter().map(|scenario| scenario.name.as_str()))

@@ -10,7 +10,7 @@ use super::args_records::Audit;
 use super::check::load_options;
 use super::exit::{Exit, Failure, print, print_json};
 use super::render::style::{Style, Tone, clean, lines};
-use crate::config;
+
 use crate::ports::JournalError;
 use crate::state;
 use kernel::detect::anchor::{Anchor, Fit, fit};
@@ -21,10 +21,7 @@ use kernel::model::Record;
 /// # Errors
 /// [`Failure`]: the configuration is wrong, or the journal cannot be read or is not what was written.
 pub fn audit(global: &Global, verb: &Audit) -> Result<(), Failure> {
-    let loaded = config::load(&load_options(global, false))
-        .map_err(|faults| Failure::new(Exit::Usage, "configuration", faults.render(false)))?;
-    let written = &loaded.file.daemon.state;
-    let path = Path::new(written.strip_prefix("sqlite:").unwrap_or(written));
+    let path = &super::context::state_path(&load_options(global, false))?;
     match verb {
         Audit::Verify { checkpoints_from: Some(file), .. } => verify(global, path, file),
         Audit::Verify { checkpoint, checkpoints_from: None } => {

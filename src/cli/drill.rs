@@ -64,8 +64,8 @@ pub async fn matrix(global: &Global, args: &MatrixArgs) -> Result<(), Failure> {
 fn of_state(global: &Global, file: Option<&Path>) -> Result<EvidenceView, Failure> {
     let options = LoadOptions { further: None, ..load_options(global, false) };
     let loaded = load_or_tell(global, &options)?;
-    let written = &loaded.file.daemon.state;
-    let own = || PathBuf::from(written.strip_prefix("sqlite:").unwrap_or(written));
+
+    let own = || loaded.file.local_state().unwrap_or_else(|| PathBuf::from(&loaded.file.daemon.state));
     let path = file.map_or_else(own, PathBuf::from);
     let ledger = state::read_ledger(&path);
     let ledger = ledger.map_err(|error| Failure::new(Exit::Failed, "journal", error.to_string()))?;

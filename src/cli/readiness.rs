@@ -78,7 +78,7 @@ async fn local(global: &Global, args: &Args) -> Result<ReadinessView, Failure> {
     let loaded = load_or_tell(global, &load_options(global, true))?;
     let subject = Subject::of(&loaded);
     let evaluator = Evaluator::new(Arc::new(loaded.file.clients()), Presented::default());
-    let state = loaded.file.daemon.state.strip_prefix("sqlite:").map(|path| kept_path(path.as_ref()));
+    let state = loaded.file.local_state().map(|path| kept_path(&path));
     // Whoever may not read it sees no diff.
     let kept = state.and_then(|path| Kept::read(&path).ok()).unwrap_or_default();
     let mut view = ReadinessView { rounds: 1, ..ReadinessView::default() };

@@ -108,6 +108,12 @@ impl api::Handle for Handle {
         let missing = || refuse("not_found", format!("there is no incident {id}"));
         let known = self.ask(|reply| Request::Known(id.clone(), reply)).await;
         let known = known.ok_or_else(|| refuse("ending", "the daemon is shutting down".into()))?.ok_or_else(missing)?;
+        if self.status.borrow().members.as_ref().is_some_and(|members| members.without_cluster) {
+            return Err(refuse(
+                "not_now",
+                format!("there are no reports until etcd is back: see `failoverd incidents {id}`"),
+            ));
+        }
         let path = self.state.clone();
         let made = tokio::task::spawn_blocking(move || {
             let records = read_part(&path, known.records(), |entry| known.wants(entry))?;

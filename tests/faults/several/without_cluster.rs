@@ -53,8 +53,17 @@ async fn is_known_to_all(team: &mut Team) -> Result<()> {
 async fn the_cluster_learns_of_the_run_and_does_not_repeat_it() -> Result<()> {
     let (mut team, place) = begun(&[]).await?;
     is_done_once(&mut team, place).await?;
+    let journal = std::fs::read_to_string(format!("{}.apart", team.local(place).display()))?;
+    let incident = journal.split('"').find(|word| word.starts_with("INC-")).unwrap_or_default();
+    let early = team.verb(place, &["report", incident]).run(PATIENCE).await?;
+    ensure!(early.stderr.contains("until etcd is back"), "{early:?}");
     (0..3).try_for_each(|node| team.etcd.launch_again(node))?;
-    is_known_to_all(&mut team).await
+    is_known_to_all(&mut team).await?;
+    for verb in [["report", incident], ["replay", incident], ["audit", "verify"]] {
+        let done = team.verb(place, &verb).run(PATIENCE).await?;
+        ensure!(done.status.success(), "{verb:?}: {done:?}");
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
