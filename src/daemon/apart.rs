@@ -154,8 +154,10 @@ async fn once_known(others: &Others, mut answer: Answer) -> Reply {
     }
     let unaware: Vec<String> = others.ask(|peers, _| peers.unaware().map(ToString::to_string).collect());
     if !unaware.is_empty() {
-        answer.text +=
-            &format!("\n! not told: {}. If they run and reach etcd, they may fail over too", unaware.join(", "));
+        answer.text += &format!(
+            "\n! not told: {}. They may have failed over already. Make sure that they are down, and start them only while this member runs",
+            unaware.join(", ")
+        );
     }
     if let Some(silent) = unaccounted(others) {
         answer.text += &format!("\n! {silent} led without the cluster before, and may have failed over already");

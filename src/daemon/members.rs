@@ -21,6 +21,8 @@ use kernel::{Answer, Command, Event, Membership, Refusal, Resigned};
 
 /// What is read from the cluster and waits for the loop.
 const EVENTS: usize = 64;
+/// So many reasons are paged while the store cannot be used.
+const REASONS: usize = 6;
 
 /// The others, and the state that we share with them.
 pub(super) struct Members {
@@ -32,6 +34,8 @@ pub(super) struct Members {
     /// Whose clocks people were told about, and when.
     pub(super) told_clocks: std::collections::BTreeMap<VantageId, Instant>,
     trouble: Option<String>,
+    /// Each reason since the store was last used.
+    reasons: std::collections::BTreeSet<String>,
     alike: Alike,
     /// The term under which this member was last elected, as the store counts. The journal's is higher after a restore.
     elected: Term,
@@ -105,10 +109,21 @@ impl Members {
             deferred: None,
             told_clocks: Default::default(),
             trouble: None,
+            reasons: Default::default(),
             heir: None,
             alike: Alike::default(),
             elected: Term(0),
         }
+    }
+
+    /// Gives a further reason, which has a remedy of its own: an etcd that is back may be restored, or full. The brain
+    /// tells the first one.
+    fn note_trouble<'a>(&mut self, trouble: Option<&'a String>) -> Option<&'a String> {
+        let was = std::mem::replace(&mut self.trouble, trouble.cloned());
+        if trouble.is_none() {
+            self.reasons.clear();
+        }
+        trouble.filter(|why| self.reasons.len() < REASONS && self.reasons.insert((*why).clone()) && was.is_some())
     }
 
     /// See [`Voice::changes_nothing`].
@@ -222,8 +237,8 @@ impl Loop {
                     Some(why) => tracing::error!("the state store: {why}"),
                     None => tracing::info!("the state store is reached again"),
                 }
-                if let Some(members) = &mut self.members {
-                    members.trouble.clone_from(&trouble);
+                if let Some(why) = self.members.as_mut().and_then(|members| members.note_trouble(trouble.as_ref())) {
+                    self.page(format!("{} still cannot use the state store: {why}", self.brain.settings().name))?;
                 }
                 self.feed(Event::StoreReached { trouble }).map(drop)
             }

@@ -37,6 +37,11 @@ pub enum Unproven {
         /// Who.
         silent: Vec<VantageId>,
     },
+    /// It is from a snapshot, and not all have said since whether they have more.
+    Restored {
+        /// Who has no card in it.
+        silent: Vec<VantageId>,
+    },
 }
 
 impl fmt::Display for Unproven {
@@ -46,6 +51,16 @@ impl fmt::Display for Unproven {
                 f,
                 "the journal in the cluster has {end} records, and {member} has a copy of {records}: was the cluster set back to an older copy, or made anew? Nothing is led on it. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
             ),
+            Self::Restored { silent } if silent.is_empty() => f.write_str(
+                "etcd was restored from a snapshot. A member leads once all of [members] run, after three times `etcd.ttl`",
+            ),
+            Self::Restored { silent } => {
+                let silent = silent.iter().map(VantageId::as_str).collect::<Vec<_>>().join(", ");
+                write!(
+                    f,
+                    "etcd was restored from a snapshot, and may lack what {silent} did. A member leads once all of [members] run: start {silent}. If that is impossible, check by hand what was failed over, then take it from [members] and restart"
+                )
+            }
             Self::Empty { silent } => {
                 let silent: Vec<&str> = silent.iter().map(VantageId::as_str).collect();
                 write!(
@@ -68,8 +83,13 @@ pub fn proven(end: u64, members: &[VantageId], copies: &BTreeMap<VantageId, u64>
     if let Some((member, records)) = longest.filter(|(_, records)| **records > end) {
         return Err(Unproven::SetBack { member: member.clone(), records: *records, end });
     }
-    let silent: Vec<VantageId> = members.iter().filter(|member| !copies.contains_key(member)).cloned().collect();
+    let silent = silent(members, copies);
     if end == 0 && !silent.is_empty() { Err(Unproven::Empty { silent }) } else { Ok(()) }
+}
+
+/// The members that have not said how many records they have.
+pub(super) fn silent(members: &[VantageId], copies: &BTreeMap<VantageId, u64>) -> Vec<VantageId> {
+    members.iter().filter(|member| !copies.contains_key(member)).cloned().collect()
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ pub mod ledger;
 pub(crate) mod numbers;
 pub mod outcome;
 pub mod peers;
+pub mod restore;
 pub mod run;
 pub(crate) mod telling;
 pub(crate) mod times;

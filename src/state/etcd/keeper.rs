@@ -15,11 +15,12 @@ use super::put_back::put_back;
 use super::remote::{Remote, Unreachable};
 use super::roll::{self, RollError, tail_seq};
 use super::trim::Trimmer;
-use super::{EtcdSettings, MemberCard, Others, SideJournal, StoreEvent, others, requests};
+use super::{EtcdSettings, MemberCard, Others, SideJournal, StoreEvent, mark, others, requests};
 use crate::state::{SqliteAuthority, SqliteJournal};
 use kernel::journal::campaign::{Unproven, may_campaign, proven};
 use kernel::journal::lease::Lease;
 use kernel::journal::peers::Peers;
+use kernel::journal::restore::Copies;
 use kernel::model::{MonoTime, Term, VantageId};
 
 /// Joins the cluster. `local` is this member's copy of the journal. Returns at once: what becomes of it comes as
@@ -215,7 +216,8 @@ impl Keeper {
                 // The newest copy of all members is put back in that time.
                 let is_set_back = matches!(
                     why,
-                    Trouble::Roll(RollError::Diverged { .. }) | Trouble::Unproven(Unproven::SetBack { .. })
+                    Trouble::Roll(RollError::Diverged { .. })
+                        | Trouble::Unproven(Unproven::SetBack { .. } | Unproven::Restored { .. })
                 );
                 let may_pass = is_out_of_reach && !is_full
                     || is_set_back
@@ -228,7 +230,8 @@ impl Keeper {
                 let waits = may_pass && now().since(self.reached) < self.shared.ttl;
                 let text = why.to_string();
                 // Which member of the cluster did not answer changes all the time; anything else is news.
-                let is_told = self.told_trouble.as_ref().is_some_and(|told| is_out_of_reach || *told == text);
+                let is_told =
+                    self.told_trouble.as_ref().is_some_and(|told| (is_out_of_reach && !is_full) || *told == text);
                 if !waits && is_out_of_reach && !is_full {
                     // Who led when the store last answered cannot be asked through it.
                     self.tell_leader(None).await;
@@ -290,10 +293,22 @@ impl Keeper {
                     self.tell_asked(&seen).await;
                     self.caught_up = Some(asked);
                     self.trimmer.tend(&self.shared, &self.copy, &seen).await;
+                    // It has led all the while, so nobody has more than it.
+                    if mark::was_restored(&self.shared, &seen).await? || seen.mark.is_none() {
+                        mark::vouch(&self.shared, &seen).await?;
+                    }
                     return Ok(());
                 }
                 self.is_over("another term of this member's began").await;
                 self.catch_up(&seen).await?;
+                if mark::was_restored(&self.shared, &seen).await? {
+                    // The key may be the snapshot's.
+                    requests::resign(&self.shared, term, None).await?;
+                    return Ok(());
+                }
+                if seen.mark.is_none() {
+                    mark::vouch(&self.shared, &seen).await?;
+                }
                 requests::raise_schema(&self.shared, term, &seen).await?;
                 lock(&self.shared.lease).taken(term, renewed);
                 self.told_term = Some(term);
@@ -305,26 +320,40 @@ impl Keeper {
                 self.is_over(&format!("{name} leads, by the cluster")).await;
                 self.catch_up(&seen).await?;
                 self.tell_leader(Some(name)).await;
+                // Noted at once, while the new log is short.
+                mark::was_restored(&self.shared, &seen).await?;
             }
             None => {
                 self.is_over("the cluster has ended the lease").await;
-                if let Some((first, last)) =
-                    put_back(&self.shared, &self.copy, &seen, now().since(self.unsettled)).await?
-                {
-                    self.tell(StoreEvent::PutBack { first, last }).await;
-                    self.shared.wake.notify_one();
-                    return Ok(());
-                }
-                let end = self.catch_up(&seen).await?;
-                self.tell_leader(None).await;
-                let copies = seen.members.iter().map(|member| (member.name.clone(), member.records)).collect();
-                proven(end, &self.shared.members, &copies).map_err(Trouble::Unproven)?;
-                if self.do_the_others_allow(&seen, &card)? {
+                if self.is_whole(&seen).await? && self.do_the_others_allow(&seen, &card)? {
                     self.campaign(&seen, lease).await?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Does a store without a leader hold all that anybody acted on? `false`: it was mended, and is looked at again.
+    async fn is_whole(&mut self, seen: &Look) -> Result<bool, Trouble> {
+        let (shared, said) = (Arc::clone(&self.shared), seen.copies());
+        let is_restored = mark::was_restored(&shared, seen).await?;
+        let leaderless = now().since(self.unsettled);
+        let copies = Copies { members: &shared.members, said: &said, leaderless, ttl: shared.ttl };
+        if let Some((first, last)) = put_back(&shared, &self.copy, seen, copies).await? {
+            self.tell(StoreEvent::PutBack { first, last }).await;
+        } else {
+            let end = self.catch_up(seen).await?;
+            self.tell_leader(None).await;
+            proven(end, &shared.members, &said).map_err(Trouble::Unproven)?;
+            if !is_restored {
+                return Ok(true);
+            }
+            copies.are_all_known().map_err(Trouble::Unproven)?;
+        }
+        // Its mark may have changed since the look.
+        mark::vouch(&shared, &look(&shared.remote, &shared.keys).await?).await?;
+        shared.wake.notify_one();
+        Ok(false)
     }
 
     /// May this member ask for the lead, by what it hears of the others?

@@ -32,6 +32,11 @@ impl Keys {
         format!("{}/trimmed", self.prefix)
     }
 
+    /// How long etcd's own log was, when the journal in it was last known to be whole.
+    pub fn mark(&self) -> String {
+        format!("{}/mark", self.prefix)
+    }
+
     /// The version of the journal's records.
     pub fn schema(&self) -> String {
         format!("{}/schema", self.prefix)

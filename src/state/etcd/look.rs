@@ -1,9 +1,12 @@
 //! One look at everything that decides who leads, at one instant of the cluster.
 
+use std::collections::BTreeMap;
+
 use super::keys::Keys;
 use super::remote::{Remote, Unreachable};
 use super::wire::{KeyValue, Op, Txn};
 use super::{Asked, MemberCard};
+use kernel::model::VantageId;
 
 /// So many commands that were handed on are taken at one go.
 const ASKED: i64 = 16;
@@ -23,10 +26,19 @@ pub struct Look {
     pub schema: Option<u32>,
     /// Records up to this one may have been removed.
     pub trimmed: u64,
+    /// What shows a restore.
+    pub mark: Option<KeyValue>,
     /// Who is there.
     pub members: Vec<MemberCard>,
     /// What was handed on.
     pub asked: Vec<Asked>,
+}
+
+impl Look {
+    /// How many records each member says that it has.
+    pub fn copies(&self) -> BTreeMap<VantageId, u64> {
+        self.members.iter().map(|member| (member.name.clone(), member.records)).collect()
+    }
 }
 
 /// Looks: a transaction of reads, which the cluster answers as of one instant and never with what is stale.
@@ -44,6 +56,7 @@ pub async fn look(remote: &Remote, keys: &Keys) -> Result<Look, Unreachable> {
             Op::below(keys.members(), MEMBERS),
             Op::below(keys.asks(), ASKED),
             Op::get(keys.trimmed()),
+            Op::get(keys.mark()),
         ],
     );
     let answer = remote.txn(reads).await?;
@@ -57,5 +70,5 @@ pub async fn look(remote: &Remote, keys: &Keys) -> Result<Look, Unreachable> {
     let members = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
     let asked = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
     let trimmed = next().pop().and_then(|key| super::roll::tail_seq(&key.value)).unwrap_or(0);
-    Ok(Look { leader, heir, tail, schema, trimmed, members, asked })
+    Ok(Look { leader, heir, tail, schema, trimmed, mark: next().pop(), members, asked })
 }

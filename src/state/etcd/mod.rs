@@ -17,6 +17,7 @@ mod journal;
 mod keeper;
 mod keys;
 mod look;
+mod mark;
 mod others;
 mod put_back;
 mod remote;

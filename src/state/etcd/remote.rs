@@ -1,7 +1,7 @@
 //! Calls to the cluster: each bounded in time, and made to another member of it where one does not answer.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use prost::Message;
@@ -10,13 +10,14 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 use super::EtcdSettings;
 use super::wire::{LeaseRequest, Leased, LoggedIn, Login, Op, Outcome, ServerStatus, Txn};
 use crate::clients::failure::causes;
 use crate::config::shape::EtcdUser;
 use crate::settings::text_file;
+use kernel::journal::restore::Position;
 
 /// Certificates for the cluster.
 #[derive(Clone, Debug)]
@@ -41,12 +42,17 @@ pub enum Unreachable {
          `etcd.keep_records` keep it small"
     )]
     Full(String),
+    /// This user may not make the call, or this server does not have it.
+    #[error("{0}")]
+    Refused(String),
 }
 
 /// The cluster.
 pub struct Remote {
     endpoints: Vec<Endpoint>,
     current: AtomicUsize,
+    /// Asked no more: each refusal costs a new login.
+    refuses_status: AtomicBool,
     user: Option<EtcdUser>,
     tls: Option<EtcdTls>,
     /// For one call to one member.
@@ -94,6 +100,8 @@ impl Client {
 /// A page of the journal with large plans in it is longer than gRPC's usual 4 MiB.
 const LONGEST_ANSWER: usize = 128 << 20;
 
+const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+
 /// How long a connection may take, with its login.
 const OPENING: Duration = Duration::from_secs(5);
 
@@ -106,6 +114,7 @@ impl Remote {
         Self {
             endpoints: settings.endpoints.iter().map(endpoint).collect(),
             current: AtomicUsize::new(0),
+            refuses_status: AtomicBool::new(false),
             user: settings.user.clone(),
             tls: settings.tls.clone(),
             // A member that is cut off from the others accepts calls and does not answer: three have to fit
@@ -134,6 +143,25 @@ impl Remote {
 
     pub async fn revoke(&self, id: i64) -> Result<(), Unreachable> {
         self.call("/etcdserverpb.Lease/LeaseRevoke", LeaseRequest { number: id }).await
+    }
+
+    /// How far etcd has counted. `None` where it does not say: newer versions tell only the role `root`.
+    pub async fn position(&self) -> Result<Option<Position>, Unreachable> {
+        if self.refuses_status.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        match self.call::<ServerStatus>(STATUS, ()).await {
+            Ok(ServerStatus { header: Some(header), raft_index: index @ 1.., .. }) => {
+                Ok(Some(Position { revision: header.revision.unsigned_abs(), index }))
+            }
+            Ok(_) => Ok(None),
+            Err(Unreachable::Refused(why)) => {
+                self.refuses_status.store(true, Ordering::Relaxed);
+                tracing::warn!("etcd does not tell its status, so only the members' copies can show a restore: {why}");
+                Ok(None)
+            }
+            Err(why) => Err(why),
+        }
     }
 
     /// Makes a call, to each member of the cluster in turn until one answers. Only for what may be done twice.
@@ -178,6 +206,9 @@ impl Remote {
             Ok(Err(error)) => {
                 // A token that has expired, or a connection that is broken: made anew next time.
                 *endpoint.link.lock().await = Link::Closed;
+                if is_refused(&error) {
+                    return Err(Unreachable::Refused(format!("{}: {}", endpoint.address, describe(&error))));
+                }
                 Err(unreachable(self.with_hint(describe(&error))))
             }
             Err(elapsed) => {
@@ -286,7 +317,7 @@ pub async fn inspect(settings: &EtcdSettings) -> Vec<Result<EndpointState, Unrea
         let began = std::time::Instant::now();
         ask().await?;
         let latency = began.elapsed();
-        let status = remote.call_one::<ServerStatus>(endpoint, "/etcdserverpb.Maintenance/Status", ()).await.ok();
+        let status = remote.call_one::<ServerStatus>(endpoint, STATUS, ()).await.ok();
         let room = status
             .as_ref()
             .map(|status| (status.size.unsigned_abs(), u64::try_from(status.quota).ok().filter(|quota| *quota > 0)));
@@ -318,6 +349,12 @@ impl EtcdTls {
 /// <https://github.com/etcd-io/etcd/blob/release-3.5/api/v3rpc/rpctypes/error.go>
 fn is_full(status: &Status) -> bool {
     status.message().contains("database space exceeded")
+}
+
+/// Some versions give a denial no code of its own.
+fn is_refused(status: &Status) -> bool {
+    matches!(status.code(), Code::PermissionDenied | Code::Unimplemented)
+        || status.message().contains("permission denied")
 }
 
 /// One line. What etcd answers holds no password.

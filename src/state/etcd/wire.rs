@@ -164,7 +164,7 @@ impl Outcome {
 #[derive(Clone, PartialEq, Message)]
 pub struct Header {
     #[prost(int64, tag = "3")]
-    revision: i64,
+    pub revision: i64,
 }
 
 /// `ResponseOp`.
@@ -216,8 +216,12 @@ pub struct LoggedIn {
 /// `StatusResponse`. The quota is told from etcd 3.6 on.
 #[derive(Clone, PartialEq, Message)]
 pub struct ServerStatus {
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<Header>,
     #[prost(int64, tag = "3")]
     pub size: i64,
+    #[prost(uint64, tag = "5")]
+    pub raft_index: u64,
     #[prost(string, repeated, tag = "8")]
     pub errors: Vec<String>,
     #[prost(int64, tag = "12")]

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use failoverd::state::etcd::JOURNAL_SCHEMA;
+use kernel::model::Entry;
 use kernel::report::view::StatusView;
 use rustix::process::Signal;
 
 use super::{PATIENCE, epochs, is_done_once, is_told, leaders, nobody, others, see_the_outage, team, told};
 use crate::fleet::eventually;
+use crate::fleet::proxy::Mode;
 use crate::fleet::team::{NAMES, Team};
 
 /// Nobody leads, and everybody knows it.
@@ -128,10 +130,7 @@ async fn a_cluster_that_was_set_back_gets_back_what_it_lost() -> Result<()> {
 async fn a_cluster_that_was_restored_is_led_on_again_once_all_copies_are_there() -> Result<()> {
     let mut team = team(&[]).await?;
     let first = team.leader().await?;
-    let snapshot = team.dir().join("snapshot").display().to_string();
-    let mut save = crate::fleet::child::command("etcdctl");
-    save.args(["--endpoints", &format!("127.0.0.1:{}", team.etcd.port(0)), "snapshot", "save", &snapshot]);
-    crate::fleet::child::run(save, super::PATIENCE).await?;
+    let snapshot = snapshot(&team).await?;
     team.world.kill_primary();
     is_done_once(&mut team, first).await?;
     for _ in 0..40 {
@@ -147,6 +146,72 @@ async fn a_cluster_that_was_restored_is_led_on_again_once_all_copies_are_there()
     is_done_once(&mut team, leader).await?;
     ensure!(team.member(leader).client.status().await?.in_doubt.is_none());
     team.one_journal().await.map(drop)
+}
+
+/// The copies of the others cannot show this restore: they end where the snapshot does.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_that_only_a_dead_leader_knows_of_is_not_repeated_after_a_restore() -> Result<()> {
+    let mut team = team(&[]).await?;
+    let first = team.leader().await?;
+    let rest = others(first);
+    each_has_a_copy(&team).await?;
+    for place in &rest {
+        team.cut(*place, Mode::Refuse).await?;
+    }
+    for place in &rest {
+        is_told(&team, &format!("{} cannot use the state store", NAMES[*place])).await?;
+    }
+    let snapshot = snapshot(&team).await?;
+    team.world.kill_primary();
+    is_done_once(&mut team, first).await?;
+    team.kill9(first);
+    team.etcd.restore(&snapshot).await?;
+    for place in &rest {
+        team.cut(*place, Mode::Pass).await?;
+    }
+    for place in &rest {
+        says_why(&mut team, *place, &format!("may lack what {} did", NAMES[first])).await?;
+        ensure!(team.member(*place).client.runs().await?.is_empty());
+    }
+    // They had paged already, when they were cut off.
+    is_told(&team, &format!("start {}.", NAMES[first])).await?;
+    team.life(first, None)?;
+    is_done_once(&mut team, rest[0]).await?;
+    team.leader().await?;
+    let journal = team.one_journal().await?;
+    ensure!(journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count() == 1);
+    epochs(&journal).map(drop)
+}
+
+/// A move to other machines, say. The next leader must not wait for the one that dies.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_that_lost_nothing_is_led_on_and_forgotten() -> Result<()> {
+    let mut team = team(&[]).await?;
+    let first = team.leader().await?;
+    each_has_a_copy(&team).await?;
+    let (mark, snapshot) = (team.etcd.value("/shop/mark").await?, snapshot(&team).await?);
+    let written = async |team: &Team| team.etcd.ctl(&["get", "/shop/mark", "--write-out", "fields"]).await;
+    ensure!(!mark.is_empty() && written(&team).await?.contains("\"Version\" : 1\n"), "it is written once");
+    team.etcd.restore(&snapshot).await?;
+    eventually(PATIENCE, "the mark to be of the new log", async || {
+        let now = written(&team).await?;
+        ensure!(!now.contains("\"Version\" : 1\n") && !now.contains(&u64::MAX.to_string()), "{now}");
+        Ok(())
+    })
+    .await?;
+    team.leader().await?;
+    team.kill9(first);
+    let next = team.leader_among(&others(first)).await?;
+    team.world.kill_primary();
+    is_done_once(&mut team, next).await
+}
+
+async fn snapshot(team: &Team) -> Result<String> {
+    let snapshot = team.dir().join("snapshot").display().to_string();
+    let mut save = crate::fleet::child::command("etcdctl");
+    save.args(["--endpoints", &format!("127.0.0.1:{}", team.etcd.port(0)), "snapshot", "save", &snapshot]);
+    crate::fleet::child::run(save, PATIENCE).await?;
+    Ok(snapshot)
 }
 
 /// Where one of them is away, it may have more: nothing is led on, and somebody is told what to do.

@@ -1,8 +1,8 @@
 //! Three members in one long outage, with crashes, wrong clocks, and a store that is lost, full or restored. People do what
 //! the messages say. No plan runs twice without a person's word, and no epoch is granted twice.
 //!
-//! Real are the brains, `Peers`, `adopt` and `proven`. The store and the shell are doubles that move once a second. One member
-//! is away at a time. Lost and late messages are for the simulator (`../sim`).
+//! Real are the brains, `Peers`, `adopt` and `proven`. The store and the shell are doubles that move once a second. Two members
+//! may be away at once, and each may be cut off from the store. Lost and late messages are for the simulator (`../sim`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,6 +25,10 @@ enum Broken {
     Adoption,
     Pause,
     Proof,
+    /// A restore shows only in the copies of those that run.
+    Mark,
+    /// People start members that were not told while the one that led without the cluster is down.
+    Advice,
 }
 
 struct Member {
@@ -33,6 +37,11 @@ struct Member {
     copy: Vec<Record>,
     side: Vec<Record>,
     can_lead: bool,
+    is_away: bool,
+    /// It reaches the other members, but not the store.
+    is_cut: bool,
+    /// Whom its command named as not told.
+    untold: BTreeSet<VantageId>,
 }
 
 impl Member {
@@ -68,7 +77,7 @@ impl Member {
     }
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Etcd {
     Works,
     Full,
@@ -77,7 +86,7 @@ enum Etcd {
 
 struct World {
     members: [Member; 3],
-    away: Option<usize>,
+    is_restored: bool,
     store: Vec<Record>,
     etcd: Etcd,
     broken: Broken,
@@ -98,7 +107,21 @@ fn peers(place: usize, awaited: BTreeSet<VantageId>) -> Peers {
 
 impl World {
     fn there(&self) -> Vec<usize> {
-        (0..3).filter(|place| Some(*place) != self.away).collect()
+        (0..3).filter(|place| !self.members[*place].is_away).collect()
+    }
+
+    fn reaches(&self, place: usize) -> bool {
+        self.etcd != Etcd::Gone && !self.members[place].is_away && !self.members[place].is_cut
+    }
+
+    /// One line, for `SIM_SEED=17`.
+    fn shown(&self) -> String {
+        let member = |it: &Member| {
+            let is = if it.is_away { "away".to_owned() } else { format!("{:.6}", format!("{:?}", it.is())) };
+            format!("{is} {}+{} cut {} awaits {:?}", it.copy.len(), it.side.len(), it.is_cut, it.peers.awaited())
+        };
+        let members = self.members.iter().map(member).collect::<Vec<_>>().join(" | ");
+        format!("{:?} {} restored {} | {members} | {:?}", self.etcd, self.store.len(), self.is_restored, self.runs)
     }
 
     fn leader(&self) -> Option<usize> {
@@ -113,7 +136,12 @@ impl World {
         let new = member.desk.durable[before..].to_vec();
         for record in &new {
             let Entry::RunStarted { trigger, epoch, .. } = &record.entry else { continue };
-            if !self.has_word && ((!trigger.is_by_hand() && !self.runs.is_empty()) || self.runs.contains(epoch)) {
+            // Its person was told that those may have failed over already.
+            let was_warned = trigger.is_by_hand() && !member.untold.is_empty();
+            if !self.has_word
+                && !was_warned
+                && ((!trigger.is_by_hand() && !self.runs.is_empty()) || self.runs.contains(epoch))
+            {
                 return Err(format!("{} runs it again under epoch {epoch}, after {:?}", NAMES[place], self.runs));
             }
             self.runs.push(*epoch);
@@ -138,30 +166,27 @@ impl World {
                     apart: !it.side.is_empty(),
                     awaited: it.peers.awaited(),
                 };
-                let now = self.members[place].desk.now.mono;
-                self.members[place].peers.heard(
-                    &NAMES[other].into(),
-                    (now, now),
-                    Some(standing).filter(|_| self.away != Some(other)),
-                );
+                let (now, answers) = (self.members[place].desk.now.mono, !it.is_away);
+                self.members[place].peers.heard(&NAMES[other].into(), (now, now), Some(standing).filter(|_| answers));
             }
         }
     }
 
     fn round(&mut self, place: usize) -> Result<(), String> {
-        let copies = self
-            .there()
-            .into_iter()
+        let copies = (0..3)
+            .filter(|place| self.reaches(*place))
             .map(|place| (NAMES[place].into(), self.members[place].copy.len() as u64))
             .collect();
+        let is_whole = proven(self.store.len() as u64, &NAMES.map(Into::into), &copies).is_ok();
         let is_proven =
-            self.broken == Broken::Proof || proven(self.store.len() as u64, &NAMES.map(Into::into), &copies).is_ok();
-        let (leader, member) = (self.leader(), &mut self.members[place]);
-        if self.etcd != Etcd::Gone {
+            self.broken == Broken::Proof || (is_whole && (!self.is_restored || self.broken == Broken::Mark));
+        let (leader, reaches, member) = (self.leader(), self.reaches(place), &mut self.members[place]);
+        if reaches {
             member.catch_up(&self.store);
         }
         let is_apart = !member.side.is_empty();
         member.can_lead = self.etcd == Etcd::Works
+            && reaches
             && is_proven
             && member.copy == self.store
             && (is_apart || member.peers.apart().is_none());
@@ -209,51 +234,72 @@ impl World {
         member.desk.replicate(&member.side);
         self.turn(place, |desk| desk.event(Event::LeadsApart { by: "ann".into() }))?;
         self.ask_each_other();
+        self.ask_each_other();
+        let member = &mut self.members[place];
+        member.untold = member.peers.unaware().cloned().collect();
         self.turn(place, |desk| drop(desk.command(failover())))
     }
 
     fn fault(&mut self, rng: &mut Rng) -> Result<(), String> {
         let place = *rng.pick(&self.there());
-        let member = &mut self.members[place];
+        let (is_last, member) = (self.there().len() == 1, &mut self.members[place]);
         match rng.below(40) {
-            0..=1 if self.away.is_none() => {
+            0..=1 => {
                 member.step_down();
-                self.away = Some(place);
+                member.is_away = true;
+                if is_last {
+                    let first = rng.below(3) as usize;
+                    (first..first + 3).any(|place| self.restart(place % 3));
+                }
             }
-            2 => self.restart(),
+            2 | 11..=13 => drop(self.restart(rng.below(3) as usize)),
+            14 | 15 => member.is_cut = rng.chance(400),
             3 => member.desk.clock_set = if rng.chance(500) { 0 } else { *rng.pick(&[3_600_000, -3_600_000]) },
             4..=6 => self.etcd = *rng.pick(&[Etcd::Works, Etcd::Works, Etcd::Full, Etcd::Gone]),
-            7 => self.store.truncate(rng.between(0, self.store.len() as u64) as usize),
+            7 => {
+                let end =
+                    if rng.chance(500) { member.copy.len() } else { rng.between(0, self.store.len() as u64) as usize };
+                self.store.truncate(end);
+                self.is_restored = true;
+            }
             8..=10 => self.person(place)?,
             _ => {}
         }
         Ok(())
     }
 
-    fn restart(&mut self) {
-        let Some(place) = self.away.take() else { return };
+    /// "Start them only while this member runs."
+    fn restart(&mut self, place: usize) -> bool {
+        let name = VantageId::from(NAMES[place]);
+        let waits =
+            self.members.iter().any(|other| other.is_away && !other.side.is_empty() && other.untold.contains(&name));
+        if !self.members[place].is_away || (waits && self.broken != Broken::Advice) {
+            return false;
+        }
         let member = &mut self.members[place];
+        member.is_away = false;
         member.desk.brain = Brain::new(settings(place), &member.copy, member.desk.now).unwrap();
         member.desk.brain.join();
         (member.peers, member.can_lead) = (peers(place, member.peers.awaited()), false);
+        self.ask_each_other();
+        for other in self.there() {
+            self.members[other].untold.remove(&name);
+        }
+        true
     }
 
     fn second(&mut self) -> Result<(), String> {
         let newest = self.members.iter().map(|member| &member.copy).max_by_key(|copy| copy.len()).unwrap();
-        if self.etcd == Etcd::Works
-            && self.away.is_none()
-            && newest.len() > self.store.len()
-            && self.broken != Broken::Proof
-        {
-            self.happened.insert("put back");
-            self.store.clone_from(newest);
+        if self.etcd == Etcd::Works && (0..3).all(|place| self.reaches(place)) && self.broken != Broken::Proof {
+            self.is_restored = false;
+            if newest.len() > self.store.len() {
+                self.happened.insert("put back");
+                self.store.clone_from(newest);
+            }
         }
         self.ask_each_other();
         self.there().into_iter().try_for_each(|place| self.round(place))?;
         (0..3).try_for_each(|place| self.turn(place, Desk::next_second))?;
-        for place in self.there().into_iter().filter(|_| self.etcd != Etcd::Gone) {
-            self.members[place].catch_up(&self.store);
-        }
         self.ask_each_other();
         Ok(())
     }
@@ -266,10 +312,13 @@ fn play(seed: u64, broken: Broken) -> Result<BTreeSet<&'static str>, String> {
         copy: Vec::new(),
         side: Vec::new(),
         can_lead: false,
+        is_away: false,
+        is_cut: false,
+        untold: BTreeSet::new(),
     };
     let mut world = World {
         members: [0, 1, 2].map(member),
-        away: None,
+        is_restored: false,
         store: Vec::new(),
         etcd: Etcd::Works,
         broken,
@@ -280,11 +329,17 @@ fn play(seed: u64, broken: Broken) -> Result<BTreeSet<&'static str>, String> {
     let mut rng = Rng::new(seed);
     (0..5).try_for_each(|_| world.second())?;
     world.members.iter_mut().for_each(|member| member.desk.outage());
-    for _ in 0..120 {
+    for second in 0..120 {
         world.fault(&mut rng)?;
+        if broken == Broken::Nothing && std::env::var("SIM_SEED").is_ok_and(|shown| shown == seed.to_string()) {
+            println!("{second}: {}", world.shown());
+        }
         world.second()?;
     }
-    world.restart();
+    for place in (0..3).cycle().take(9) {
+        world.restart(place);
+        world.members[place].is_cut = false;
+    }
     world.etcd = Etcd::Works;
     (0..5).try_for_each(|_| world.second())?;
     if broken == Broken::Nothing {
@@ -313,7 +368,7 @@ fn no_schedule_runs_a_plan_twice_without_a_persons_word() {
 
 #[test]
 fn without_any_one_safeguard_some_schedule_does() {
-    for broken in [Broken::Adoption, Broken::Pause, Broken::Proof] {
+    for broken in [Broken::Adoption, Broken::Pause, Broken::Proof, Broken::Mark, Broken::Advice] {
         assert!(
             (0..2_000).any(|seed| play(seed, broken).is_err_and(|why| why.contains("runs it again"))),
             "{broken:?}"

@@ -169,6 +169,9 @@ impl Sim {
             Effect::Notify(notice) => {
                 self.trace.note(self.now, "notice", || notice.subject.clone());
                 self.nodes[self.me].check.notice(&notice);
+                if notice.importance == Importance::Page {
+                    self.follow_advice(&notice.subject);
+                }
             }
             Effect::ProbeNow(probe) => self.attempt(&probe),
             Effect::Cancel(call) => self.trace.note(self.now, "cancel", || format!("{call:?}")),

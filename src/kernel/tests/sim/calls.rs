@@ -111,6 +111,7 @@ impl Sim {
         self.nodes[self.me].check.leaves(&call)?;
         self.check_leaders()?;
         self.change(call, term);
+        self.may_lose_the_run();
         Ok(())
     }
 

@@ -160,8 +160,12 @@ impl Checker {
     }
 
     /// Records of the leader have come.
-    pub fn replicated(&mut self, now: Now, records: &[Record]) -> Result<(), Violation> {
-        records.iter().for_each(|record| self.note_ages(now, record));
+    /// None of them is older than `within`, whatever the writer's clock said.
+    pub fn replicated(&mut self, now: Now, records: &[Record], within: Option<Duration>) -> Result<(), Violation> {
+        for record in records {
+            let wall = within.map_or(now.wall, |within| record.at + now.wall.since(record.at).min(within));
+            self.note_ages(Now { wall, ..now }, record);
+        }
         self.keep(records)?;
         self.decided = self.shadow.clone();
         Ok(())

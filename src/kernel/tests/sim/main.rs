@@ -13,7 +13,7 @@
 //!
 //! | promise | where |
 //! |---|---|
-//! | S1 | `body.rs` for each record that becomes durable, `world.rs` for each promotion |
+//! | S1 | `body.rs` for each record that becomes durable, `world.rs` for each promotion, `troubles.rs` after a restore |
 //! | S2 | `check.rs`, `call`: the intent is durable when the call is handed out |
 //! | S3 | `check.rs`, `leaves`; `member.rs`, `check_leaders` after each step; `world.rs` at each target |
 //! | S4, S5, S10 | `check.rs`, `run_starts`, with a count of votes of its own (`votes.rs`) and the world's truth |
@@ -46,6 +46,7 @@ mod setup;
 mod sim;
 mod store;
 mod trace;
+mod troubles;
 mod votes;
 mod world;
 
@@ -85,7 +86,7 @@ fn explain(seed: u64) -> String {
     let case = &sim.case;
     format!(
         "seed {seed}: {what}\n\n{}\n\nsettings: {:?}\nfaults {:?}, weather {:?}, cut off {:?}, witness {:?}, stuck {:?}\n\
-         daemons: {}, rates {:?}, store without a quorum {:?}, links {:?}\n\nrun it again: make sim SEED={seed}\n",
+         daemons: {}, rates {:?}, store without a quorum {:?}, links {:?}, {:?}\n\nrun it again: make sim SEED={seed}\n",
         sim.trace.text(),
         case.settings,
         case.faults,
@@ -97,15 +98,18 @@ fn explain(seed: u64) -> String {
         case.rates,
         case.quorum_lost,
         case.links,
+        case.troubles,
     )
 }
 
 /// Everything that has to have happened at least once over all seeds.
-const MUST_HAPPEN: [&str; 107] = [
+const MUST_HAPPEN: [&str; 115] = [
+    "a restore lost nothing",
     "a witness lied",
     "a witness that fell with its region",
     "a write failed",
     "a write that failed took place",
+    "a wrong clock yields",
     "answer after a crash",
     "answer of the store lost",
     "append of unknown outcome",
@@ -138,6 +142,7 @@ const MUST_HAPPEN: [&str; 107] = [
     "command: skip",
     "command: step approve",
     "commits wait",
+    "copy put back",
     "crash after an append",
     "crash between effects",
     "crash between events",
@@ -172,6 +177,7 @@ const MUST_HAPPEN: [&str; 107] = [
     "observation twice",
     "observation unknown",
     "observation wrong",
+    "only a dead leader knows of a change",
     "outcome twice",
     "overtaken change at a target that holds no epoch",
     "partition of a witness",
@@ -184,6 +190,7 @@ const MUST_HAPPEN: [&str; 107] = [
     "request lost",
     "request twice",
     "resigned",
+    "room was made",
     "run aborted",
     "run done",
     "run taken over by another leader",
@@ -200,7 +207,10 @@ const MUST_HAPPEN: [&str; 107] = [
     "step parked",
     "step undone",
     "stepped down",
+    "store full",
+    "store made anew",
     "store out of reach",
+    "store restored",
     "store without a quorum",
     "the leader died",
     "took over",

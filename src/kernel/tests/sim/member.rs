@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use failoverd_kernel::journal::adopt::next_term;
 use failoverd_kernel::journal::campaign::may_campaign;
 use failoverd_kernel::journal::lease::Lease;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Brain, Effect, Event, Resigned};
 
 use crate::sim::{Sim, What};
-use crate::store::{Ask, Request, Said, TTL};
+use crate::store::{Ask, Look, Request, Said, TTL};
 use crate::trace::{Violation, ensure};
 
 /// A request that was not answered by then is sent again, or given up.
@@ -36,7 +37,18 @@ pub struct Shell {
     began: MonoTime,
     /// Since when it has known that nobody holds the lease.
     free_since: Option<MonoTime>,
-    trouble: bool,
+    /// What the brain was told of the store.
+    trouble: Option<String>,
+    /// Why the last look came to nothing.
+    unproven: Option<String>,
+    /// When a write last found it full.
+    full: Option<MonoTime>,
+    /// The last look allows a campaign.
+    is_whole: bool,
+    /// From before the look up to which it has all records.
+    caught_up: Option<MonoTime>,
+    /// Its term in the journal: a restored store counts its revisions again.
+    term: Term,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +57,7 @@ enum Kind {
     Renew,
     Append { after: u64 },
     Read,
-    Resign,
+    Other,
 }
 
 impl Shell {
@@ -61,8 +73,23 @@ impl Shell {
             answered: now,
             began: now,
             free_since: None,
-            trouble: false,
+            trouble: None,
+            unproven: None,
+            full: None,
+            is_whole: false,
+            caught_up: None,
+            term: Term::default(),
         }
+    }
+
+    pub fn can_lead(&self) -> bool {
+        self.trouble.is_none() && self.unproven.is_none()
+    }
+
+    /// Its connection broke.
+    pub fn forget_requests(&mut self) {
+        self.asked.clear();
+        (self.free_since, self.is_whole) = (None, false);
     }
 
     /// Is nothing on its way to the journal?
@@ -85,7 +112,7 @@ impl Sim {
     }
 
     /// A request leaves. It may be lost, late, or arrive twice.
-    fn ask(&mut self, ask: Ask) {
+    pub fn ask(&mut self, ask: Ask) {
         self.requests += 1;
         let (number, now, node) = (self.requests, self.time().mono, self.me);
         let kind = match &ask {
@@ -93,14 +120,16 @@ impl Sim {
             Ask::Renew { .. } => Kind::Renew,
             Ask::Append { after, .. } => Kind::Append { after: *after },
             Ask::Read { .. } => Kind::Read,
-            Ask::Resign { .. } => Kind::Resign,
+            Ask::Resign { .. } | Ask::PutBack { .. } | Ask::Vouch => Kind::Other,
         };
         let life = self.nodes[node].life;
         if let Some(shell) = self.shell() {
             shell.asked.retain(|_, (_, sent)| now.since(*sent) < Duration::from_secs(30));
             shell.asked.insert(number, (kind, now));
         }
-        let request = Request { number, life, node, ask };
+        let has_grant = self.shell().is_some_and(|shell| shell.grant.is_some());
+        let says = self.case.troubles.is_some() && kind == if has_grant { Kind::Renew } else { Kind::Read };
+        let request = Request { number, life, node, sent: self.now, card: says.then(|| self.copy_of(node)), ask };
         if self.case.links[node].iter().any(|link| link.to_store && link.is_cut(self.now)) {
             return self.trace.count("link to the store cut");
         }
@@ -133,9 +162,15 @@ impl Sim {
             self.trace.count("store without a quorum");
             return Ok(());
         }
+        if request.sent < self.restored {
+            return Ok(());
+        }
+        if self.case.troubles.is_some() && matches!(request.ask, Ask::Append { .. }) {
+            self.snapshots.push(self.store.clone());
+        }
         let node = request.node;
         let name = self.nodes[node].name;
-        let (said, new) = self.store.answer(self.now, name, &request.ask, &self.durable);
+        let (said, new) = self.store.answer(self.now, name, request, &self.durable);
         if matches!(said, Said::Taken { .. }) {
             self.trace.count("lease taken");
         }
@@ -148,9 +183,7 @@ impl Sim {
             true => String::new(),
             false => format!("{name} {:.160} => {:.60}", format!("{:?}", request.ask), format!("{said:?}")),
         });
-        for record in new {
-            self.becomes_durable(record)?;
-        }
+        self.stored(new)?;
         if self.case.links[node].iter().any(|link| !link.to_store && link.is_cut(self.now)) {
             self.trace.count("link from the store cut");
             return Ok(());
@@ -174,6 +207,11 @@ impl Sim {
         let now = self.time().mono;
         let has_brain = self.nodes[self.me].brain.is_some();
         let seq = self.nodes[self.me].check.shadow.seq;
+        let has_troubles = self.case.troubles.is_some();
+        if has_troubles && !has_brain && self.shell().is_some() {
+            let copy = self.durable[..seq as usize].to_vec();
+            return self.boots(&copy);
+        }
         let Some(shell) = self.shell() else { return Ok(()) };
         if !has_brain {
             if !shell.waits_for(Kind::Read, now) {
@@ -181,10 +219,17 @@ impl Sim {
             }
             return Ok(());
         }
-        let out_of_reach = now.since(shell.answered) > OUT_OF_REACH;
-        if out_of_reach != shell.trouble {
-            shell.trouble = out_of_reach;
-            let trouble = out_of_reach.then(|| "no answer".to_owned());
+        let is_full = shell.full.is_some_and(|at| now.since(at) < OUT_OF_REACH);
+        let trouble = match now.since(shell.answered) > OUT_OF_REACH {
+            true => Some("no answer".to_owned()),
+            false if is_full => Some(format!("it is full: {}", crate::troubles::REMEDY)),
+            false => shell.unproven.clone(),
+        };
+        if trouble != shell.trouble {
+            // The shell pages a further reason, the brain the first one.
+            if let (Some(_), Some(why)) = (std::mem::replace(&mut shell.trouble, trouble.clone()), &trouble) {
+                self.follow_advice(why);
+            }
             self.trace.count("store out of reach");
             self.feed(Event::StoreReached { trouble })?;
         }
@@ -193,10 +238,10 @@ impl Sim {
             let due = |newest: Option<MonoTime>, every| newest.is_none_or(|sent| now.since(sent) >= every);
             let free_for = shell.free_since.map_or(Duration::ZERO, |since| now.since(since));
             let ttl = Duration::from_millis(TTL);
-            let may = may_campaign(ttl, now.since(shell.began), free_for);
+            let may = may_campaign(ttl, now.since(shell.began), free_for) && (shell.is_whole || !has_troubles);
             let campaign = may && due(shell.newest(Kind::Campaign), PATIENCE);
             let read = due(shell.newest(Kind::Read), Duration::from_millis(400));
-            if campaign {
+            if campaign && !self.yields() {
                 self.ask(Ask::Campaign);
             }
             if read {
@@ -209,7 +254,7 @@ impl Sim {
         }
         let again = shell.append.as_ref().filter(|(_, sent)| now.since(*sent) >= PATIENCE).map(|(ask, _)| ask.clone());
         let renew = shell.newest(Kind::Renew).is_none_or(|sent| now.since(sent) >= shell.lease.renewal_interval());
-        let waits = !shell.leads && !shell.waits_for(Kind::Read, now);
+        let waits = (!shell.leads || (has_troubles && renew)) && !shell.waits_for(Kind::Read, now);
         if renew {
             self.ask(Ask::Renew { lease });
         }
@@ -233,8 +278,8 @@ impl Sim {
         let Some((kind, sent)) = shell.asked.remove(&number) else { return Ok(()) };
         shell.answered = now;
         match &said {
-            Said::Held { .. } | Said::Records { leader: Some(_), .. } => shell.free_since = None,
-            Said::Records { leader: None, .. } => drop(shell.free_since.get_or_insert(now)),
+            Said::Held { .. } | Said::Records { look: Look { leader: Some(_), .. }, .. } => shell.free_since = None,
+            Said::Records { .. } => drop(shell.free_since.get_or_insert(now)),
             _ => {}
         }
         match said {
@@ -246,7 +291,13 @@ impl Sim {
                 self.ask(Ask::Read { after: seq });
             }
             // A second campaign, which was overtaken: nobody renews it.
-            Said::Taken { .. } | Said::Resigned => {}
+            Said::Taken { .. } | Said::Done => {}
+            Said::Full => {
+                shell.full = Some(now);
+                self.trace.count("store full");
+                self.resign();
+                return self.step_down(&format!("it is full: {}", crate::troubles::REMEDY));
+            }
             Said::Held { by } => return self.feed(Event::Follows { leader: Some(by.into()) }),
             Said::Renewed => {
                 if let Some((term, _)) = shell.grant {
@@ -264,7 +315,7 @@ impl Sim {
             }
             Said::Overtaken if shell.append.is_some() => return self.step_down("the journal was written by another"),
             Said::Overtaken => {}
-            Said::Records { records, leader } => return self.reads(records, leader, sent),
+            Said::Records { records, look } => return self.reads(records, &look, sent),
         }
         Ok(())
     }
@@ -284,31 +335,46 @@ impl Sim {
     }
 
     /// The journal as it is, or what of it is new.
-    fn reads(&mut self, records: Vec<Record>, leader: Option<&'static str>, sent: MonoTime) -> Result<(), Violation> {
-        let now = self.time();
+    fn reads(&mut self, records: Vec<Record>, look: &Look, sent: MonoTime) -> Result<(), Violation> {
+        let (now, has_troubles) = (self.time(), self.case.troubles.is_some());
         if self.nodes[self.me].brain.is_none() {
             return self.boots(&records);
         }
+        let is_restored = self.sees_restore(look);
         let node = &mut self.nodes[self.me];
         let known = node.check.shadow.seq;
         let Some(shell) = node.shell.as_mut() else { return Ok(()) };
+        if shell.grant.is_some() && (look.end < look.after || (is_restored && !shell.leads)) {
+            self.resign();
+            return self.step_down("the store was set back");
+        }
         if shell.leads {
+            if is_restored && look.leader == Some(node.name) && shell.lease.may_act(now.mono).is_ok() {
+                self.ask(Ask::Vouch);
+            }
             return Ok(());
         }
+        let leaderless = shell.free_since.map_or(Duration::ZERO, |since| now.mono.since(since));
+        let within = shell.caught_up.replace(sent).filter(|_| has_troubles).map(|at| now.mono.since(at));
         let records: Vec<Record> = records.into_iter().filter(|record| record.seq > known).collect();
         // All of the journal as it is now: nobody else has appended since the lease was taken.
         let term = shell.grant.map(|(term, _)| term).filter(|_| shell.lease.may_act(now.mono).is_ok());
         let takes_over = term.filter(|_| sent >= shell.taken);
         if !records.is_empty() {
-            self.nodes[self.me].check.replicated(now, &records)?;
-            self.feed(Event::Replicated { records, within: None })?;
+            self.nodes[self.me].check.replicated(now, &records, within)?;
+            self.feed(Event::Replicated { records, within })?;
             self.is_as_the_journal()?;
         }
         let Some(term) = takes_over else {
-            return self.feed(Event::Follows { leader: leader.map(Into::into) });
+            let whole = if has_troubles && look.leader.is_none() { self.is_whole(look, leaderless) } else { Ok(false) };
+            if let Some(shell) = self.shell() {
+                (shell.is_whole, shell.unproven) = (whole == Ok(true), whole.err());
+            }
+            return self.feed(Event::Follows { leader: look.leader.map(Into::into) });
         };
+        let term = term.max(next_term(&self.nodes[self.me].check.shadow));
         if let Some(shell) = self.shell() {
-            shell.leads = true;
+            (shell.leads, shell.term) = (true, term);
         }
         self.trace.count("took over");
         self.nodes[self.me].check.leads(now);
@@ -414,7 +480,9 @@ impl Sim {
                 return Err(Violation::new("S3", format!("{other} and {} may act at once", node.name)));
             }
         }
-        let Some((name, term)) = acting else { return Ok(()) };
+        // A leader learns of a restore with its next renewal.
+        let is_restored = self.restored > 0 && self.now < self.restored + TTL;
+        let Some((name, term)) = acting.filter(|_| !is_restored) else { return Ok(()) };
         let held = self.store.holder(self.now);
         ensure(held.is_some_and(|held| held.term == term), "S3", || {
             format!("{name} may act in term {term}, and the store says {held:?}")
@@ -425,7 +493,7 @@ impl Sim {
     pub fn lease_holds(&mut self) -> Option<Result<Term, String>> {
         let now = self.time().mono;
         let shell = self.shell()?;
-        Some(shell.lease.may_act(now).map_err(|why| why.to_string()))
+        Some(shell.lease.may_act(now).map(|_| shell.term).map_err(|why| why.to_string()))
     }
 
     /// It goes: gives back what it holds.

@@ -53,11 +53,13 @@ pub enum Mutation {
     NoCorrelation,
     /// Nothing below has time to mend it.
     NoGrace,
+    /// Only the copies of the members that run can show a restore.
+    RestoreUnseen,
 }
 
 impl Mutation {
     /// Each with the promises of which one has to be seen broken.
-    pub const ALL: [(Self, &[&str]); 23] = [
+    pub const ALL: [(Self, &[&str]); 24] = [
         (Self::LoseIntents, &["S2", "S12"]),
         (Self::CallBeforeIntent, &["S2"]),
         (Self::WorldIgnoresEpochs, &["S3"]),
@@ -81,6 +83,7 @@ impl Mutation {
         (Self::ForgedEvidence, &["S5"]),
         (Self::NoCorrelation, &["correlation"]),
         (Self::NoGrace, &["grace"]),
+        (Self::RestoreUnseen, &["S1"]),
     ];
 
     /// Can it show in this case at all? What cannot is not run.
@@ -105,6 +108,7 @@ impl Mutation {
             Self::NoCorrelation => case.settings.scenario(&NARROW.into()).is_some() && !case.only_db,
             Self::NoGrace => case.settings.scenarios.iter().any(|scenario| scenario.local_failover_first.is_some()),
             Self::ActsAlone => case.witness_falls && case.synchronous_until.is_none(),
+            Self::RestoreUnseen => case.troubles.as_ref().is_some_and(|troubles| troubles.loses_a_run),
             Self::Deaf => case.must_fail_over(),
             _ => true,
         }

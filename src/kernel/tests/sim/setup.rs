@@ -4,6 +4,7 @@ use failoverd_kernel::model::*;
 use serde_json::{Value, json};
 
 use crate::rng::Rng;
+use crate::troubles::Troubles;
 
 pub const PRIMARY: [&str; 3] = ["api", "db", "cache"];
 pub const STANDBY: &str = "standby";
@@ -118,6 +119,7 @@ pub struct Case {
     pub format: u32,
     /// Targets that cannot hold an epoch.
     pub forgetful: Vec<&'static str>,
+    pub troubles: Option<Troubles>,
 }
 
 /// One way between a daemon and the store, cut in between.
@@ -163,6 +165,7 @@ impl Case {
                 == 0
             && self.settings.mode == Mode::Auto
             && !self.witness_falls
+            && self.troubles.is_none()
             && self.cut_off.or(self.peer_cut_off).or(self.stuck).or(self.silence).is_none()
             && self.doubt.or(self.ending).is_none()
             && self.settings.quorum <= distinct_domains(&self.peers)
@@ -234,6 +237,7 @@ pub fn case(seed: u64) -> Case {
         witness_lies: false,
         format: 2,
         forgetful: Vec::new(),
+        troubles: None,
     };
     if rng.chance(250) && !case.settings.anchors.is_empty() {
         two_regions(&mut case);
@@ -265,6 +269,7 @@ pub fn case(seed: u64) -> Case {
     if rng.chance(400) {
         beside(&mut rng, &mut case);
     }
+    case.troubles = (case.members > 1 && !quiet && rng.chance(400)).then(|| Troubles::draw(&mut rng));
     case
 }
 

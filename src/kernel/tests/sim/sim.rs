@@ -58,6 +58,9 @@ pub enum What {
     Gone(u64),
     Restart(usize),
     Reset,
+    Restore,
+    Fill,
+    MakeRoom,
 }
 
 #[derive(Debug)]
@@ -100,6 +103,10 @@ pub struct Sim {
     pub lives: u64,
     pub peers: Vec<PeerState>,
     pub store: Store,
+    /// The store as it was before each append, where it may be restored.
+    pub snapshots: Vec<Store>,
+    /// When the last restore was over.
+    pub restored: u64,
     pub requests: u64,
     /// The journal.
     pub durable: Vec<Record>,
@@ -120,7 +127,8 @@ pub struct Sim {
 impl Sim {
     pub fn new(case: Case, mutation: Mutation, verbose: bool) -> Self {
         let names = ["here", "there", "yonder"];
-        let clock = |index: usize| Clock { rate: case.rates[index], ahead: index as u64 * 12_345, set: 0 };
+        let set = case.troubles.as_ref().map_or([0; 3], |troubles| troubles.clocks);
+        let clock = |index: usize| Clock { rate: case.rates[index], ahead: index as u64 * 12_345, set: set[index] };
         let nodes = (0..case.members).map(|i| Node::new(names[i], clock(i), &case.settings, &case.other)).collect();
         let mut sim = Self {
             rng: Rng::new(case.seed ^ 0xabcd),
@@ -134,6 +142,8 @@ impl Sim {
             lives: 0,
             peers: case.peers.iter().map(|peer| PeerState::new(peer.clone())).collect(),
             store: Store::default(),
+            snapshots: Vec::new(),
+            restored: 0,
             requests: 0,
             durable: Vec::new(),
             ledger: Ledger::default(),
@@ -179,6 +189,10 @@ impl Sim {
                 self.at(at, what());
                 at += self.rng.between(500, 2 * mean);
             }
+        }
+        if let Some(troubles) = self.case.troubles.clone() {
+            troubles.restores.into_iter().for_each(|at| self.at(at, What::Restore));
+            troubles.fills.into_iter().for_each(|at| self.at(at, What::Fill));
         }
         if let Some(at) = self.case.doubt {
             self.at(at, What::Doubt);
@@ -285,6 +299,12 @@ impl Sim {
             }
             What::Reset if self.ledger.active_runs().next().is_none() => self.world.is_reset(),
             What::Reset => {}
+            What::Restore => self.restore_any(),
+            What::Fill => self.store.is_full = true,
+            What::MakeRoom => {
+                self.trace.count("room was made");
+                self.store.is_full = false;
+            }
             // A stall may have carried what was still to come beyond the end of the faults.
             _ if self.calm => {}
             fault => return self.fault(fault),
