@@ -8,15 +8,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use failoverd::control::client::Client;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
-use crate::detection::cores::cpu;
+use crate::detection::cores::{allow_files, cpu};
 use crate::figures::{Figures, Series, aim, ratio};
 use crate::fleet::child::Proc;
 use crate::fleet::process::Failoverd;
 use crate::fleet::{eventually, scratch_dir};
 use crate::rig::{self, Rig};
+use crate::target::Kind;
 
 const PROBES: usize = 3;
 const WATCHED: Duration = Duration::from_secs(10);
@@ -26,8 +28,8 @@ const BUDGET: f64 = 3.0 + 0.5 + 1.0;
 const PLAN: Duration = Duration::from_secs(4);
 /// Between two looks at the daemon.
 const LOOK: Duration = Duration::from_secs(1);
-/// Times what the same connections take a loop that does nothing else.
-const QUIET_AIM: f64 = 1.5;
+/// Of a core, in percent.
+const QUIET_AIM: f64 = 10.0;
 /// 120 MB.
 const RESIDENT_AIM: f64 = 114.0;
 /// Of a core, in percent.
@@ -38,10 +40,17 @@ pub const FLOOR_FLAG: &str = "--connects";
 
 /// Measures.
 pub async fn bench() -> Result<()> {
-    let (few, many) = (measure(100).await?, measure(1_000).await?);
-    let floor = connects(1_000 * PROBES).await?;
+    allow_files();
+    for kind in [Kind::Http, Kind::Tcp] {
+        with(kind).await?;
+    }
+    check().await
+}
+
+async fn with(kind: Kind) -> Result<()> {
+    let (few, many) = (measure(100, kind).await?, measure(1_000, kind).await?);
     let mut figures = Figures::new(
-        "a region that is killed: three probes a second for each service, a plan of four steps each",
+        &format!("a region that is killed: three {kind:?} probes a second for each service, a plan of four steps each"),
         &[
             "services",
             "watching, of a core",
@@ -61,22 +70,21 @@ pub async fn bench() -> Result<()> {
             ratio(measured.outage, few.outage),
         ]);
     }
-    let none = || "-".to_owned();
-    figures.row(&["the connects of 1,000 alone".into(), format!("{floor:.1} %"), none(), none(), none(), none()]);
+    if kind == Kind::Tcp {
+        let (floor, none) = (connects(1_000 * PROBES).await?, || "-".to_owned());
+        figures.row(&["the connects of 1,000 alone".into(), format!("{floor:.1} %"), none(), none(), none(), none()]);
+    }
     figures.print(&[
         aim(
             many.begun <= BUDGET + 1.5,
             &format!("all begun within the detection budget of {BUDGET} s and a last look"),
         ),
-        aim(
-            many.quiet <= QUIET_AIM * floor,
-            &format!("watching takes at most {QUIET_AIM} times what its connects take"),
-        ),
+        aim(many.quiet <= QUIET_AIM, &format!("watching takes at most {QUIET_AIM} % of a core")),
         aim(many.outage <= OUTAGE_AIM, &format!("the outage takes at most {OUTAGE_AIM} % of a core")),
         aim(many.outage <= 12.0 * few.outage, "ten times the services take at most twelve times the CPU"),
         aim(many.resident <= RESIDENT_AIM, &format!("at most {RESIDENT_AIM:.0} MiB resident")),
     ]);
-    check().await
+    Ok(())
 }
 
 /// What one size came to.
@@ -99,14 +107,35 @@ pub async fn server() -> Result<(SocketAddr, JoinHandle<()>)> {
     Ok((address, tokio::spawn(serve)))
 }
 
-fn configuration(services: usize, region: SocketAddr, elsewhere: SocketAddr) -> String {
+/// Answers every request with 200; its connections end with it.
+async fn web_server() -> Result<(SocketAddr, JoinHandle<()>)> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?;
+    let answer = |mut connection: tokio::net::TcpStream| async move {
+        let mut request = [0; 1024];
+        while let Ok(1..) = connection.read(&mut request).await {
+            let _gone = connection.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").await;
+        }
+    };
+    let serve = async move {
+        let mut open = JoinSet::new();
+        while let Ok((connection, _)) = listener.accept().await {
+            open.spawn(answer(connection));
+            while open.try_join_next().is_some() {}
+        }
+    };
+    Ok((address, tokio::spawn(serve)))
+}
+
+fn configuration(services: usize, kind: Kind, region: SocketAddr, elsewhere: SocketAddr) -> String {
     let mut text = format!("[anchors]\ntcp = [\"{elsewhere}\"]\n");
     for service in 0..services {
         for part in 0..PROBES {
-            let _ = writeln!(
-                text,
-                "[probes.p{service}-{part}]\ninterval = \"1s\"\ntimeout = \"500ms\"\ntcp = {{ address = \"{region}\" }}"
-            );
+            let probe = match kind {
+                Kind::Tcp => format!("tcp = {{ address = \"{region}\" }}"),
+                Kind::Http => format!("http = {{ url = \"http://{region}/{service}/{part}\" }}"),
+            };
+            let _ = writeln!(text, "[probes.p{service}-{part}]\ninterval = \"1s\"\ntimeout = \"500ms\"\n{probe}");
         }
         let _ = writeln!(
             text,
@@ -120,9 +149,10 @@ fn configuration(services: usize, region: SocketAddr, elsewhere: SocketAddr) -> 
     text
 }
 
-async fn measure(services: usize) -> Result<Measured> {
-    let ((region, serving), (elsewhere, _anchor)) = (server().await?, server().await?);
-    let rig = Rig::start("auto", &configuration(services, region, elsewhere)).await?;
+async fn measure(services: usize, kind: Kind) -> Result<Measured> {
+    let (region, serving) = if kind == Kind::Http { web_server().await? } else { server().await? };
+    let (elsewhere, _anchor) = server().await?;
+    let rig = Rig::start("auto", &configuration(services, kind, region, elsewhere)).await?;
     let pid = rig.daemon.pid();
     // What the start took is over.
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -206,7 +236,7 @@ async fn check() -> Result<()> {
     for services in [200, 2_000] {
         let config = dir.path().join("failoverd.toml");
         let head = rig::head(dir.path(), "auto", "127.0.0.1:9");
-        std::fs::write(&config, format!("{head}\n{}", configuration(services, nowhere, nowhere)))?;
+        std::fs::write(&config, format!("{head}\n{}", configuration(services, Kind::Tcp, nowhere, nowhere)))?;
         let mut series = Series::default();
         for _ in 0..5 {
             let begun = Instant::now();

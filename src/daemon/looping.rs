@@ -38,8 +38,10 @@ use kernel::{Answer, Brain, Command, Effect, Event, Refusal};
 
 /// The loop says that it lives at least this often.
 const BEAT: Duration = Duration::from_millis(500);
-/// Watchers are told of what moves without a decision (latencies, lags) this often.
-const REFRESH: Duration = Duration::from_secs(1);
+/// Watchers are told of what moves without a decision (latencies, lags) once a second for each so many probes,
+const REFRESHED: usize = 1_000;
+/// and at least every so many seconds.
+const REFRESH: usize = 5;
 /// What only changes how is probed is told at most this often: the view of a thousand
 /// probes takes a millisecond to make, and an outage changes the pace of all of them.
 const CALM: Duration = Duration::from_millis(50);
@@ -213,7 +215,8 @@ impl Loop {
             tracing::warn!(?by, "the wall clock jumped");
             self.feed(Event::Stalled { by })?;
         }
-        if self.published.elapsed() >= REFRESH {
+        let refresh = (self.brain.settings().probes.len() / REFRESHED).clamp(1, REFRESH);
+        if self.published.elapsed() >= Duration::from_secs(refresh as u64) {
             self.publish();
         }
         if self.brain.is_pending() {

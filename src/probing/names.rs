@@ -78,7 +78,7 @@ impl Names {
             return Ok(vec![address]);
         }
         let system = self.current().map_err(|reason| Fault::ours(CauseKind::LocalResolver, reason))?;
-        waiting_for(Stage::Resolver, system.lookup(host)).await
+        waiting_for(Stage::Resolver, Box::pin(system.lookup(host))).await
     }
 
     /// [`Names::lookup`] with a port.

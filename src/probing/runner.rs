@@ -19,6 +19,7 @@
 //!   is). A start that was missed is not made up for.
 //! - **Answers of a crowd are taken together.** With eight attempts or more under way the thread rests for
 //!   0.2 ms before it looks for answers; a latency may be told so much too long then.
+//! - **A crowd starts in groups** ([`super::schedule`]), and a group 32 at a time: a latency may hold the starts of those.
 //! - **Good news waits.** A good answer that nobody waits for is told within 10 ms, together with
 //!   others; everything else at once.
 //! - **Nobody reads.** Reports wait in a bounded queue; the oldest give way, and are counted.
@@ -33,7 +34,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use super::schedule::Schedule;
+use super::schedule::{Place, Schedule, Slot};
 use crate::ports::AnyProbe;
 use kernel::model::{CauseKind, Health, HumanDuration, Observation, ProbeName};
 
@@ -54,6 +55,9 @@ const STALL: Duration = Duration::from_millis(250);
 const CROWD: usize = 8;
 /// How long the thread rests before it looks for answers then. It is what a latency may be told too long.
 const REST: Duration = Duration::from_micros(200);
+
+/// So many attempts are begun at one go; then answers are taken, so that no latency holds the starts of all others.
+const BURST: usize = 32;
 
 /// Good news waits for so long at most.
 const GATHER: Duration = Duration::from_millis(10);
@@ -217,6 +221,7 @@ impl Nudge {
 /// An attempt that runs.
 struct InFlight {
     name: ProbeName,
+    place: Place,
     probe: Arc<dyn AnyProbe>,
     timeout: Duration,
     /// [`ProbeRunner::late`] when it started.
@@ -301,17 +306,19 @@ impl ProbeRunner {
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().on_thread_park(rest).build()?;
         let thread = std::thread::Builder::new().name("prober".into());
-        thread.spawn(move || runtime.block_on(self.run())).map(drop)
+        // As a task: what `block_on` runs itself is woken by a system call, once for each answer.
+        thread.spawn(move || runtime.block_on(runtime.spawn(self.run()))).map(drop)
     }
 
     /// Runs until it is cancelled or nobody can hear it any more; then gives up all attempts.
     pub async fn run(mut self) {
-        let mut now = Instant::now();
+        let (mut now, mut is_busy) = (Instant::now(), false);
         loop {
             let beat = now + BEAT;
             let tell_at = self.tell_at.filter(|_| !self.full);
             let wake = self.schedule.next_wake().into_iter().chain(tell_at).fold(beat, Instant::min).max(now);
-            let woken = self.wait(wake).await;
+            let wake = if is_busy { now } else { wake };
+            let woken = if is_busy { self.glance().await } else { self.wait(wake).await };
             now = Instant::now();
             // Before anything that ended is judged.
             self.note_lateness(now.saturating_duration_since(wake));
@@ -330,9 +337,8 @@ impl ProbeRunner {
                 Woken::Other => {}
             }
             self.follow_requests(now);
-            while let Some(name) = self.schedule.pop_due(now) {
-                self.start(&name, Why::Due, now);
-            }
+            is_busy =
+                (0..BURST).all(|_| self.schedule.pop_due(now).map(|due| self.start(due, Why::Due, now)).is_some());
             if self.tell_at.is_some_and(|at| at <= now) && !self.full {
                 self.send();
             }
@@ -347,6 +353,17 @@ impl ProbeRunner {
         // Probes hold nudges, and nudges hold this.
         *lock(&self.shared.inbox) = Inbox::default();
         self.running.shutdown().await;
+    }
+
+    /// Lets what was begun have its turn, and waits for nothing.
+    async fn glance(&mut self) -> Woken {
+        tokio::task::yield_now().await;
+        if self.cancel.is_cancelled() {
+            return Woken::Cancelled;
+        }
+        self.full &= self.events.capacity() == 0;
+        self.tell_at = self.tell_at.or_else(|| (!self.backlog.is_empty()).then(Instant::now));
+        self.running.try_join_next_with_id().map_or(Woken::Other, Woken::Finished)
     }
 
     async fn wait(&mut self, wake: Instant) -> Woken {
@@ -378,31 +395,35 @@ impl ProbeRunner {
             self.schedule.replace(probes, now);
             let schedule = &mut self.schedule;
             self.in_flight.retain(|_, attempt| {
-                let kept =
-                    schedule.get_mut(&attempt.name).is_some_and(|slot| Arc::ptr_eq(&slot.spec.probe, &attempt.probe));
-                if !kept {
-                    attempt.abort.abort();
+                let is_same = |slot: &mut Slot| Arc::ptr_eq(&slot.spec.probe, &attempt.probe);
+                let kept = schedule.place(&attempt.name).filter(|place| schedule.get_mut(*place).is_some_and(is_same));
+                match kept {
+                    Some(place) => attempt.place = place,
+                    None => attempt.abort.abort(),
                 }
-                kept
+                kept.is_some()
             });
         }
         for (name, pace) in inbox.paces {
             self.schedule.set_pace(&name, pace, now);
         }
         for name in inbox.now {
-            self.start(&name, Why::Asked, now);
+            if let Some(place) = self.schedule.place(&name) {
+                self.start(place, Why::Asked, now);
+            }
         }
         for name in inbox.nudged {
-            let Some(slot) = self.schedule.get_mut(&name) else { continue };
+            let Some(place) = self.schedule.place(&name) else { continue };
+            let Some(slot) = self.schedule.get_mut(place) else { continue };
             if slot.nudged.is_none_or(|last| now.saturating_duration_since(last) >= slot.spec.interval) {
                 slot.nudged = Some(now);
-                self.start(&name, Why::Due, now);
+                self.start(place, Why::Due, now);
             }
         }
     }
 
-    fn start(&mut self, name: &ProbeName, why: Why, now: Instant) {
-        let Some(slot) = self.schedule.get_mut(name) else { return };
+    fn start(&mut self, place: Place, why: Why, now: Instant) {
+        let Some(slot) = self.schedule.get_mut(place) else { return };
         let most = match why {
             Why::Due => MOST_IN_FLIGHT,
             // All that hang began before the question; the answer has to be of now.
@@ -412,8 +433,8 @@ impl ProbeRunner {
             self.stats.skipped += 1;
             return;
         }
-        let (probe, timeout) = (Arc::clone(&slot.spec.probe), slot.spec.timeout);
-        self.schedule.started(name, now);
+        let (name, probe, timeout) = (slot.spec.name.clone(), Arc::clone(&slot.spec.probe), slot.spec.timeout);
+        slot.started(now);
         self.stats.started += 1;
         let attempt = {
             let probe = Arc::clone(&probe);
@@ -427,7 +448,7 @@ impl ProbeRunner {
             Some(beside) => self.running.spawn_on(attempt, beside),
             None => self.running.spawn(attempt),
         };
-        let attempt = InFlight { name: name.clone(), probe, timeout, late: self.late, spawned: now, why, abort };
+        let attempt = InFlight { name, place, probe, timeout, late: self.late, spawned: now, why, abort };
         self.in_flight.insert(attempt.abort.id(), attempt);
     }
 
@@ -438,7 +459,7 @@ impl ProbeRunner {
         };
         // Those that were given up at a reload are no longer known.
         let Some(attempt) = self.in_flight.remove(&id) else { return };
-        let Some(slot) = self.schedule.get_mut(&attempt.name) else { return };
+        let Some(slot) = self.schedule.get_mut(attempt.place) else { return };
         slot.in_flight = slot.in_flight.saturating_sub(1);
         let (index, calm) = (slot.spec.index, slot.is_calm() && attempt.why == Why::Due);
         let (started, finished, mut observation) = match finished {

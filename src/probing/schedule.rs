@@ -17,6 +17,11 @@ use kernel::model::ProbeName;
 /// costs more than what it begins. Fast ones are on time: somebody waits for them.
 pub(super) const SLICE: Duration = Duration::from_millis(10);
 
+/// From so many starts a second on, they are gathered on a coarser grid,
+const CROWDED: f64 = 1_000.0;
+/// with so many on each of its points at most: they may all go to one server.
+const TOGETHER: f64 = 320.0;
+
 /// No interval is shorter, whatever is configured: a busy loop helps nobody.
 const SHORTEST: Duration = Duration::from_millis(10);
 
@@ -42,23 +47,43 @@ impl Slot {
     pub(super) fn is_calm(&self) -> bool {
         self.pace == Pace::Normal
     }
+
+    /// Notes that an attempt starts now.
+    pub(super) fn started(&mut self, now: Instant) {
+        self.last_start = Some(now);
+        self.in_flight += 1;
+    }
 }
+
+/// Where a probe stands in the schedule, until all are replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place(usize);
 
 /// All of them.
 pub(super) struct Schedule {
     base: Instant,
-    slots: HashMap<ProbeName, Slot>,
+    slots: Vec<Slot>,
+    places: HashMap<ProbeName, Place>,
+    /// Phases are multiples of it, where there is a crowd.
+    grid: Option<Duration>,
     normal: Heap,
     fast: Heap,
 }
 
 /// Entries that do not match their slot's `due` are stale, and skipped when they come up.
-type Heap = BinaryHeap<Reverse<(Instant, ProbeName)>>;
+type Heap = BinaryHeap<Reverse<(Instant, Place)>>;
 
 impl Schedule {
     /// An empty one, whose lattices begin at `base`.
     pub(super) fn new(base: Instant) -> Self {
-        Self { base, slots: HashMap::new(), normal: BinaryHeap::new(), fast: BinaryHeap::new() }
+        Self {
+            base,
+            slots: Vec::new(),
+            places: HashMap::new(),
+            grid: None,
+            normal: BinaryHeap::new(),
+            fast: BinaryHeap::new(),
+        }
     }
 
     /// The number of probes.
@@ -66,17 +91,25 @@ impl Schedule {
         self.slots.len()
     }
 
+    /// Where the probe of this name is.
+    pub(super) fn place(&self, name: &ProbeName) -> Option<Place> {
+        self.places.get(name).copied()
+    }
+
     /// A probe.
-    pub(super) fn get_mut(&mut self, name: &ProbeName) -> Option<&mut Slot> {
-        self.slots.get_mut(name)
+    pub(super) fn get_mut(&mut self, place: Place) -> Option<&mut Slot> {
+        self.slots.get_mut(place.0)
     }
 
     /// Puts these probes in the place of all. One whose timing stays the same keeps its next start
     /// and its pace.
     pub(super) fn replace(&mut self, probes: Vec<ProbeSpec>, now: Instant) {
-        let mut old = std::mem::take(&mut self.slots);
+        let mut old: HashMap<ProbeName, Slot> =
+            self.slots.drain(..).map(|slot| (slot.spec.name.clone(), slot)).collect();
+        self.places.clear();
         self.normal.clear();
         self.fast.clear();
+        self.grid = grid(&probes);
         for spec in probes {
             let kept = old
                 .remove(&spec.name)
@@ -96,15 +129,17 @@ impl Schedule {
                     pace: Pace::Normal,
                 },
             };
-            let name = slot.spec.name.clone();
-            self.enter(slot.pace, slot.due, name.clone());
-            self.slots.insert(name, slot);
+            let place = Place(self.slots.len());
+            self.enter(slot.pace, slot.due, place);
+            self.places.insert(slot.spec.name.clone(), place);
+            self.slots.push(slot);
         }
     }
 
     /// Changes the pace; the next start moves accordingly.
     pub(super) fn set_pace(&mut self, name: &ProbeName, pace: Pace, now: Instant) {
-        let Some(slot) = self.slots.get(name).filter(|slot| slot.pace != pace) else { return };
+        let Some(place) = self.place(name) else { return };
+        let Some(slot) = self.slots.get(place.0).filter(|slot| slot.pace != pace) else { return };
         let due = match pace {
             Pace::Normal => self.on_lattice(&slot.spec, now),
             Pace::Fast => {
@@ -114,37 +149,35 @@ impl Schedule {
                 soonest.min(slot.due)
             }
         };
-        if let Some(slot) = self.slots.get_mut(name) {
+        if let Some(slot) = self.get_mut(place) {
             slot.pace = pace;
             slot.due = due;
-            self.enter(pace, due, name.clone());
+            self.enter(pace, due, place);
         }
     }
 
     /// When to wake up for the next start: at the end of its slice, or at once where somebody waits.
     pub(super) fn next_wake(&mut self) -> Option<Instant> {
         self.drop_stale();
-        let normal = self.normal.peek().map(|Reverse((due, _))| {
-            let since = due.saturating_duration_since(self.base).as_nanos();
-            let slice = SLICE.as_nanos();
-            let up = u64::try_from(since.div_ceil(slice).saturating_mul(slice)).unwrap_or(u64::MAX);
-            self.base + Duration::from_nanos(up)
-        });
+        let normal = self
+            .normal
+            .peek()
+            .map(|Reverse((due, _))| self.base + rounded_up(due.saturating_duration_since(self.base), SLICE));
         let fast = self.fast.peek().map(|Reverse((due, _))| *due);
         normal.into_iter().chain(fast).min()
     }
 
     /// The next probe that is due, with its following start already on the schedule. Starts that
     /// were missed (a stall) are not made up for.
-    pub(super) fn pop_due(&mut self, now: Instant) -> Option<ProbeName> {
+    pub(super) fn pop_due(&mut self, now: Instant) -> Option<Place> {
         self.drop_stale();
         let is_due = |heap: &Heap| heap.peek().is_some_and(|Reverse((due, _))| *due <= now);
         let heap = if is_due(&self.fast) { &mut self.fast } else { &mut self.normal };
         if !is_due(heap) {
             return None;
         }
-        let Reverse((_, name)) = heap.pop()?;
-        let slot = self.slots.get_mut(&name)?;
+        let Reverse((_, place)) = heap.pop()?;
+        let slot = self.get_mut(place)?;
         let step = match slot.pace {
             Pace::Normal => slot.spec.interval,
             Pace::Fast => slot.spec.fast_interval,
@@ -152,30 +185,22 @@ impl Schedule {
         .clamp(SHORTEST, LONGEST);
         slot.due = after(slot.due, step, now);
         let (pace, due) = (slot.pace, slot.due);
-        self.enter(pace, due, name.clone());
-        Some(name)
+        self.enter(pace, due, place);
+        Some(place)
     }
 
-    /// Notes that an attempt starts now.
-    pub(super) fn started(&mut self, name: &ProbeName, now: Instant) {
-        if let Some(slot) = self.slots.get_mut(name) {
-            slot.last_start = Some(now);
-            slot.in_flight += 1;
-        }
-    }
-
-    fn enter(&mut self, pace: Pace, due: Instant, name: ProbeName) {
+    fn enter(&mut self, pace: Pace, due: Instant, place: Place) {
         let heap = match pace {
             Pace::Normal => &mut self.normal,
             Pace::Fast => &mut self.fast,
         };
-        heap.push(Reverse((due, name)));
+        heap.push(Reverse((due, place)));
     }
 
     fn drop_stale(&mut self) {
         for (pace, heap) in [(Pace::Normal, &mut self.normal), (Pace::Fast, &mut self.fast)] {
-            while let Some(Reverse((due, name))) = heap.peek() {
-                if self.slots.get(name).is_some_and(|slot| slot.due == *due && slot.pace == pace) {
+            while let Some(Reverse((due, place))) = heap.peek() {
+                if self.slots.get(place.0).is_some_and(|slot| slot.due == *due && slot.pace == pace) {
                     break;
                 }
                 heap.pop();
@@ -185,9 +210,23 @@ impl Schedule {
 
     fn on_lattice(&self, spec: &ProbeSpec, now: Instant) -> Instant {
         let interval = spec.interval.clamp(SHORTEST, LONGEST);
-        let first = self.base + phase(&spec.name, interval);
+        let phase = phase(&spec.name, interval);
+        let grid = self.grid.filter(|grid| *grid * 10 <= interval);
+        let first = self.base + grid.map_or(phase, |grid| rounded_up(phase, grid).min(interval));
         if first > now { first } else { after(first, interval, now) }
     }
+}
+
+/// Attempts that follow each other find the processor's caches warm. Only phases move, so no interval gets longer.
+fn grid(probes: &[ProbeSpec]) -> Option<Duration> {
+    let each_second: f64 = probes.iter().map(|spec| spec.interval.clamp(SHORTEST, LONGEST).as_secs_f64().recip()).sum();
+    let fits = |grid: &Duration| each_second >= CROWDED && each_second * grid.as_secs_f64() <= TOGETHER;
+    [100, 50, 20].map(Duration::from_millis).into_iter().find(fits)
+}
+
+fn rounded_up(time: Duration, unit: Duration) -> Duration {
+    let nanos = time.as_nanos().div_ceil(unit.as_nanos()).saturating_mul(unit.as_nanos());
+    Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
 /// The first point `from + k × step` (k ≥ 1) that is after `now`.
@@ -251,13 +290,13 @@ mod tests {
         let mut schedule = Schedule::new(base);
         schedule.replace(vec![spec("a", 1000, 200)], base);
         let first = base + phase(&"a".into(), ms(1000));
-        assert_eq!(schedule.pop_due(first + ms(300)), Some("a".into()));
+        assert_eq!(schedule.pop_due(first + ms(300)), Some(Place(0)));
         assert_eq!(schedule.pop_due(first + ms(999)), None);
-        assert_eq!(schedule.pop_due(first + ms(1000)), Some("a".into()));
+        assert_eq!(schedule.pop_due(first + ms(1000)), Some(Place(0)));
         // Four are missed; one start is made, and then the lattice goes on.
-        assert_eq!(schedule.pop_due(first + ms(5500)), Some("a".into()));
+        assert_eq!(schedule.pop_due(first + ms(5500)), Some(Place(0)));
         assert_eq!(schedule.pop_due(first + ms(5999)), None);
-        assert_eq!(schedule.pop_due(first + ms(6000)), Some("a".into()));
+        assert_eq!(schedule.pop_due(first + ms(6000)), Some(Place(0)));
     }
 
     #[test]
@@ -267,7 +306,7 @@ mod tests {
         schedule.replace(vec![spec("a", 1000, 200)], base);
         let first = base + phase(&"a".into(), ms(1000));
         assert!(schedule.pop_due(first).is_some());
-        schedule.started(&"a".into(), first);
+        schedule.slots[0].started(first);
         schedule.set_pace(&"a".into(), Pace::Fast, first + ms(3));
         assert_eq!(schedule.pop_due(first + ms(199)), None);
         assert!(schedule.pop_due(first + ms(200)).is_some());
@@ -282,13 +321,13 @@ mod tests {
         let base = Instant::now();
         let mut schedule = Schedule::new(base);
         schedule.replace(vec![spec("a", 1000, 200), spec("b", 1000, 200)], base);
-        let due = schedule.slots[&"a".into()].due;
+        let due = schedule.slots[0].due;
         schedule.replace(vec![spec("a", 1000, 200), spec("c", 500, 200)], base + ms(1));
-        assert_eq!(schedule.slots[&"a".into()].due, due);
+        assert_eq!(schedule.slots[0].due, due);
         assert_eq!(schedule.len(), 2);
         let mut seen = Vec::new();
-        while let Some(name) = schedule.pop_due(base + ms(1000)) {
-            seen.push(name);
+        while let Some(place) = schedule.pop_due(base + ms(1000)) {
+            seen.push(schedule.slots[place.0].spec.name.clone());
         }
         seen.sort();
         seen.dedup();
@@ -310,7 +349,7 @@ mod tests {
         let base = Instant::now();
         let mut schedule = Schedule::new(base);
         assert_eq!(schedule.next_wake(), None);
-        schedule.replace((0..1000).map(|index| spec(&format!("p{index}"), 1000, 200)).collect(), base);
+        schedule.replace((0..900).map(|index| spec(&format!("p{index}"), 1000, 200)).collect(), base);
         let (mut now, mut wakes, mut starts) = (base, 0, 0);
         while let Some(wake) = schedule.next_wake().filter(|wake| *wake <= base + ms(1000)) {
             assert!(wake >= now && (wake - base).as_nanos().is_multiple_of(SLICE.as_nanos()));
@@ -320,8 +359,25 @@ mod tests {
                 starts += 1;
             }
         }
-        assert!((995..=1005).contains(&starts), "{starts}");
+        assert!((895..=905).contains(&starts), "{starts}");
         assert!(wakes <= 101, "{wakes}");
+    }
+
+    #[test]
+    fn a_crowd_starts_in_few_groups_and_no_interval_is_longer() {
+        let base = Instant::now();
+        let mut schedule = Schedule::new(base);
+        schedule.replace((0..3000).map(|index| spec(&format!("p{index}"), 1000, 200)).collect(), base);
+        let (mut last, mut wakes) = (vec![None; 3000], 0);
+        while let Some(wake) = schedule.next_wake().filter(|wake| *wake <= base + ms(3000)) {
+            wakes += 1;
+            while let Some(place) = schedule.pop_due(wake) {
+                assert!(
+                    last[place.0].replace(wake).map_or(wake <= base + ms(1000), |before| wake - before == ms(1000))
+                );
+            }
+        }
+        assert!(wakes == 30 && last.iter().all(|last| *last > Some(base + ms(2000))), "{wakes}");
     }
 
     #[test]
@@ -329,14 +385,14 @@ mod tests {
         let base = Instant::now();
         let mut schedule = Schedule::new(base);
         schedule.replace(vec![spec("a", 1000, 23), spec("b", 1000, 23)], base);
-        schedule.started(&"a".into(), base + ms(1));
+        schedule.slots[0].started(base + ms(1));
         schedule.set_pace(&"a".into(), Pace::Fast, base + ms(2));
-        let due = schedule.slots[&"a".into()].due;
+        let due = schedule.slots[0].due;
         assert!(due <= base + ms(24), "{:?}", due - base);
         assert_eq!(
             schedule.next_wake().map(|wake| wake.min(due)),
             Some(due.min(base + phase(&"b".into(), ms(1000)) + SLICE))
         );
-        assert_eq!(schedule.pop_due(due), Some("a".into()));
+        assert_eq!(schedule.pop_due(due), Some(Place(0)));
     }
 }

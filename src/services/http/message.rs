@@ -68,9 +68,10 @@ pub(crate) fn head(method: &Method, input: &[u8], new: usize) -> Result<Option<H
     if !ends(&input[new.saturating_sub(3)..]) {
         return if input.len() > HEAD_LIMIT { wrong("the head is longer than 64 KiB") } else { Ok(None) };
     }
-    let mut headers = [httparse::EMPTY_HEADER; MOST_HEADERS];
-    let mut response = httparse::Response::new(&mut headers);
-    let length = match response.parse(input) {
+    let mut headers = [const { std::mem::MaybeUninit::uninit() }; MOST_HEADERS];
+    let mut response = httparse::Response::new(&mut []);
+    let parser = httparse::ParserConfig::default();
+    let length = match parser.parse_response_with_uninit_headers(&mut response, input, &mut headers) {
         Ok(httparse::Status::Complete(length)) => length,
         Ok(httparse::Status::Partial) if input.len() > HEAD_LIMIT => return wrong("the head is longer than 64 KiB"),
         Ok(httparse::Status::Partial) => return Ok(None),

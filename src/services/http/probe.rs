@@ -108,7 +108,8 @@ impl Http {
             Some(_old) => self.turn.store(self.fresh_every, Ordering::Relaxed),
             None => {}
         }
-        let mut fresh = self.wire.connect(&request.place, &mut started).await?;
+        // In a box, as all that is rare and large: each attempt would carry its room.
+        let mut fresh = Box::pin(self.wire.connect(&request.place, &mut started)).await?;
         let answer = request.over(&mut fresh).await?;
         Ok((self.keep(fresh, answer), started))
     }
@@ -196,7 +197,7 @@ pub(super) fn cannot_be_sent(name: &HeaderName) -> Fault {
 impl Probe for Http {
     async fn attempt(&self) -> Observation {
         let seen = match self.every_address {
-            Some(timeout) => self.everywhere(timeout).await,
+            Some(timeout) => Box::pin(self.everywhere(timeout)).await,
             None => self.latency().await.map(Observation::up),
         };
         seen.unwrap_or_else(Observation::from)

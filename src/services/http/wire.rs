@@ -111,7 +111,7 @@ impl Wire {
         }
         let not_a_name = || Fault::theirs(CauseKind::Tls, "the host is not a server name");
         let name = server_name(&place.host).ok_or_else(not_a_name)?;
-        let stream = secure(&self.tls, name, stream).await?;
+        let stream = Box::pin(secure(&self.tls, name, stream)).await?;
         Ok(Connection { stream: Either::Right(Box::new(stream)), served: 0 })
     }
 }

@@ -54,7 +54,7 @@ impl Probe for Tcp {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
         let seen = match self.every_address {
-            Some(timeout) => self.everywhere(timeout).await,
+            Some(timeout) => Box::pin(self.everywhere(timeout)).await,
             None => dial(&self.names, &self.host, self.port).await.map(|_| Observation::up(started.elapsed())),
         };
         seen.unwrap_or_else(Observation::from)
