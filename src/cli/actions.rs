@@ -228,6 +228,19 @@ mod tests {
     }
 
     #[test]
+    fn the_page_of_each_action_of_a_provider_says_what_it_does_not_guarantee() {
+        let is_of_provider = |kind: &Kind| {
+            (kind.calls_aws)() || ["kubernetes.", "velero.", "cloudflare."].iter().any(|of| kind.name.starts_with(of))
+        };
+        let schema = schemars::schema_for!(ActionConfig).to_value();
+        for kind in KINDS.iter().filter(|kind| is_of_provider(kind)) {
+            let text = page(&schema, kind).text;
+            let says = ["Not guaranteed: ", "does not guarantee", "Neither guarantees"];
+            assert!(says.iter().any(|words| text.contains(words)), "{}: {text}", kind.name);
+        }
+    }
+
+    #[test]
     fn a_page_tells_types_as_people_say_them() {
         let schema = schemars::schema_for!(ActionConfig).to_value();
         let page = page(&schema, kind_of("http.request").expect("there is one"));

@@ -15,6 +15,7 @@ use crate::rights::iam::{LONGEST, Policy, policies};
 use crate::rights::rbac::{ClusterRights, Whose, clusters};
 use crate::rights::{ACCOUNT, Given, Manifest, Rights};
 use crate::services::kubernetes::{KubernetesApply, manifests};
+use crate::settings::arn::{Arn, region_in};
 
 /// `failoverd iam`.
 #[derive(Clone, Debug, Args)]
@@ -28,6 +29,9 @@ pub struct IamArgs {
     /// IAM role that failoverd runs as, with its path; readiness checks ask IAM about it [default: failoverd]
     #[arg(long, value_name = "NAME")]
     pub role: Option<String>,
+    /// KMS key of an encrypted database, topic, bucket or secret, to be permitted too; can be repeated
+    #[arg(long = "kms-key", value_name = "ARN", value_parser = kms_key)]
+    pub keys: Vec<Arn>,
     /// Print only this policy, in the form that IAM accepts [default: the only one]
     #[arg(long, value_name = "NAME", require_equals = true, conflicts_with = "json")]
     pub document: Option<Option<String>>,
@@ -60,6 +64,12 @@ fn account(text: &str) -> Result<String, String> {
     Err("an account is a number of twelve digits".into())
 }
 
+fn kms_key(text: &str) -> Result<Arn, String> {
+    region_in(text, "kms", "key/").and_then(|_| Arn::parse(text)).ok_or_else(|| {
+        "write the ARN of the key, arn:aws:kms:REGION:ACCOUNT:key/ID; a policy cannot name it by an alias".into()
+    })
+}
+
 fn service_account(text: &str) -> Result<(String, String), String> {
     match text.split_once('/') {
         Some((namespace, name)) if !namespace.is_empty() && !name.is_empty() && !name.contains('/') => {
@@ -84,8 +94,7 @@ fn manifests_of(apply: &KubernetesApply) -> Result<Vec<Manifest>, String> {
 fn rights(
     global: &Global,
     file: Option<&PathBuf>,
-    account: Option<&String>,
-    role: Option<&String>,
+    aws: Option<&IamArgs>,
 ) -> Result<(Rights, crate::config::shape::File), Failure> {
     let mut global = global.clone();
     if let Some(file) = file {
@@ -93,7 +102,8 @@ fn rights(
     }
     // Rights are planned on another machine than the daemon's, too.
     let loaded = load_or_tell(&global, &load_options(&global, false))?;
-    let given = Given { account: account.cloned(), role: role.cloned(), manifests: &manifests_of };
+    let (account, role, keys) = aws.cloned().map(|args| (args.account, args.role, args.keys)).unwrap_or_default();
+    let given = Given { account, role, keys, manifests: &manifests_of };
     Ok((Rights::of(&loaded, &given), loaded.file))
 }
 
@@ -102,7 +112,7 @@ fn rights(
 /// # Errors
 /// [`Failure`]: the configuration has errors, or there is no such policy.
 pub fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
-    let (rights, file) = rights(global, args.file.as_ref(), args.account.as_ref(), args.role.as_ref())?;
+    let (rights, file) = rights(global, args.file.as_ref(), Some(args))?;
     if args.cloudformation {
         return print_json(&crate::rights::cloudformation::template(&rights, &file));
     }
@@ -123,7 +133,7 @@ pub fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
 /// # Errors
 /// [`Failure`]: the configuration has errors, or there is no such cluster.
 pub fn rbac(global: &Global, args: &RbacArgs) -> Result<(), Failure> {
-    let (rights, _) = rights(global, args.file.as_ref(), None, None)?;
+    let (rights, _) = rights(global, args.file.as_ref(), None)?;
     let (namespace, name) = args.service_account.clone();
     let whose = args.group.clone().map_or(Whose::Account { namespace, name }, Whose::Group);
     let clusters = clusters(&rights, &whose);

@@ -39,7 +39,7 @@ impl Needing for NotifyS3 {
             let below = format!("{}*", bucket.prefix.as_deref().unwrap_or_default());
             vec![object(&bucket.region, &bucket.bucket, &below)]
         }),
-        Need::aws_unnamed(&["kms:GenerateDataKey"], "the KMS key of a bucket that has one"),
+        Need::key(&["kms:GenerateDataKey"], "a bucket that has one", "s3", |bucket| Some(bucket.region.clone())),
     ];
 }
 

@@ -33,7 +33,9 @@ pub struct NotifySns {
 impl Needing for NotifySns {
     const NEEDS: &'static [Need<Self>] = &[
         Need::aws(&["sns:Publish"], |route| Arn::parse(&route.topic).into_iter().collect()),
-        Need::aws_unnamed(&["kms:Decrypt", "kms:GenerateDataKey"], "the KMS key of an encrypted topic"),
+        Need::key(&["kms:Decrypt", "kms:GenerateDataKey"], "an encrypted topic", "sns", |route| {
+            Some(Arn::parse(&route.topic)?.region().to_owned())
+        }),
     ];
 }
 

@@ -4,11 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Rights;
+use crate::services::action::needs::KeyNeed;
 use crate::services::{AwsNeed, Needs};
-use crate::settings::arn::Arn;
+use crate::settings::arn::{Arn, Partition};
+use kernel::model::OPEN;
 
 /// One action of AWS on some resources.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,10 +39,29 @@ impl AwsRight {
 /// What a step needs, in each way that it may come to be, or a probe.
 pub fn needed(rights: &mut Rights, needs: &[Needs], whose: &str) {
     add(rights, needs.iter().flat_map(|needs| &needs.aws), whose);
-    let unnamed = needs.iter().flat_map(|needs| &needs.aws_unnamed);
-    rights
-        .aws_notes
-        .extend(unnamed.map(|what| format!("{whose}: needs {what}, which the configuration does not name")));
+    needs.iter().flat_map(|needs| &needs.keys).for_each(|need| on_keys(rights, need, whose));
+}
+
+/// On the given keys of its region, and only through its service: failoverd itself can decrypt nothing with them.
+/// <https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html#conditions-kms-via-service>
+fn on_keys(rights: &mut Rights, need: &KeyNeed, whose: &str) {
+    let is_there =
+        |key: &&Arn| need.region.as_ref().is_none_or(|region| region == key.region() || region.contains(OPEN));
+    let keys: Vec<Arn> = rights.keys.iter().filter(is_there).cloned().collect();
+    if keys.is_empty() {
+        rights.aws_notes.insert(format!("{whose}: needs {}; name a key of your own with `--kms-key`", need.told));
+    }
+    for key in keys {
+        // China's policies are written with either ending.
+        let endings = BTreeSet::from(["amazonaws.com", Partition::of(key.region()).suffix]);
+        let via: Vec<String> = endings.iter().map(|end| format!("{}.{}.{end}", need.via, key.region())).collect();
+        let condition = Some(json!({ "StringEquals": { "kms:ViaService": via } }));
+        let each = need
+            .actions
+            .iter()
+            .map(|action| AwsNeed { condition: condition.clone(), ..self::need(action, vec![key.clone()]) });
+        add(rights, &each.collect::<Vec<_>>(), whose);
+    }
 }
 
 /// One right for an action, a condition and an account, on all that it is needed on.

@@ -40,6 +40,8 @@ pub struct Given<'a> {
     pub account: Option<String>,
     /// The role that failoverd runs as: readiness asks IAM what it may do.
     pub role: Option<String>,
+    /// The KMS keys of its databases, topics, buckets and secrets.
+    pub keys: Vec<Arn>,
     /// The objects of an `apply` step's manifests.
     pub manifests: &'a dyn Fn(&KubernetesApply) -> Result<Vec<Manifest>, String>,
 }
@@ -72,6 +74,8 @@ pub struct Rights {
     pub account: String,
     /// The role that failoverd runs as, where it is told.
     pub own_role: Option<String>,
+    /// The KMS keys that are told.
+    pub keys: Vec<Arn>,
     /// The roles that steps assume, by ARN, with the external ids that they are given.
     pub roles: BTreeMap<String, BTreeSet<String>>,
 }
@@ -79,7 +83,12 @@ pub struct Rights {
 impl Rights {
     /// The rights of a configuration.
     pub fn of(loaded: &Loaded, given: &Given<'_>) -> Self {
-        let mut rights = Self { account: ACCOUNT.to_owned(), own_role: given.role.clone(), ..Self::default() };
+        let mut rights = Self {
+            account: ACCOUNT.to_owned(),
+            own_role: given.role.clone(),
+            keys: given.keys.clone(),
+            ..Self::default()
+        };
         rights.choose_account(loaded, given);
         for plan in &loaded.settings.plans {
             rights.plan(plan, &format!("plan {}", plan.name), given);

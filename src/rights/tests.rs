@@ -19,7 +19,12 @@ fn no_manifests(_: &KubernetesApply) -> Result<Vec<Manifest>, String> {
 }
 
 fn given() -> Given<'static> {
-    Given { account: Some(ACCOUNT_NUMBER.to_owned()), role: Some("dr/failoverd".into()), manifests: &no_manifests }
+    Given {
+        account: Some(ACCOUNT_NUMBER.to_owned()),
+        role: Some("dr/failoverd".into()),
+        keys: Vec::new(),
+        manifests: &no_manifests,
+    }
 }
 
 fn examples() -> Vec<PathBuf> {
@@ -156,6 +161,34 @@ fn a_plan_may_do_what_it_does_and_nothing_beside_it() {
     let tag = |key: &'static str| BTreeMap::from([("aws:TagKeys", vec![key])]);
     assert!(allows(&policies, "rds:AddTagsToResource", &[replica], &tag("failoverd:epoch")));
     assert!(!allows(&policies, "rds:AddTagsToResource", &[replica], &tag("owner")));
+}
+
+#[test]
+fn a_key_that_is_named_is_permitted_in_its_region_and_through_its_service_alone() {
+    let key = |region: &str| format!("arn:aws:kms:{region}:{ACCOUNT_NUMBER}:key/1234");
+    let (west, east) = (key("us-west-2"), key("us-east-1"));
+    let topic = format!("arn:aws:sns:us-west-2:{ACCOUNT_NUMBER}:pages");
+    for (kind, params, action, via) in [
+        (
+            "rds.restore_snapshot",
+            json!({ "region": "us-west-2", "instance": "n", "snapshot": "s" }),
+            "kms:CreateGrant",
+            "rds",
+        ),
+        ("sns.publish", json!({ "topic": topic, "message": "m" }), "kms:GenerateDataKey", "sns"),
+        ("s3.fetch", json!({ "region": "us-west-2", "bucket": "b", "key": "k", "to": "/x" }), "kms:Decrypt", "s3"),
+    ] {
+        let without = one(kind, params.clone());
+        assert!(without.aws_notes.iter().any(|note| note.contains(action) && note.contains("--kms-key")), "{kind}");
+        let keys = [&west, &east].into_iter().filter_map(|key| Arn::parse(key)).collect();
+        let mut rights = Rights { account: ACCOUNT_NUMBER.to_owned(), keys, ..Rights::default() };
+        rights.step(&one_spec(kind, params), &[], "plan p, step s", &given());
+        let (policies, via) = (policies(&rights), format!("{via}.us-west-2.amazonaws.com"));
+        let through = BTreeMap::from([("kms:ViaService", vec![via.as_str()])]);
+        assert!(allows(&policies, action, &[&west], &through) && rights.aws_notes.is_empty(), "{kind}");
+        assert!(!allows(&policies, action, &[&west], &BTreeMap::new()), "{kind}: directly");
+        assert!(!rights.aws.iter().any(|right| right.on.contains(&east)), "{kind}: in another region");
+    }
 }
 
 #[test]
@@ -391,7 +424,7 @@ fn the_only_account_that_is_named_is_taken_and_another_ones_is_kept_apart() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/minimal.toml");
     let loaded = load(&LoadOptions::file_only(file)).expect("good");
     let of = |account: Option<&str>| {
-        let given = Given { account: account.map(str::to_owned), role: None, manifests: &no_manifests };
+        let given = Given { account: account.map(str::to_owned), role: None, ..given() };
         policies(&Rights::of(&loaded, &given))
     };
     assert_eq!(of(None)[0].account, ACCOUNT_NUMBER);

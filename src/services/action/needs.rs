@@ -30,7 +30,7 @@ enum What<P: 'static> {
     Aws { actions: &'static [&'static str], on: fn(&P) -> Vec<Arn>, condition: fn(&P) -> Option<Value> },
     AwsEverywhere(&'static [&'static str]),
     AwsDeclared(fn(&P) -> Vec<AwsNeed>),
-    AwsUnnamed { actions: &'static [&'static str], on: &'static str },
+    Key { actions: &'static [&'static str], of: &'static str, via: &'static str, region: fn(&P) -> Option<String> },
     Kubernetes { verbs: &'static [Verb], resource: &'static str, on: fn(&P) -> Vec<Objects> },
     KubernetesNamed { verbs: &'static [Verb], on: fn(&P) -> (Plural, Objects) },
     Call(fn(&P) -> Endpoint),
@@ -105,8 +105,8 @@ pub enum Endpoint {
 pub struct Needs {
     /// Permissions of AWS.
     pub aws: Vec<AwsNeed>,
-    /// Permissions of AWS on what the configuration does not name, in words.
-    pub aws_unnamed: Vec<String>,
+    /// Permissions on KMS keys, which the configuration does not name.
+    pub keys: Vec<KeyNeed>,
     /// Permissions of Kubernetes.
     pub kubernetes: Vec<KubernetesNeed>,
     /// What it calls.
@@ -124,6 +124,19 @@ pub struct AwsNeed {
     pub condition: Option<Value>,
     /// Without it the step is done all the same.
     pub dispensable: bool,
+}
+
+/// What has to be permitted on a KMS key, if the target has one.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KeyNeed {
+    /// `kms:Decrypt`.
+    pub actions: &'static [&'static str],
+    /// The service that uses the key on our behalf: `s3`.
+    pub via: &'static str,
+    /// Where the key is.
+    pub region: Option<String>,
+    /// For people.
+    pub told: String,
 }
 
 /// Something that has to be permitted in a cluster.
@@ -166,9 +179,14 @@ impl<P: 'static> Need<P> {
         Self::new(What::AwsEverywhere(actions))
     }
 
-    /// Actions of AWS on what no parameter names: `on` says what that is.
-    pub const fn aws_unnamed(actions: &'static [&'static str], on: &'static str) -> Self {
-        Self::new(What::AwsUnnamed { actions, on })
+    /// Actions on the KMS key `of` something, which the service `via` uses in that region.
+    pub const fn key(
+        actions: &'static [&'static str],
+        of: &'static str,
+        via: &'static str,
+        region: fn(&P) -> Option<String>,
+    ) -> Self {
+        Self::new(What::Key { actions, of, via, region })
     }
 
     /// Actions of AWS that the parameters themselves name.
@@ -212,7 +230,7 @@ impl<P: 'static> Need<P> {
         let verbs = |verbs: &[Verb]| listed(&quoted(&verbs.iter().map(|verb| verb.as_str()).collect::<Vec<_>>()));
         let parts = match &self.what {
             What::Aws { actions, .. } | What::AwsEverywhere(actions) => quoted(actions),
-            What::AwsUnnamed { actions, on } => vec![format!("{} on {on}", listed(&quoted(actions)))],
+            What::Key { actions, of, .. } => vec![format!("{} on the KMS key of {of}", listed(&quoted(actions)))],
             What::Kubernetes { verbs: of, resource, .. } => vec![format!("{} on `{resource}`", verbs(of))],
             What::KubernetesNamed { verbs: of, .. } => vec![format!("{} on its resource", verbs(of))],
             What::AwsDeclared(_) => vec!["the permissions that the step names".to_owned()],
@@ -248,7 +266,7 @@ pub fn in_words<P: Needing>() -> Option<String> {
 /// Does an action with these parameters call AWS?
 pub fn calls_aws<P: Needing>() -> bool {
     P::NEEDS.iter().any(|need| {
-        matches!(need.what, What::Aws { .. } | What::AwsEverywhere(_) | What::AwsDeclared(_) | What::AwsUnnamed { .. })
+        matches!(need.what, What::Aws { .. } | What::AwsEverywhere(_) | What::AwsDeclared(_) | What::Key { .. })
     })
 }
 
@@ -304,7 +322,9 @@ impl Needs {
                 self.aws.extend(all);
             }
             What::AwsDeclared(needs) => self.aws.extend(needs(parameters)),
-            What::AwsUnnamed { .. } => self.aws_unnamed.extend(need.told()),
+            What::Key { actions, via, region, .. } => {
+                self.keys.push(KeyNeed { actions, via, region: region(parameters), told: need.told().concat() });
+            }
             What::Kubernetes { verbs, resource, on } => {
                 for on in on(parameters) {
                     let plural = Plural { resource: (*resource).to_owned(), cluster_wide: false, guessed: false };

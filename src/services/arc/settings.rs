@@ -20,6 +20,9 @@ use kernel::model::{EffectKind, HumanDuration, Touch};
 /// Safety rules apply, except those in `overrides`. An undo restores the previous states under the same rules.
 /// <https://docs.aws.amazon.com/routing-control/latest/APIReference/API_UpdateRoutingControlStates.html>
 /// <https://docs.aws.amazon.com/r53recovery/latest/dg/routing-control.update.api.html>
+///
+/// Not guaranteed: that clients move. Resolvers keep the old answer for its TTL, and open connections stay. If all
+/// records are unhealthy, Route 53 still answers with one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ArcRoutingControl {

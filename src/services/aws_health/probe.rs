@@ -99,3 +99,27 @@ impl Probe for AwsHealth {
         judged(self.look().await, started.elapsed())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::clients::Clients;
+    use crate::services::probe::tests::LONG;
+    use crate::services::probe::tests::names::{clients_through, name_server};
+
+    /// Only the name server of the tests is asked; no API is called.
+    #[tokio::test]
+    async fn the_active_region_is_the_one_that_dns_names() {
+        let (server, _serving) = name_server().await;
+        let mut context = clients_through(server);
+        let apis = Clients::new(&Default::default())
+            .with_aws(Box::new(|loader| loader.empty_test_environment().no_credentials()));
+        context.clients = context.clients.through(Arc::new(apis));
+        for (region, active) in [("eu-west-1", "us-east-2"), ("us-gov-east-1", "us-gov-west-1")] {
+            let config = serde_json::from_value(serde_json::json!({ "region": region })).unwrap();
+            assert_eq!(AwsHealth::new(&config, &context).active(0, Instant::now() + LONG).await, active);
+        }
+    }
+}

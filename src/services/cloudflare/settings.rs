@@ -26,6 +26,9 @@ use kernel::model::{EffectKind, HumanDuration, Touch};
 /// compare-and-swap. A change that somebody else makes between the check and the update, within some tenths of a
 /// second, is overwritten. An undo restores the previous record and its comment.
 /// <https://developers.cloudflare.com/api/resources/dns/subresources/records/>
+///
+/// Not guaranteed: that clients move. Without the proxy, resolvers keep the old answer for its TTL, and open
+/// connections stay.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CloudflareDns {

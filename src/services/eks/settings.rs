@@ -14,6 +14,8 @@ use kernel::model::{EffectKind, HumanDuration, Touch};
 /// `eks.wait_cluster` waits until an EKS cluster is `ACTIVE`. It changes nothing. The `timeout` of the step limits the
 /// wait.
 /// <https://docs.aws.amazon.com/eks/latest/APIReference/API_DescribeCluster.html>
+///
+/// Not guaranteed: that an active cluster has nodes, or that its API server can be reached from here.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EksWaitCluster {

@@ -18,6 +18,8 @@ use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
 /// AWS does not reboot clusters with cluster mode enabled. A reboot leaves no trace. If the outcome of the call is
 /// unknown, the nodes are rebooted again, which is harmless because the cache is already empty.
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_RebootCacheCluster.html>
+///
+/// Not guaranteed: how long the nodes are away, or that clients reconnect.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ElasticacheReboot {
@@ -83,6 +85,9 @@ impl Parameters for ElasticacheReboot {
 /// Cluster mode must be disabled, because otherwise AWS does not report which node is the primary.
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_TestFailover.html>
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/dg/Replication.PromoteReplica.html>
+///
+/// Not guaranteed: that `TestFailover` is allowed. AWS may block it during a large event, so `check` warns about
+/// `from`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ElasticacheFailover {
@@ -179,6 +184,9 @@ impl Parameters for ElasticacheFailover {
 /// replication group has the role `PRIMARY` and the global datastore is `available` or `primary-only`. Data that was
 /// not replicated yet is lost.
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_FailoverGlobalReplicationGroup.html>
+///
+/// Not guaranteed: that the secondary has all data, or that the old primary stops accepting writes while its region is
+/// cut off.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ElasticacheFailoverGlobal {

@@ -22,6 +22,9 @@ pub(super) const REGION: &str = "us-west-2";
 /// previous dial, unless somebody else has changed it since. The API of Global Accelerator is in `us-west-2` only: if
 /// that region fails, the dial cannot be changed.
 /// <https://docs.aws.amazon.com/global-accelerator/latest/dg/about-endpoint-groups-traffic-dial.html>
+///
+/// Not guaranteed: that open connections move, or that another group is healthy. The dial applies to new connections
+/// only. This is not a fence.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GlobalacceleratorSetDial {

@@ -20,6 +20,9 @@ pub(super) const REGION: &str = "us-east-1";
 /// The key is not deleted, so that you can still look up what it was used for. There is no undo: only a person can
 /// activate it again.
 /// <https://docs.aws.amazon.com/IAM/latest/APIReference/API_UpdateAccessKey.html>
+///
+/// Not guaranteed: that temporary credentials made with the key stop working, or that IAM accepts changes while us-
+/// east-1 is down.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct IamDeactivateAccessKey {

@@ -23,6 +23,9 @@ pub(super) const PORT: Output = Output { name: "port", meaning: "the port to con
 ///
 /// The writer endpoint stays the same. With Aurora no data is lost, because the instances share their storage.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_FailoverDBCluster.html>
+///
+/// Not guaranteed: how long the failover takes, or that clients reconnect. A client that caches DNS answers can reach
+/// the old writer, which is then a reader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsFailoverCluster {
@@ -123,6 +126,8 @@ impl Parameters for RdsFailoverCluster {
 /// Data that was not replicated yet is lost. The action is therefore refused without `allow_data_loss = true`. If the
 /// old primary is healthy, use `rds.switchover_global_cluster`, which loses nothing.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_FailoverGlobalCluster.html>
+///
+/// Not guaranteed: that the old primary stops accepting writes at once. Aurora only tries to block them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsFailoverGlobalCluster {
@@ -210,6 +215,8 @@ impl Parameters for RdsFailoverGlobalCluster {
 ///
 /// AWS refuses the switchover if the old primary is unhealthy. Use `rds.failover_global_cluster` then.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_SwitchoverGlobalCluster.html>
+///
+/// Not guaranteed: how long it takes. Neither cluster accepts writes for a part of that time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsSwitchoverGlobalCluster {

@@ -26,6 +26,8 @@ use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
 /// again. Prefer `rds.failover_global_cluster` if the engine versions allow it.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RemoveFromGlobalCluster.html>
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_PromoteReadReplicaDBCluster.html>
+///
+/// Not guaranteed: that the cluster has all data, or that the old primary stops accepting writes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsPromoteCluster {
@@ -117,6 +119,8 @@ impl Parameters for RdsPromoteCluster {
 /// restore takes: give the step a long `timeout`. A point in time can only be restored in the region of the source.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBClusterFromSnapshot.html>
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBClusterToPointInTime.html>
+///
+/// Not guaranteed: that the last minutes can be restored, or that the instance class is available.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsRestoreCluster {
@@ -136,8 +140,11 @@ pub struct RdsRestoreCluster {
     /// Maximum age of the backup. An older one is refused, because it would lose more data.
     #[serde(default)]
     pub max_age: Option<HumanDuration>,
-    /// DB instance class of the writer, such as `db.r6g.large`. `db.serverless` is not supported.
+    /// DB instance class of the writer, such as `db.r6g.large` or `db.serverless`.
     pub class: String,
+    /// Least and most Aurora capacity units, such as `[0.5, 16]`. Required with `db.serverless`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<[f64; 2]>,
     /// VPC security groups.
     pub security_groups: Vec<String>,
     /// DB subnet group (default: that of the default VPC).
@@ -154,6 +161,27 @@ pub struct RdsRestoreCluster {
 impl RdsRestoreCluster {
     /// What it hands on.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
+
+    /// Code, parameter, what is wrong, and what to do.
+    /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_ServerlessV2ScalingConfiguration.html>
+    pub(super) fn capacity_fault(&self) -> Option<(&'static str, &'static str, &'static str, &'static str)> {
+        let is_units = |units: f64| (0.0..=256.0).contains(&units) && (units * 2.0).fract() == 0.0;
+        match self.capacity {
+            None if self.class == "db.serverless" => Some((
+                "bad_class",
+                "class",
+                "the cluster would have no capacity range",
+                "add `capacity = [0.5, 16]`, with your numbers",
+            )),
+            Some([least, most]) if !(is_units(least) && is_units(most) && least <= most && most > 0.0) => Some((
+                "bad_capacity",
+                "capacity",
+                "`capacity` is no range of capacity units",
+                "write the least and then the most, from 0 to 256 in steps of 0.5",
+            )),
+            _ => None,
+        }
+    }
 
     pub(super) fn writer(&self) -> String {
         format!("{}-1", self.cluster)
@@ -255,13 +283,8 @@ impl Parameters for RdsRestoreCluster {
         if let Some(Err(why)) = self.restore_time.as_deref().map(wanted_time) {
             report.error("bad_restore_time", &at.key("restore_time"), why, "write it so, or `latest`");
         }
-        if self.class == "db.serverless" {
-            report.error(
-                "bad_class",
-                &at.key("class"),
-                "the cluster would have no capacity range",
-                "write a provisioned class, and change it later",
-            );
+        if let Some((code, key, what, fix)) = self.capacity_fault() {
+            report.error(code, &at.key(key), what, fix);
         }
     }
 }

@@ -26,6 +26,9 @@ use kernel::model::{EffectKind, HumanDuration, Touch};
 /// failover back to the old zone.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RebootDBInstance.html>
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/Concepts.MultiAZ.Failover.html>
+///
+/// Not guaranteed: how long the failover takes, or that clients reconnect. Open connections break, and clients that
+/// cache DNS answers keep the old address.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsFailover {
@@ -96,6 +99,8 @@ impl Parameters for RdsFailover {
 /// AWS starts a stopped instance again after seven days.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_StopDBInstance.html>
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_StopInstance.html>
+///
+/// Not guaranteed: that RDS answers in a region that is failing, or that the instance stays stopped.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsStop {
@@ -152,6 +157,8 @@ impl Parameters for RdsStop {
 /// If the identifier is already in use, a replica of the same source is accepted and any other instance is refused.
 /// Give the step a long `timeout`: a large database takes hours.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_CreateDBInstanceReadReplica.html>
+///
+/// Not guaranteed: how long it takes, or that the replica has caught up when it is `available`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsCreateReadReplica {

@@ -66,7 +66,10 @@ pub fn build(action: RdsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyActi
         RdsAction::RestoreSnapshot(params) => Box::new(restore::Restore::snapshot(params, clients)?),
         RdsAction::RestorePointInTime(params) => Box::new(restore::Restore::point_in_time(params, clients)?),
         RdsAction::PromoteCluster(params) => Box::new(promote_cluster::PromoteCluster { params, clients }),
-        RdsAction::RestoreCluster(params) => Box::new(restore_cluster::RestoreCluster { params, clients }),
+        RdsAction::RestoreCluster(params) => match params.capacity_fault() {
+            Some((_, _, what, fix)) => return Err(format!("{what}: {fix}")),
+            None => Box::new(restore_cluster::RestoreCluster { params, clients }),
+        },
         RdsAction::Stop(params) => Box::new(stop::Stop::new(params, clients)),
         RdsAction::CreateReadReplica(params) => Box::new(replica::CreateReadReplica::new(params, clients)),
         RdsAction::FailoverCluster(params) => Box::new(aurora::FailoverCluster::new(params, clients)),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_rds::Client;
 use aws_sdk_rds::primitives::DateTime;
-use aws_sdk_rds::types::{DbCluster, DbInstance};
+use aws_sdk_rds::types::{DbCluster, DbInstance, ServerlessV2ScalingConfiguration};
 use serde_json::Value;
 
 use super::RdsRestoreCluster;
@@ -161,6 +161,9 @@ impl RestoreCluster {
             Some(marks(context, &backup.from, &params.tags)),
             Some(params.security_groups).filter(|all| !all.is_empty()),
         );
+        let capacity = params.capacity.map(|[least, most]| {
+            ServerlessV2ScalingConfiguration::builder().min_capacity(least).max_capacity(most).build()
+        });
         if params.snapshot.is_some() {
             let request = client
                 .restore_db_cluster_from_snapshot()
@@ -171,6 +174,7 @@ impl RestoreCluster {
                 .set_db_subnet_group_name(params.subnet_group)
                 .set_vpc_security_group_ids(groups)
                 .set_db_cluster_parameter_group_name(params.parameter_group)
+                .set_serverless_v2_scaling_configuration(capacity)
                 .set_tags(tags);
             context.permit()?;
             return Ok(aws::call("rds RestoreDBClusterFromSnapshot", until, request.send()).await.map(drop));
@@ -184,6 +188,7 @@ impl RestoreCluster {
             .set_db_subnet_group_name(params.subnet_group)
             .set_vpc_security_group_ids(groups)
             .set_db_cluster_parameter_group_name(params.parameter_group)
+            .set_serverless_v2_scaling_configuration(capacity)
             .set_tags(tags);
         context.permit()?;
         Ok(aws::call("rds RestoreDBClusterToPointInTime", until, request.send()).await.map(drop))

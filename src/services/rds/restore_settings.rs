@@ -55,6 +55,9 @@ pub struct RdsRestored {
 /// If the identifier belongs to an instance without these tags, the action is refused and that instance is not changed.
 /// Choose another identifier, or delete the instance. Give the step a long `timeout`: a large database takes an hour.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBInstanceFromDBSnapshot.html>
+///
+/// Not guaranteed: how long the restore takes, or that the instance class is available. The new instance is slow until
+/// its data has been loaded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsRestoreSnapshot {
@@ -175,6 +178,9 @@ impl Parameters for RdsRestoreSnapshot {
 /// If the identifier belongs to an instance without these tags, the action is refused and that instance is not changed.
 /// Give the step a long `timeout`: a large database takes an hour.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBInstanceToPointInTime.html>
+///
+/// Not guaranteed: that the last minutes can be restored, or how long the restore takes. The new instance is slow until
+/// its data has been loaded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsRestorePointInTime {

@@ -21,6 +21,9 @@ use kernel::model::{EffectKind, HumanDuration, Touch};
 /// With `replica_of`, a replica of another database is refused. While the instance is being modified, rebooted or
 /// backed up, the step waits.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_PromoteReadReplica.html>
+///
+/// Not guaranteed: that the replica has all data, that the old primary stops accepting writes, or how long the reboot
+/// of the replica takes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsPromoteReadReplica {
@@ -135,6 +138,6 @@ pub(super) fn made_tags(more: &BTreeMap<String, String>) -> Option<Value> {
 }
 
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/Overview.Encryption.Keys.html>
-pub(super) const fn key<P>() -> Need<P> {
-    Need::aws_unnamed(&["kms:CreateGrant", "kms:DescribeKey"], "the KMS key of an encrypted database")
+pub(super) const fn key<P: crate::services::Parameters>() -> Need<P> {
+    Need::key(&["kms:CreateGrant", "kms:DescribeKey"], "an encrypted database", "rds", P::region)
 }

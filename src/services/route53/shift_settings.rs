@@ -22,6 +22,8 @@ use kernel::model::{EffectKind, HumanDuration, Touch};
 /// A weight is a share of DNS answers, not of requests. Route 53 still answers with a record of weight 0 if all others
 /// are unhealthy, and with the secondary if the primary is. So this is not a fence.
 /// <https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/health-checks-how-route-53-chooses-records.html>
+///
+/// Not guaranteed: that clients move before the TTL has passed, or that records can be changed while us-east-1 is down.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Route53Shift {

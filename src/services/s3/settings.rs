@@ -22,6 +22,9 @@ use kernel::model::{EffectKind, HumanDuration, OPEN, Syntax, Touch};
 /// size is correct, and its checksum if S3 has one. Only the user of failoverd can read the file. The systemd unit must
 /// allow writing there (`ReadWritePaths=`).
 /// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObject.html>
+///
+/// Not guaranteed: that a replicated bucket already has the newest object of its source, or that the content is a
+/// usable backup.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct S3Fetch {
@@ -83,7 +86,7 @@ impl Needing for S3Fetch {
             |fetch| listing(fetch.prefix.as_deref().unwrap_or_default()),
         )
         .only("with `prefix`"),
-        Need::aws_unnamed(&["kms:Decrypt"], "the KMS key of a bucket that has one"),
+        Need::key(&["kms:Decrypt"], "a bucket that has one", "s3", Parameters::region),
     ];
 }
 

@@ -24,6 +24,9 @@ use kernel::model::{EffectKind, HumanDuration, Touch};
 /// The replica of a secret from another region cannot be written. Use the region of the primary secret, or first
 /// promote the replica to a standalone secret.
 /// <https://docs.aws.amazon.com/secretsmanager/latest/apireference/API_PutSecretValue.html>
+///
+/// Not guaranteed: that applications read the new version at once, or that replicas in other regions have it. A
+/// rotation can overwrite it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SecretsmanagerPut {
@@ -57,7 +60,12 @@ impl SecretsmanagerPut {
 impl Needing for SecretsmanagerPut {
     const NEEDS: &'static [Need<Self>] = &[
         Need::aws(&["secretsmanager:GetSecretValue", "secretsmanager:PutSecretValue"], Self::on),
-        Need::aws_unnamed(&["kms:Decrypt", "kms:GenerateDataKey"], "the KMS key of a secret that has one of its own"),
+        Need::key(
+            &["kms:Decrypt", "kms:GenerateDataKey"],
+            "a secret that has one of its own",
+            "secretsmanager",
+            Parameters::region,
+        ),
     ];
 }
 

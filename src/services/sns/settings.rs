@@ -15,6 +15,8 @@ use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
 /// `sns.publish` publishes a message to an SNS topic. Done when SNS has accepted the message. It is delivered at least
 /// once.
 /// <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
+///
+/// Not guaranteed: that a subscriber receives the message. A standard topic does not keep the order either.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SnsPublish {
@@ -40,7 +42,7 @@ impl Needing for SnsPublish {
     const REGIONAL: bool = false;
     const NEEDS: &'static [Need<Self>] = &[
         Need::aws(&["sns:Publish"], Self::on),
-        Need::aws_unnamed(&["kms:Decrypt", "kms:GenerateDataKey"], "the KMS key of an encrypted topic"),
+        Need::key(&["kms:Decrypt", "kms:GenerateDataKey"], "an encrypted topic", "sns", Parameters::region),
     ];
 }
 

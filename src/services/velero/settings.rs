@@ -25,6 +25,8 @@ in_cluster! {
     /// that differs. The result of the step shows their number. With `existing = "update"`, Velero changes such objects
     /// to what the Backup has, where it can.
     /// <https://velero.io/docs/main/api-types/restore/>
+    ///
+    /// Not guaranteed: that the data of volumes is consistent, or that the restored pods become ready.
     pub struct VeleroRestore {
         /// Schedule whose newest completed Backup is restored. Give either this or `backup`.
         #[serde(default)]

@@ -272,7 +272,8 @@ async fn a_cluster_is_restored_once_and_gets_its_writer() -> Result<()> {
     .await?;
     let step = |name: &str, key: &str, value: &str| {
         let params = json!({
-            "region": EAST, "cluster": name, "source": "shop", key: value, "class": "db.r6g.large", "security_groups": [],
+            "region": EAST, "cluster": name, "source": "shop", key: value, "security_groups": [],
+            "class": "db.serverless", "capacity": [0.5, 16],
         });
         Subject::new("rds.restore_cluster", params, &aws(moto.port()))
     };
@@ -286,7 +287,9 @@ async fn a_cluster_is_restored_once_and_gets_its_writer() -> Result<()> {
         unknown(subject.apply().await)?;
         subject.run().await?;
         done(subject.observe().await)?;
-        assert_eq!(moto.calls_of(call).await?.len(), 1);
+        let calls = moto.calls_of(call).await?;
+        assert_eq!(calls.len(), 1);
+        assert_eq!(calls[0].params["ServerlessV2ScalingConfiguration.MinCapacity"], "0.5");
     }
     assert_eq!(moto.calls_of("CreateDBInstance").await?.len(), 2);
     ensure!(impossible(step("shop", "snapshot", "newest").observe().await)?.contains("did not make it"));

@@ -20,6 +20,8 @@ in_cluster! {
     /// Other keys are left alone. Values are never shown. Pods read a Secret when they start, so restart them
     /// afterwards.
     /// <https://kubernetes.io/docs/concepts/configuration/secret/>
+    ///
+    /// Not guaranteed: that running pods see the new values, or that an operator that owns the Secret leaves them.
     pub struct KubernetesSecret {
         /// Secret to write: `namespace/name`.
         pub secret: String,
@@ -102,6 +104,9 @@ in_cluster! {
     /// not deleted. A directory with a `kustomization.yaml` is refused: render it beforehand. The limit is 80 objects
     /// and 4 MiB.
     /// <https://kubernetes.io/docs/reference/using-api/server-side-apply/>
+    ///
+    /// Not guaranteed: that the objects work, or that other controllers leave them. The objects are applied one by one,
+    /// so a failure can leave a part applied.
     pub struct KubernetesApply {
         /// Path of the file or directory.
         pub path: PathBuf,
@@ -170,6 +175,8 @@ in_cluster! {
     ///
     /// The Job is not deleted, because it is the record that the work was done.
     /// <https://kubernetes.io/docs/concepts/workloads/controllers/job/>
+    ///
+    /// Not guaranteed: that the program runs only once. Kubernetes can start the pod of a Job twice.
     pub struct KubernetesCreateJob {
         /// CronJob with the template: `namespace/name`.
         pub cron_job: String,
@@ -228,6 +235,9 @@ in_cluster! {
     ///
     /// Pods that already run there stay. The step fails if no node is found.
     /// <https://kubernetes.io/docs/concepts/nodes/node/#manual-node-administration>
+    ///
+    /// Not guaranteed: that no pod starts there. Pods of a DaemonSet and pods with a `nodeName` still do. This is not a
+    /// fence.
     pub struct KubernetesCordon {
         /// Names of the nodes. Give either this or `selector`.
         #[serde(default)]
@@ -289,6 +299,8 @@ in_cluster! {
     /// ConfigMap `failoverd-…` in the namespace, so that no other pods are deleted after a crash. You can delete it
     /// after the run.
     /// <https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#pod-termination>
+    ///
+    /// Not guaranteed: that the processes on an unreachable node have stopped, or that replacements start.
     pub struct KubernetesDeletePods {
         /// Namespace of the pods.
         pub namespace: String,

@@ -16,6 +16,8 @@ in_cluster! {
     /// `kubernetes.wait` waits until an object has a condition, or a field of it has a value. It changes nothing. If
     /// the object does not exist yet, it waits for it.
     /// <https://kubernetes.io/docs/reference/kubectl/generated/kubectl_wait/>
+    ///
+    /// Not guaranteed: that the status is current, or that it stays. It is what the object's controller last wrote.
     pub struct KubernetesWait {
         /// Object to wait for: `kind/name`, such as `deployment/api`, `node/n1` or `certificate/shop`.
         pub resource: String,
@@ -96,6 +98,9 @@ in_cluster! {
     /// `kubernetes.pods_ready` waits until all pods of a namespace are `Running` and `Ready`, and there are at least
     /// `at_least` of them. It changes nothing. Pods that have succeeded or are being deleted do not count.
     /// <https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/>
+    ///
+    /// Not guaranteed: that a ready pod serves. A pod on a lost node is reported as ready until Kubernetes notices the
+    /// loss.
     pub struct KubernetesPodsReady {
         /// Namespace of the pods.
         pub namespace: String,
@@ -143,6 +148,8 @@ in_cluster! {
     /// `kubernetes.endpoints_ready` waits until a Service has a ready endpoint, or until each Service of a namespace
     /// that selects pods has one. It changes nothing. If there is no such Service, it continues to wait.
     /// <https://kubernetes.io/docs/concepts/services-networking/service/>
+    ///
+    /// Not guaranteed: that a load balancer or an ingress already sends traffic to these endpoints.
     pub struct KubernetesEndpointsReady {
         /// One Service: `namespace/name`. Give either this or `namespace`.
         #[serde(default)]

@@ -22,6 +22,9 @@ in_cluster! {
     /// Other variables are left alone. A variable that came from a Secret or ConfigMap gets the plain value. Do not
     /// write secrets here, because everybody who can read the Deployment can read them: use `kubernetes.secret`.
     /// <https://kubernetes.io/docs/tasks/inject-data-application/define-environment-variable-container/>
+    ///
+    /// Not guaranteed: that the variables stay. Argo CD, Flux or Helm can set them back. Pods on an unreachable node
+    /// can keep running with the old values.
     pub struct KubernetesSetEnv {
         /// Deployment to change: `namespace/name`.
         pub deployment: String,
@@ -116,6 +119,9 @@ in_cluster! {
     /// The step fails if no Deployment is found. A paused Deployment is refused. The pod template gets an annotation
     /// with the run and the step, so that a crash of failoverd does not cause a second restart.
     /// <https://kubernetes.io/docs/reference/kubectl/generated/kubectl_rollout/kubectl_rollout_restart/>
+    ///
+    /// Not guaranteed: that the old pods have stopped, or that the new ones serve more than their readiness probe
+    /// checks.
     pub struct KubernetesRolloutRestart {
         /// One Deployment: `namespace/name`. Give this, `deployments` or `namespace`.
         #[serde(default)]
@@ -139,6 +145,8 @@ in_cluster! {
     /// `kubernetes.rollout_status` waits until the rollouts of one or more Deployments have finished. It changes
     /// nothing. The step fails if no Deployment is found.
     /// <https://kubernetes.io/docs/reference/kubectl/generated/kubectl_rollout/kubectl_rollout_status/>
+    ///
+    /// Not guaranteed: that the pods stay available, or that they serve more than their readiness probe checks.
     pub struct KubernetesRolloutStatus {
         /// One Deployment: `namespace/name`. Give this, `deployments` or `namespace`.
         #[serde(default)]
@@ -297,6 +305,9 @@ in_cluster! {
     /// The same change adds an annotation with the run and the step, so that a crash of failoverd does not cause a
     /// second rollback.
     /// <https://kubernetes.io/docs/reference/kubectl/generated/kubectl_rollout/kubectl_rollout_undo/>
+    ///
+    /// Not guaranteed: that the revision is still kept (`revisionHistoryLimit`), or that Argo CD or Flux leave it. Only
+    /// the pod template goes back, not Secrets, ConfigMaps or data.
     pub struct KubernetesRolloutUndo {
         /// Deployment to change: `namespace/name`.
         pub deployment: String,

@@ -19,6 +19,7 @@ fn answer_to(query: &Message, over_tcp: bool) -> Option<Message> {
         "up" | "lossy" => RData::A(A::new(192, 0, 2, 1)),
         "slow" => RData::A(A::new(127, 0, 0, 1)),
         "alias" => RData::CNAME(CNAME(Name::from_ascii("LB.example.").ok()?)),
+        "global" => RData::CNAME(CNAME(Name::from_ascii("health.us-east-2.amazonaws.com.").ok()?)),
         "text" => RData::TXT(TXT::new(vec!["Some Text.".into()])),
         "long" if over_tcp => RData::A(A::new(192, 0, 2, 2)),
         "long" => {
