@@ -119,6 +119,18 @@ async fn kubeconfig(cluster: &crate::settings::KubernetesCluster) -> Vec<Depende
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn a_bucket_is_in_the_region_that_its_step_names() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("failoverd.toml");
+        let step = r#"s3.fetch = { region = "us-east-1", bucket = "b", key = "k", to = "/tmp/x" }"#;
+        std::fs::write(&file, format!("[plans.p.steps.fetch]\n{step}\n")).unwrap();
+        let loaded = crate::config::load(&crate::config::LoadOptions::file_only(file)).unwrap();
+        let spec = loaded.settings.plans[0].steps[0].work.action().unwrap();
+        let found = of_step(spec, &Clients::new(&Default::default())).await;
+        assert!(found.contains(&of("s3.us-east-1.amazonaws.com", Place::Region("us-east-1".into()))), "{found:?}");
+    }
+
     #[test]
     fn a_host_says_by_its_name_where_it_is() {
         let region = |name: &str| Place::Region(name.into());

@@ -218,6 +218,14 @@ fn route_53_may_change_one_name_and_its_sentinel() {
     assert_eq!(normalized("_failoverd.api.example"), "_failoverd.api.example");
 }
 
+#[test]
+fn a_name_of_both_families_may_be_moved_in_both() {
+    let params = json!({ "zone": "Z1", "name": "a.b", "values": ["192.0.2.1", "2001:db8::1"], "dual_stack": true });
+    let batch = BTreeMap::from([("route53:ChangeResourceRecordSetsRecordTypes", vec!["A", "AAAA"])]);
+    let policies = policies(&one("route53.upsert_alias", params));
+    assert!(allows(&policies, "route53:ChangeResourceRecordSets", &["arn:aws:route53:::hostedzone/Z1"], &batch));
+}
+
 /// The resources of the right to do this.
 fn on(kind: &str, params: Value, action: &str) -> Vec<String> {
     let rights = one(kind, params).aws.into_iter().filter(|right| right.action == action);

@@ -178,6 +178,8 @@ impl Remote {
             let place = self.current.load(Ordering::Relaxed) % self.endpoints.len();
             match self.call_one(&self.endpoints[place], path, message.clone()).await {
                 Ok(answer) => return Ok(answer),
+                // The others would say the same.
+                Err(why @ Unreachable::Refused(_)) => return Err(why),
                 Err(why) => {
                     last = why;
                     self.current.store(place + 1, Ordering::Relaxed);

@@ -1,10 +1,12 @@
 //! Members are set up, replaced and mixed up.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
 use super::{PATIENCE, is_told, nobody, team};
+use crate::fleet::etcd::Etcd;
 use crate::fleet::process::Failoverd;
 use crate::fleet::team::NAMES;
 use crate::fleet::{eventually, port};
@@ -25,17 +27,7 @@ async fn three_members_come_of_one_command_and_the_check_says_what_is_wrong() ->
     let on = |name: &str| program().args(["--config", &format!("cluster/{name}/failoverd.toml")]);
     let mut running = Vec::new();
     for name in NAMES {
-        let own = dir.path().join("cluster").join(name).display().to_string();
-        let read = |file| {
-            fs::read_to_string(format!("{own}/{file}"))
-                .map(|text| text.replace("/etc/failoverd", &own).replace("/var/lib", &own))
-        };
-        fs::write(format!("{own}/conf.d/cluster.toml"), read("conf.d/cluster.toml")?)?;
-        let common = format!(
-            "[daemon]\nstate = \"sqlite:{own}/state.db\"\nsocket = \"{own}/sock\"\n[metrics]\nlisten = \"\"\n[etcd]\nlocal = \"{own}/member.db\"\n"
-        );
-        fs::write(format!("{own}/failoverd.toml"), common)?;
-        let unit = read("failoverd-etcd.service")?.replace("\\\n", "");
+        let unit = moved(&installed(dir.path(), name)?, "failoverd-etcd.service")?.replace("\\\n", "");
         let start =
             unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/env etcd")).context("its command")?;
         running.push(Failoverd::new("etcd").args(start.split_whitespace()).start()?);
@@ -63,6 +55,52 @@ async fn three_members_come_of_one_command_and_the_check_says_what_is_wrong() ->
         text.split("\n\n").filter(|table| !table.starts_with("[etcd.tls]")).collect::<Vec<_>>().join("\n\n"),
     )?;
     says(5, "if etcd uses TLS, set `etcd.tls`").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_etcd_that_runs_already_is_used_as_it_is() -> Result<()> {
+    let (dir, etcd) = (tempfile::tempdir()?, Etcd::start(3).await?);
+    etcd.ctl(&["put", "/registry/pods/shop", "theirs"]).await?;
+    let program = || Failoverd::new(env!("CARGO_BIN_EXE_failoverd")).dir(dir.path());
+    let [high, low] = port()?.to_be_bytes();
+    let members = format!("a=127.{high}.{low}.1,b=127.{high}.{low}.2");
+    let endpoints = [0, 1, 2].map(|node| format!("127.0.0.1:{}", etcd.port(node))).join(",");
+    let done = program().args(["cluster", "init", "--members", &members, "--etcd", &endpoints]).run(PATIENCE).await?;
+    ensure!(done.status.success(), "{done:?}");
+    let on = |name: &str| program().args(["--config", &format!("cluster/{name}/failoverd.toml")]);
+    let mut running = Vec::new();
+    for name in ["a", "b"] {
+        let own = installed(dir.path(), name)?;
+        ensure!(!fs::exists(format!("{own}/failoverd-etcd.service"))?);
+        running.push(on(name).arg("run").start()?);
+    }
+    eventually(PATIENCE, "the check to pass", async || {
+        let check = on("b").args(["cluster", "check"]).run(PATIENCE).await?;
+        ensure!(check.status.success(), "{check:?}");
+        Ok(())
+    })
+    .await?;
+    let keys = etcd.ctl(&["get", "--prefix", "--keys-only", ""]).await?;
+    ensure!(
+        keys.split_whitespace().filter(|key| !key.starts_with("/failoverd/")).eq(["/registry/pods/shop"]),
+        "{keys}"
+    );
+    Ok(())
+}
+
+/// What `cluster init` wrote for a member runs from the folder that it is in; gives that folder.
+fn installed(dir: &Path, name: &str) -> Result<String> {
+    let own = dir.join("cluster").join(name).display().to_string();
+    fs::write(format!("{own}/conf.d/cluster.toml"), moved(&own, "conf.d/cluster.toml")?)?;
+    let common = format!(
+        "[daemon]\nstate = \"sqlite:{own}/state.db\"\nsocket = \"{own}/sock\"\n[metrics]\nlisten = \"\"\n[etcd]\nlocal = \"{own}/member.db\"\n"
+    );
+    fs::write(format!("{own}/failoverd.toml"), common)?;
+    Ok(own)
+}
+
+fn moved(own: &str, file: &str) -> Result<String> {
+    Ok(fs::read_to_string(format!("{own}/{file}"))?.replace("/etc/failoverd", own).replace("/var/lib", own))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -344,3 +344,14 @@ async fn a_full_cluster_is_told_with_its_remedy_and_led_again_when_there_is_room
     is_done_once(&mut team, leader).await?;
     team.one_journal().await.map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_that_is_back_but_full_is_paged_again_with_the_remedy() -> Result<()> {
+    let mut team = team(&[]).await?;
+    let place = (team.leader().await? + 1) % 3;
+    team.cut(place, Mode::Refuse).await?;
+    is_told(&team, &format!("{} cannot use the state store", NAMES[place])).await?;
+    team.etcd.fill().await?;
+    team.cut(place, Mode::Pass).await?;
+    is_told(&team, &format!("{} still cannot use the state store: it is full", NAMES[place])).await
+}
