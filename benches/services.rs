@@ -21,7 +21,7 @@ use crate::rig::{self, Rig};
 use crate::target::Kind;
 
 const PROBES: usize = 3;
-const WATCHED: Duration = Duration::from_secs(10);
+const WATCHED: Duration = Duration::from_secs(30);
 /// `fall` × `interval` + `timeout` + `confirm_for`, as `check` prints it; in seconds.
 const BUDGET: f64 = 3.0 + 0.5 + 1.0;
 /// What the steps of a plan take, one after the other.

@@ -65,11 +65,9 @@ impl Attempts {
     /// One attempt ended.
     pub(super) fn count(&self, probe: &ProbeName, observation: &Observation, took: Duration) {
         let mut table = self.lock();
-        if !table.contains_key(probe) {
-            table.insert(probe.clone(), Tally::default());
-        }
-        if let Some(tally) = table.get_mut(probe) {
-            tally.count(observation, took);
+        match table.get_mut(probe) {
+            Some(tally) => tally.count(observation, took),
+            None => table.entry(probe.clone()).or_default().count(observation, took),
         }
     }
 

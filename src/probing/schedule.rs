@@ -70,8 +70,13 @@ pub(super) struct Schedule {
     fast: Heap,
 }
 
-/// Entries that do not match their slot's `due` are stale, and skipped when they come up.
-type Heap = BinaryHeap<Reverse<(Instant, Place)>>;
+/// By nanoseconds since `base`, which compare faster than instants. Entries that do not match their slot's `due` are stale,
+/// and skipped when they come up.
+type Heap = BinaryHeap<Reverse<(u64, Place)>>;
+
+fn nanos(base: Instant, at: Instant) -> u64 {
+    u64::try_from(at.saturating_duration_since(base).as_nanos()).unwrap_or(u64::MAX)
+}
 
 impl Schedule {
     /// An empty one, whose lattices begin at `base`.
@@ -159,11 +164,9 @@ impl Schedule {
     /// When to wake up for the next start: at the end of its slice, or at once where somebody waits.
     pub(super) fn next_wake(&mut self) -> Option<Instant> {
         self.drop_stale();
-        let normal = self
-            .normal
-            .peek()
-            .map(|Reverse((due, _))| self.base + rounded_up(due.saturating_duration_since(self.base), SLICE));
-        let fast = self.fast.peek().map(|Reverse((due, _))| *due);
+        let normal =
+            self.normal.peek().map(|Reverse((due, _))| self.base + rounded_up(Duration::from_nanos(*due), SLICE));
+        let fast = self.fast.peek().map(|Reverse((due, _))| self.base + Duration::from_nanos(*due));
         normal.into_iter().chain(fast).min()
     }
 
@@ -171,7 +174,8 @@ impl Schedule {
     /// were missed (a stall) are not made up for.
     pub(super) fn pop_due(&mut self, now: Instant) -> Option<Place> {
         self.drop_stale();
-        let is_due = |heap: &Heap| heap.peek().is_some_and(|Reverse((due, _))| *due <= now);
+        let until = nanos(self.base, now);
+        let is_due = |heap: &Heap| heap.peek().is_some_and(|Reverse((due, _))| *due <= until);
         let heap = if is_due(&self.fast) { &mut self.fast } else { &mut self.normal };
         if !is_due(heap) {
             return None;
@@ -194,13 +198,13 @@ impl Schedule {
             Pace::Normal => &mut self.normal,
             Pace::Fast => &mut self.fast,
         };
-        heap.push(Reverse((due, place)));
+        heap.push(Reverse((nanos(self.base, due), place)));
     }
 
     fn drop_stale(&mut self) {
         for (pace, heap) in [(Pace::Normal, &mut self.normal), (Pace::Fast, &mut self.fast)] {
             while let Some(Reverse((due, place))) = heap.peek() {
-                if self.slots.get(place.0).is_some_and(|slot| slot.due == *due && slot.pace == pace) {
+                if self.slots.get(place.0).is_some_and(|slot| nanos(self.base, slot.due) == *due && slot.pace == pace) {
                     break;
                 }
                 heap.pop();

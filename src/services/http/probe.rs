@@ -116,7 +116,14 @@ impl Http {
 
     /// How long a right answer took.
     async fn latency(&self) -> Result<Duration, Fault> {
-        let Asked { request, identity } = &*self.asking.asked().await?;
+        let anew;
+        let Asked { request, identity } = match &self.asking {
+            Asking::Fixed(asked) => &**asked,
+            Asking::Anew { .. } => {
+                anew = Box::pin(self.asking.asked()).await?;
+                &*anew
+            }
+        };
         let (answer, started) = self.answer(request).await?;
         let latency = started.elapsed();
         self.expect.check(&answer, latency, *identity)?;
