@@ -60,7 +60,7 @@ use sim::Sim;
 use trace::Violation;
 
 /// How many seeds are tried, from `SIM_FROM` on, unless `SIM_SEEDS` says otherwise: where the brain is optimised, many.
-const SEEDS: u64 = if cfg!(feature = "sabotage") { 4_000 } else { 60 };
+const SEEDS: u64 = if cfg!(feature = "sabotage") { 10_000 } else { 60 };
 /// How many seeds are played more than once, to see that nothing but the seed makes the story.
 const STORIES: u64 = if cfg!(feature = "sabotage") { 40 } else { 10 };
 /// How often long work says how far it is.
@@ -249,7 +249,7 @@ fn seeds_hold_the_promises() {
             broken.iter().map(|(seed, v)| format!("{seed}: {} {:.150}", v.promise, v.what)).collect();
         panic!("{}\n{} of {seeds} seeds break a promise:\n{}", explain(*seed), broken.len(), list.join("\n"));
     }
-    if seeds >= 4_000 {
+    if seeds >= 10_000 {
         let never: Vec<&str> = MUST_HAPPEN.into_iter().filter(|kind| !counts.contains_key(kind)).collect();
         assert!(never.is_empty(), "never happened in {seeds} seeds: {never:?}");
     }
