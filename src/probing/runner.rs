@@ -19,7 +19,7 @@
 //!   is). A start that was missed is not made up for.
 //! - **Answers of a crowd are taken together.** With eight attempts or more under way the thread rests for
 //!   0.2 ms before it looks for answers; a latency may be told so much too long then.
-//! - **A crowd starts in groups** (see `schedule`), and a group 32 at a time: a latency may hold the starts of those.
+//! - **A crowd starts in groups** (see `schedule`), 32 attempts at a time: a latency can include their starts.
 //! - **Good news waits.** A good answer that nobody waits for is told within 10 ms, together with
 //!   others; everything else at once.
 //! - **Nobody reads.** Reports wait in a bounded queue; the oldest give way, and are counted.
@@ -361,8 +361,9 @@ impl ProbeRunner {
         if self.cancel.is_cancelled() {
             return Woken::Cancelled;
         }
-        self.full &= self.events.capacity() == 0;
-        self.tell_at = self.tell_at.or_else(|| (!self.backlog.is_empty()).then(Instant::now));
+        if self.full && self.events.capacity() > 0 {
+            return Woken::Room;
+        }
         self.running.try_join_next_with_id().map_or(Woken::Other, Woken::Finished)
     }
 

@@ -52,7 +52,7 @@ fn on_keys(rights: &mut Rights, need: &KeyNeed, whose: &str) {
         rights.aws_notes.insert(format!("{whose}: needs {}; name a key of your own with `--kms-key`", need.told));
     }
     for key in keys {
-        // China's policies are written with either ending.
+        // Which ending China uses here is not verified, so both are allowed.
         let endings = BTreeSet::from(["amazonaws.com", Partition::of(key.region()).suffix]);
         let via: Vec<String> = endings.iter().map(|end| format!("{}.{}.{end}", need.via, key.region())).collect();
         let condition = Some(json!({ "StringEquals": { "kms:ViaService": via } }));

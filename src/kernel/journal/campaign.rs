@@ -52,7 +52,7 @@ impl fmt::Display for Unproven {
                 "the journal in the cluster has {end} records, and {member} has a copy of {records}: was the cluster set back to an older copy, or made anew? Nothing is led on it. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
             ),
             Self::Restored { silent } if silent.is_empty() => f.write_str(
-                "etcd was restored from a snapshot. A member leads once all of [members] run, after three times `etcd.ttl`",
+                "etcd was restored from a snapshot. Keep all of [members] running: one of them leads after three times `etcd.ttl`",
             ),
             Self::Restored { silent } => {
                 let silent = silent.iter().map(VantageId::as_str).collect::<Vec<_>>().join(", ");

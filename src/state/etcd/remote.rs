@@ -145,7 +145,8 @@ impl Remote {
         self.call("/etcdserverpb.Lease/LeaseRevoke", LeaseRequest { number: id }).await
     }
 
-    /// How far etcd has counted. `None` where it does not say: newer versions tell only the role `root`.
+    /// How far etcd has counted. `None` where it does not say: newer versions tell only the role `root`. It reads the
+    /// revision before the index (`Status` in etcd's `v3rpc/maintenance.go`), so writes in between look like no restore.
     pub async fn position(&self) -> Result<Option<Position>, Unreachable> {
         if self.refuses_status.load(Ordering::Relaxed) {
             return Ok(None);

@@ -195,6 +195,24 @@ async fn a_removed_probe_is_given_up_and_a_lost_caller_ends_the_runner() {
 }
 
 #[tokio::test]
+async fn an_attempt_that_outlives_a_reload_is_reported_for_its_own_probe() {
+    let kept = spec("kept", 86_400_000, 500, Fake::Hangs);
+    let mut rig = run(vec![kept.clone()]);
+    rig.handle.probe_now(&kept.name);
+    while rig.handle.stats().started == 0 {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    rig.handle.replace(vec![spec("a", 86_400_000, 500, Fake::Up), kept.clone()]);
+    // Also one that abstains after a stall has its number.
+    let report = loop {
+        if let RunnerEvent::Report(report) = rig.event().await {
+            break report;
+        }
+    };
+    assert_eq!((report.probe, report.index), (kept.name, kept.index));
+}
+
+#[tokio::test]
 async fn nobody_reading_costs_reports_and_nothing_else() {
     let (sender, mut events) = mpsc::channel(1);
     let (runner, handle) = ProbeRunner::new(sender, CancellationToken::new());
