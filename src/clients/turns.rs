@@ -6,7 +6,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use governor::clock::{Clock, DefaultClock};
-use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use governor::middleware::NoOpMiddleware;
+use governor::state::{InMemoryState, NotKeyed};
+use governor::{Quota, RateLimiter};
 use tokio::sync::Notify;
 
 use kernel::model::Urgency;
@@ -22,9 +24,8 @@ pub async fn urgently<T>(urgency: Urgency, work: impl Future<Output = T>) -> T {
 }
 
 /// The turns of one API.
-pub(super) struct Turns {
-    limiter: DefaultDirectRateLimiter,
-    clock: DefaultClock,
+pub(super) struct Turns<C: Clock = DefaultClock> {
+    limiter: RateLimiter<NotKeyed, InMemoryState, C, NoOpMiddleware<C::Instant>>,
     waiting: Mutex<Waiting>,
     moved: Notify,
 }
@@ -37,22 +38,25 @@ struct Waiting {
 }
 
 /// A place among those who wait; given back when it is dropped, also by one who gave up.
-struct Place<'t> {
-    turns: &'t Turns,
+struct Place<'t, C: Clock> {
+    turns: &'t Turns<C>,
     key: (Urgency, u64),
 }
 
-impl Drop for Place<'_> {
+impl<C: Clock> Drop for Place<'_, C> {
     fn drop(&mut self) {
         self.turns.lock().all.remove(&self.key);
         self.turns.moved.notify_waiters();
     }
 }
 
-impl Turns {
-    pub(super) fn new(quota: Quota) -> Self {
-        let clock = DefaultClock::default();
-        Self { limiter: RateLimiter::direct(quota), clock, waiting: Mutex::default(), moved: Notify::new() }
+impl<C: Clock> Turns<C> {
+    pub(super) fn new(quota: Quota) -> Self
+    where
+        C: Default,
+    {
+        let limiter = RateLimiter::direct_with_clock(quota, C::default());
+        Self { limiter, waiting: Mutex::default(), moved: Notify::new() }
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Waiting> {
@@ -82,7 +86,8 @@ impl Turns {
                 Ok(()) => return,
                 // Somebody more urgent may come meanwhile.
                 Err(later) => {
-                    tokio::time::sleep(later.wait_time_from(self.clock.now()).max(Duration::from_millis(1))).await
+                    let wait = later.wait_time_from(self.limiter.clock().now());
+                    tokio::time::sleep(wait.max(Duration::from_millis(1))).await;
                 }
             }
         }
@@ -92,34 +97,35 @@ impl Turns {
 #[cfg(test)]
 mod tests {
     use std::num::NonZeroU32;
-    use std::sync::Arc;
+
+    use futures::stream::FuturesUnordered;
+    use futures::{FutureExt, StreamExt};
+    use governor::clock::FakeRelativeClock;
 
     use super::*;
     use kernel::model::WallTime;
 
+    /// The limiter's clock moves only when the test moves it, so a machine that stalls grants no turn.
     #[tokio::test]
     async fn the_most_urgent_goes_first_and_who_gives_up_is_in_nobody_s_way() {
-        let turns = Arc::new(Turns::new(
-            Quota::per_second(NonZeroU32::new(50).expect("a number")).allow_burst(NonZeroU32::MIN),
-        ));
+        let period = Duration::from_millis(20);
+        let quota = Quota::with_period(period).expect("a period").allow_burst(NonZeroU32::MIN);
+        let turns = &Turns::<FakeRelativeClock>::new(quota);
         turns.next().await;
-        let went = Arc::new(Mutex::new(Vec::new()));
         let urgency = |is_waited_for, due, severity| Urgency { is_waited_for, due: WallTime(due), severity };
-        let all = [urgency(true, 1, 0), urgency(false, 9, 0), urgency(false, 5, 1), urgency(false, 5, 0)];
-        let gives_up = tokio::time::timeout(Duration::from_millis(1), urgently(urgency(false, 0, 0), turns.next()));
-        gives_up.await.expect_err("no turn within a millisecond");
-        let tasks = all.map(|urgency| {
-            let (turns, went) = (Arc::clone(&turns), Arc::clone(&went));
-            tokio::spawn(urgently(urgency, async move {
-                turns.next().await;
-                went.lock().expect("whole").push(urgency);
-            }))
-        });
-        for task in tasks {
-            task.await.expect("it went");
+        let mut gives_up = Box::pin(urgently(urgency(false, 0, 0), turns.next()));
+        assert_eq!((&mut gives_up).now_or_never(), None, "the only turn is taken");
+
+        let in_order = [urgency(false, 5, 0), urgency(false, 5, 1), urgency(false, 9, 0), urgency(true, 1, 0)];
+        let mut waiting: FuturesUnordered<_> =
+            in_order.iter().rev().map(|&urgency| urgently(urgency, turns.next()).map(move |()| urgency)).collect();
+        assert_eq!(waiting.next().now_or_never(), None, "the only turn is taken");
+        drop(gives_up);
+        for expected in in_order {
+            turns.limiter.clock().advance(period);
+            let went = tokio::time::timeout(Duration::from_secs(30), waiting.next()).await.expect("somebody goes");
+            assert_eq!(went, Some(expected));
+            assert_eq!(waiting.next().now_or_never().flatten(), None, "one turn in a period");
         }
-        let mut sorted = all.to_vec();
-        sorted.sort();
-        assert_eq!(*went.lock().expect("whole"), sorted);
     }
 }
