@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::kube_real::KubeReal;
 use super::kube_standin::KubeStandIn;
+use super::{START, eventually};
 
 /// The context of the user that may do everything.
 pub const BACKUP_CONTEXT: &str = "backup-cluster";
@@ -77,6 +78,24 @@ impl Kube {
     /// A client for one of the kubeconfig's contexts. It never retries, so that a test sees each single answer.
     pub async fn client(&self, context: &str) -> Result<Client> {
         client(self.kubeconfig(), context).await
+    }
+
+    /// The `apiVersion` under which the server offers `resource` of `group`. It changes between releases of Kubernetes.
+    pub async fn api_version(&self, group: &str, resource: &str) -> Result<String> {
+        let group = ::kube::discovery::group(&self.client(BACKUP_CONTEXT).await?, group).await?;
+        let mut served = group.versions().flat_map(|version| group.versioned_resources(version));
+        let (found, _) = served.find(|(one, _)| one.plural == resource).with_context(|| format!("no {resource}"))?;
+        Ok(found.api_version)
+    }
+
+    /// Waits until a new custom resource can be listed. Newer servers answer 429 until its cache is filled.
+    pub async fn wait_listed(&self, api_version: &str, resource: &str) -> Result<()> {
+        let client = self.client(BACKUP_CONTEXT).await?;
+        eventually(START, &format!("{resource} to be listed"), async || {
+            let list = hyper::Request::get(format!("/apis/{api_version}/{resource}")).body(Vec::new())?;
+            Ok(client.request_text(list).await.map(drop)?)
+        })
+        .await
     }
 
     /// Creates a deployment, and its namespace where missing. It does not wait for pods.

@@ -144,11 +144,11 @@ pub(super) async fn one_patch_scales_and_marks_the_epoch(kube: &Kube) -> Result<
 pub(super) async fn an_equal_write_changes_nothing(kube: &Kube) -> Result<()> {
     let (api, before) = settled(kube, "equal", 2).await?;
     let same = merge(json!({ "spec": { "replicas": 2 } }));
-    api.patch_scale("api", &plain(), &same).await?;
-    api.patch("api", &plain(), &same).await?;
-    let after = api.get("api").await?;
-    ensure!(after.metadata.generation == before.metadata.generation, "the generation moved");
+    let after = api.patch("api", &plain(), &same).await?;
     ensure!(version(&after) == version(&before), "the version moved");
+    // On newer servers this may move the version: it changes `managedFields`.
+    api.patch_scale("api", &plain(), &same).await?;
+    ensure!(api.get("api").await?.metadata.generation == before.metadata.generation, "the generation moved");
     Ok(())
 }
 

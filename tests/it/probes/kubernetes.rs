@@ -214,7 +214,7 @@ async fn the_newest_completed_backup_has_to_be_young_real_api_server() -> Result
     assert_saw(&seen, Health::Down, CauseKind::NotFound);
     assert!(seen.cause().expect("a cause").detail.contains("not installed"), "{seen:?}");
     kubectl_with(&kube, "create -f -", &velero::definition("Backup", "backups").to_string()).await?;
-    kubectl(&kube, "wait crd/backups.velero.io --for=condition=Established --timeout=30s").await?;
+    kube.wait_listed("velero.io/v1", "backups").await?;
     kubectl(&kube, "create namespace velero").await?;
     let minute = SignedDuration::from_mins(1);
     let text = eventually_sees(&daily, Health::Down, CauseKind::NotFound).await?;

@@ -175,7 +175,7 @@ pub async fn velero(kube: &Kube) -> Result<Beside> {
             },
         });
         kubectl(kube, "create -f -", &definition.to_string()).await?;
-        kubectl(kube, &format!("wait crd/{plural}.velero.io --for=condition=Established --timeout=30s"), "").await?;
+        kube.wait_listed("velero.io/v1", plural).await?;
     }
     kubectl(kube, "create namespace velero", "").await?;
     let client = kube.client(BACKUP_CONTEXT).await?;
@@ -220,8 +220,9 @@ pub async fn cron_job(
     work: impl Fn() -> Result<()> + Send + 'static,
 ) -> Result<Beside> {
     // 1.20 serves CronJobs as a beta only; the step finds that out by itself.
+    let api_version = kube.api_version("batch", "cronjobs").await?;
     let cron_job = json!({
-        "apiVersion": "batch/v1beta1", "kind": "CronJob", "metadata": { "name": name, "namespace": namespace },
+        "apiVersion": api_version, "kind": "CronJob", "metadata": { "name": name, "namespace": namespace },
         "spec": { "schedule": "0 0 1 1 *", "suspend": true, "jobTemplate": { "spec": {
             "backoffLimit": 0, "template": { "spec": {
                 "restartPolicy": "Never", "containers": [{ "name": "main", "image": "registry.invalid/x:1" }],

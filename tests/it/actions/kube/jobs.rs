@@ -36,8 +36,9 @@ async fn ends_as(kube: &Kube, job: &str, phase: &str) -> Result<()> {
 async fn runs_a_job_once(kube: &Kube) -> Result<()> {
     kubectl(kube, "create namespace jobs").await?;
     // 1.20 serves CronJobs as a beta only; the step finds that out by itself.
+    let api_version = kube.api_version("batch", "cronjobs").await?;
     let cron_job = json!({
-        "apiVersion": "batch/v1beta1", "kind": "CronJob",
+        "apiVersion": api_version, "kind": "CronJob",
         "metadata": { "name": "data-replay", "namespace": "jobs" },
         "spec": { "schedule": "0 0 1 1 *", "suspend": true, "jobTemplate": {
             "metadata": { "labels": { "of": "replay" } },

@@ -88,7 +88,8 @@ async fn waits_for_objects(kube: &Kube) -> Result<()> {
     let not = wait(json!({ "resource": "deployment/api", "namespace": "wait", "condition": "Available=False" }));
     in_progress(not.observe().await)?;
     // A kind that is looked up, also without namespaces, and one that nobody serves.
-    let found = json!({ "resource": "flowschema/exempt", "api_version": "flowcontrol.apiserver.k8s.io/v1beta1", "condition": "Dangling=False" });
+    let api_version = kube.api_version("flowcontrol.apiserver.k8s.io", "flowschemas").await?;
+    let found = json!({ "resource": "flowschema/exempt", "api_version": api_version, "condition": "Dangling=False" });
     wait(found).verify().await?;
     let unknown = json!({ "resource": "certificate/x", "namespace": "wait", "api_version": "cert-manager.io/v1", "condition": "Ready" });
     ensure!(in_progress(wait(unknown).observe().await)?.contains("not served"));

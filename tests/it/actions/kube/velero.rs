@@ -45,7 +45,7 @@ pub async fn against(kube: &Kube) -> Result<()> {
     ensure!(impossible(restore("step", &daily).observe().await)?.contains("not installed"));
     for (kind, plural) in [("Backup", "backups"), ("Restore", "restores")] {
         kubectl_with(kube, "create -f -", &definition(kind, plural).to_string()).await?;
-        kubectl(kube, &format!("wait crd/{plural}.velero.io --for=condition=Established --timeout=30s")).await?;
+        kube.wait_listed("velero.io/v1", plural).await?;
     }
     kubectl(kube, "create namespace velero").await?;
     ensure!(impossible(restore("step", &daily).observe().await)?.contains("has 0 Backups"));
