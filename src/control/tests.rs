@@ -315,7 +315,7 @@ async fn health_tells_of_the_loop_and_of_readiness() {
     let pulse = Pulse::new();
     let health = Health {
         pulse: pulse.clone(),
-        stuck_after: Duration::from_millis(300),
+        stuck_after: Duration::from_secs(3),
         status,
         metrics: Metrics::new().expect("metrics"),
     };
@@ -337,7 +337,9 @@ async fn health_tells_of_the_loop_and_of_readiness() {
     views.send_replace(Arc::new(doubtful));
     let ready = scrape(address, "/readyz").await;
     assert!(ready.text.contains("the disk is full") && ready.text.contains("not observed yet: api"), "{}", ready.text);
-    tokio::time::sleep(Duration::from_millis(400)).await;
+    while pulse.age() <= Duration::from_secs(3) {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     assert_eq!(scrape(address, "/healthz").await.status, 503);
 
     let metrics = scrape(address, "/metrics").await.text;

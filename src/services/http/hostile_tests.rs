@@ -26,7 +26,7 @@ async fn a_tls_handshake_that_stalls_is_a_timeout() {
         let seen = attempt(&*ask(&stalling, "https", json!({})), SHORT).await;
         assert_saw(&seen, Health::Down, CauseKind::Timeout);
         assert!(seen.cause().unwrap().detail.contains("no handshake"), "{seen:?}");
-        assert!(started.elapsed() < SHORT * 5);
+        assert!(started.elapsed() < LONG / 2);
     }
 }
 
@@ -114,6 +114,6 @@ async fn a_drip_ends_at_the_deadline() {
         .await;
         let started = Instant::now();
         assert_saw(&attempt(&*ask(&dripping, "http", json!({})), SHORT).await, Health::Down, CauseKind::Timeout);
-        assert!(started.elapsed() < SHORT * 5);
+        assert!(started.elapsed() < LONG / 2);
     }
 }

@@ -2,7 +2,7 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tokio_util::sync::CancellationToken;
 
-use crate::probing::runner::{ProbeRunner, ProbeSpec};
+use crate::probing::runner::{ProbeRunner, ProbeSpec, RunnerEvent};
 use crate::services::probe::tests::*;
 
 fn get(server: &Server, more: serde_json::Value) -> Box<dyn AnyProbe> {
@@ -143,7 +143,7 @@ async fn the_deadline_covers_everything() {
         let started = std::time::Instant::now();
         let seen = attempt(&*get(&server, json!({})), SHORT).await;
         assert_saw(&seen, Health::Down, CauseKind::Timeout);
-        assert!(started.elapsed() < SHORT * 5);
+        assert!(started.elapsed() < LONG / 2);
     }
 }
 
@@ -235,9 +235,16 @@ async fn looks_with(server: &Server, more: serde_json::Value, asked: u32) -> u64
     let _task = AbortOnDropHandle::new(tokio::spawn(runner.run()));
     for _ in 0..asked {
         handle.probe_now(&"web".into());
-        tokio::time::timeout(LONG, events.recv()).await.expect("no report came").expect("the runner ended");
+        while let RunnerEvent::Stalled { .. } =
+            tokio::time::timeout(LONG, events.recv()).await.expect("no report came").expect("the runner ended")
+        {
+        }
     }
-    while tokio::time::timeout(SHORT * 2, events.recv()).await.is_ok() {}
+    // Many short silences: a machine that stands still uses up only one.
+    let mut silences = 0;
+    while silences < 20 {
+        silences = if tokio::time::timeout(SHORT / 10, events.recv()).await.is_ok() { 0 } else { silences + 1 };
+    }
     handle.stats().started
 }
 

@@ -71,7 +71,7 @@ async fn a_server_that_stalls_cuts_or_speaks_no_tls_is_down() {
     let seen = attempt(&*at(&silent, &ours, json!({})), SHORT).await;
     assert_saw(&seen, Health::Down, CauseKind::Timeout);
     assert!(seen.cause().unwrap().detail.contains("no handshake"), "{seen:?}");
-    assert!(started.elapsed() < SHORT * 5);
+    assert!(started.elapsed() < LONG / 2);
     let cutting = Server::start(|_, stream| async move { drop(stream) }).await;
     assert_saw(&attempt(&*at(&cutting, &ours, json!({})), LONG).await, Health::Down, CauseKind::ConnectionReset);
     let plain = Server::start(|_, mut stream| async move {

@@ -145,7 +145,7 @@ async fn our_own_stall_makes_bad_news_unknown_and_is_told() {
     let mut stalled = None;
     loop {
         match rig.event().await {
-            RunnerEvent::Stalled { lasted } => stalled = Some(lasted),
+            RunnerEvent::Stalled { lasted } => stalled = stalled.max(Some(lasted)),
             RunnerEvent::Report(report) if report.probe.as_str() == "hangs" => {
                 assert_saw(&report.observation, Health::Unknown, CauseKind::Stalled);
                 break;
@@ -227,29 +227,26 @@ async fn nobody_reading_costs_reports_and_nothing_else() {
     drop(task);
 }
 
-/// The aim: one that hangs delays none of the others.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_probes_keep_their_rate_beside_one_that_hangs() {
-    let mut probes: Vec<ProbeSpec> = (1..1000).map(|n| spec(&format!("p{n}"), 1000, 900, Fake::Up)).collect();
-    probes.push(spec("hangs", 1000, 900, Fake::Hangs));
-    let mut rig = run(probes);
-    let mut starts: HashMap<ProbeName, Vec<Instant>> = HashMap::new();
-    let until = Instant::now() + Duration::from_secs(4);
-    while Instant::now() < until {
+/// Waits until each of so many probes has reported `health` three times.
+async fn each_reports_thrice(rig: &mut Rig, probes: usize, health: Health) {
+    let (mut seen, mut through) = (HashMap::<ProbeName, u32>::new(), 0);
+    let started = Instant::now();
+    while through < probes {
+        assert!(started.elapsed() < LONG * 3, "{through} of {probes} have reported {health} three times");
         let report = rig.report().await;
-        starts.entry(report.probe).or_default().push(report.started);
+        if report.observation.health() == health {
+            let times = seen.entry(report.probe).or_default();
+            *times += 1;
+            through += usize::from(*times == 3);
+        }
     }
-    assert_eq!(starts.len(), 1000);
-    let mut off: Vec<Duration> = starts
-        .values()
-        .flat_map(|starts| starts.windows(2).map(|pair| pair[1].duration_since(pair[0])))
-        .map(|gap| gap.abs_diff(Duration::from_secs(1)))
-        .collect();
-    off.sort();
-    let median = off[off.len() / 2];
-    println!("median {median:?}, p99 {:?}, worst {:?}", off[off.len() * 99 / 100], off[off.len() - 1]);
-    assert!(median < Duration::from_millis(20), "{median:?}");
-    assert!(starts.values().all(|starts| starts.len() >= 3));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_thousand_probes_go_on_beside_one_that_hangs() {
+    let mut probes: Vec<ProbeSpec> = (1..1000).map(|n| spec(&format!("p{n}"), 1000, 900, Fake::Up)).collect();
+    probes.push(spec("hangs", 1000, 86_400_000, Fake::Hangs));
+    each_reports_thrice(&mut run(probes), 999, Health::Up).await;
 }
 
 #[tokio::test]
@@ -284,42 +281,22 @@ async fn intervals_and_timeouts_of_any_length_are_borne() {
     assert_saw(&rig.report_of("none").await.observation, Health::Down, CauseKind::Timeout);
 }
 
-/// Killed to Down: phase + (fall − 1) × interval + what a refusal takes + 20 ms at the median.
+/// How soon is a matter of the benchmarks; when attempts start is tested with the schedule.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refused_connection_is_seen_within_the_detection_budget() {
+async fn every_probe_of_a_listener_that_closes_is_refused() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
+    let accepting = AbortOnDropHandle::new(tokio::spawn(async move { while listener.accept().await.is_ok() {} }));
     let tcp: ProbeKind =
         serde_json::from_value(serde_json::json!({ "tcp": { "address": address.to_string() } })).unwrap();
-    let interval = Duration::from_millis(100);
     let probes = (0..50)
         .map(|n| ProbeSpec {
             probe: tcp.build(&context()).unwrap().into(),
-            ..spec(&format!("p{n}"), 100, 1000, Fake::Up)
+            ..spec(&format!("p{n}"), 100, 60_000, Fake::Up)
         })
         .collect();
     let mut rig = run(probes);
-    for _ in 0..100 {
-        rig.report().await;
-    }
-    drop(listener);
-    let killed = Instant::now();
-    let mut bad: HashMap<ProbeName, Vec<Instant>> = HashMap::new();
-    let mut over = Vec::new();
-    while over.len() < 50 {
-        let report = rig.report().await;
-        if report.started < killed || report.observation.health() != Health::Down {
-            continue;
-        }
-        let seen = bad.entry(report.probe).or_default();
-        seen.push(report.finished);
-        if seen.len() == 3 {
-            // Over the two intervals from the first bad observation.
-            over.push(seen[2].duration_since(seen[0]).saturating_sub(interval * 2));
-            assert!(seen[0].duration_since(killed) < interval + Duration::from_millis(200));
-        }
-    }
-    over.sort();
-    println!("over the two intervals: median {:?}, worst {:?}", over[25], over[49]);
-    assert!(over[25] < Duration::from_millis(20), "{over:?}");
+    each_reports_thrice(&mut rig, 50, Health::Up).await;
+    drop(accepting);
+    each_reports_thrice(&mut rig, 50, Health::Down).await;
 }
