@@ -69,3 +69,48 @@ async fn an_api_that_throttles_everything_for_a_while_delays_both_and_stops_neit
     ensure!(rig.world.moto.fault_hits(throttled).await? == 15, "it was not throttled");
     Ok(())
 }
+
+const NEEDS_LEDGER: &str = r#"[scenarios.ledger]
+service = "ledger"
+severity = "P0"
+when = "db"
+confirm_for = "200ms"
+rto = "1m"
+
+[services.billing]
+after = ["ledger"]
+
+[scenarios.billing]"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_whose_dependency_has_no_plan_says_so_and_moves_on_a_person_s_word() -> Result<()> {
+    let mut rig = Rig::start(&[("[notify.critical]", BILLING), ("[scenarios.billing]", NEEDS_LEDGER)]).await?;
+    let mut daemon = rig.outage().await?;
+    let is_told = async || {
+        let told = rig.told();
+        let is_page = |notice: &serde_json::Value| {
+            let text = notice.to_string();
+            notice["importance"] == "page" && text.contains("it comes after ledger, which cannot be brought back")
+        };
+        ensure!(told.iter().any(is_page), "{told:#?}");
+        Ok(())
+    };
+    eventually(PATIENCE, "a page that says why", is_told).await?;
+    daemon.run("the service that needs nobody to move", |run| run.result == Some(RunResult::Done)).await?;
+    daemon.holds("service_stuck").await?;
+    ensure!(daemon.client.runs().await?.len() == 1, "billing did not wait");
+
+    let by_hand = rig.verb(&["failover", "billing", "--yes"]).run(PATIENCE).await?;
+    ensure!(by_hand.status.success(), "{}", by_hand.stderr);
+    both_move(&rig, &daemon).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn services_that_wait_for_each_other_are_refused_at_the_start() -> Result<()> {
+    let circle = ("[services.billing]", "[services.ledger]\nafter = [\"billing\"]\n\n[services.billing]");
+    let rig = Rig::start(&[("[notify.critical]", BILLING), ("[scenarios.billing]", NEEDS_LEDGER), circle]).await?;
+    let ended = rig.verb(&["run"]).run(PATIENCE).await?;
+    let told = "`billing` waits for itself: billing after ledger after billing";
+    ensure!(!ended.status.success() && ended.stderr.contains(told), "{}", ended.stderr);
+    Ok(())
+}
