@@ -147,7 +147,10 @@ async fn gather(args: &InitArgs) -> Draft {
     for (source, result) in results {
         match result {
             Ok(found) => draft.found.push(format!("{source}: {found}")),
-            Err(failure) => draft.open.push(format!("{source} could not be read: {}.", failure.reason)),
+            Err(failure) => draft.open.push(format!(
+                "{source} could not be read: {}. Check its address and your access, then run this again with --force.",
+                failure.reason
+            )),
         }
     }
     draft

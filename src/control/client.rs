@@ -349,6 +349,10 @@ impl Client {
         }
         let socket = self.socket.clone();
         match kind {
+            _ if self.origin.is_some() && error.is_connect() => self.broken(format!(
+                "{}\n  Check that failoverd runs there, that --remote is its `console.url`, and that this host trusts its certificate",
+                chain(error)
+            )),
             _ if self.origin.is_some() => self.broken(chain(error)),
             Some(io::ErrorKind::NotFound) => ClientError::NotRunning { socket, why: "there is no such socket" },
             Some(io::ErrorKind::ConnectionRefused) => {

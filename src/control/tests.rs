@@ -296,6 +296,11 @@ async fn says_that_nobody_is_there() {
     drop(std::os::unix::net::UnixListener::bind(&path).expect("free"));
     let error = Client::new(&path).expect("a client").status().await.expect_err("dead");
     assert!(matches!(&error, ClientError::NotRunning { why, .. } if why.contains("gone")), "{error}");
+    let closed = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("bound");
+    let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
+    let remote = Client::remote(&format!("https://{closed}").parse().expect("a URL"), http);
+    let error = remote.status().await.expect_err("nobody listens");
+    assert!(error.to_string().contains("that --remote is its `console.url`"), "{error}");
 }
 
 struct Scraped {

@@ -50,7 +50,8 @@ until(lambda: run("kubectl", "apply", "-f", "-", given=database))
 
 told = run(BINARY, "init", "-c", "all.toml", "--aws", "--primary-region=us-east-1", "--backup-region=us-west-2", "--kubernetes",
            f"--prometheus=http://{prometheus}", *(f"--patroni={patroni}/{cluster}" for cluster in ["east", "west", "none"]))
-has(told, "databases in us-east-1: 1", "taken: 2 of 3", "CloudNativePG clusters: 1", "Patroni could not be read")
+has(told, "databases in us-east-1: 1", "taken: 2 of 3", "CloudNativePG clusters: 1", "Patroni could not be read",
+    "again with --force")
 text = (WORK / "all.toml").read_text()
 has(text, 'replica_of = "shop"', ":pages", '"api.shop.example"', '"default/web"', "orders-rw.default", "standby_cluster")
 assert "hunter2" not in text + told

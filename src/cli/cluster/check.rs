@@ -149,7 +149,10 @@ fn latency(took: Duration, ttl: Duration) -> Result<String, String> {
 }
 
 fn room(state: &EndpointState) -> Result<String, String> {
-    let Some((used, quota)) = state.room else { return Ok("not known: etcd does not tell this user".to_owned()) };
+    let Some((used, quota)) = state.room else {
+        return Ok("not known: etcd does not tell `etcd.user` its status, so only the members' copies show a restore"
+            .to_owned());
+    };
     let most = quota.unwrap_or(DEFAULT_QUOTA);
     let text = format!(
         "{} of {} MiB used{}",
