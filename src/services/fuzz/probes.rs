@@ -27,7 +27,8 @@ pub(crate) fn probes(data: &[u8]) {
         |data| {
             let row = text(data);
             let mut columns = row.split('\n').map(|column| (column != "NULL").then_some(column));
-            let _facts = postgres::facts::interpret(std::array::from_fn(|_| columns.next().flatten()));
+            let _facts =
+                postgres::facts::interpret(std::array::from_fn(|_| columns.next().flatten()), &Default::default());
         },
         |data| dns::probe::answered(data),
         |data| {

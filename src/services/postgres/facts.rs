@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio_postgres::SimpleQueryRow;
 
+use super::senders::{Sender, Senders};
 use crate::probing::classify::Fault;
 use kernel::model::{CauseKind, Facts, Follower, Lag, Role, WallTime};
 
@@ -36,7 +37,7 @@ use kernel::model::{CauseKind, Facts, Follower, Lag, Role, WallTime};
 /// - A replica that has replayed no transaction since it started has at least what its checkpoint
 ///   holds, so that the checkpoint's time bounds the lag from above.
 pub(super) const FACTS: &str = "
-WITH followers AS (SELECT pid, application_name, state, sync_state FROM pg_stat_replication)
+WITH followers AS (SELECT pid, backend_start, application_name, state, sync_state FROM pg_stat_replication)
 SELECT r,
   CASE WHEN r THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'::pg_lsn
        ELSE pg_current_wal_lsn() - '0/0'::pg_lsn END,
@@ -92,7 +93,8 @@ SELECT r,
         WHERE wait_event = 'SyncRep'),
       'completed', txid_snapshot_xmax(s) - (SELECT count(*) FROM txid_snapshot_xip(s)),
       'waits_for', (
-        SELECT json_agg(json_build_object('name', application_name, 'slot', slot_name))
+        SELECT json_agg(json_build_object('name', application_name, 'slot', slot_name,
+          'process', pid || ' ' || extract(epoch FROM backend_start)))
         FROM followers LEFT JOIN pg_replication_slots ON active_pid = pid,
           (SELECT count(*) FILTER (WHERE sync_state = 'potential') AS spare,
                   count(*) FILTER (WHERE sync_state = 'quorum') AS quorum FROM followers) others
@@ -128,7 +130,7 @@ struct More {
     read_only: Option<bool>,
     /// In seconds.
     hang: Option<f64>,
-    waits_for: Option<Vec<Follower>>,
+    waits_for: Option<Vec<Sender>>,
     limits: Option<BTreeMap<String, u64>>,
 }
 
@@ -136,17 +138,17 @@ struct More {
 const COLUMNS: usize = 12;
 
 /// Reads the row of [`FACTS`]. `cluster` is left open.
-pub(super) fn read(row: &SimpleQueryRow) -> Result<Facts, Fault> {
+pub(super) fn read(row: &SimpleQueryRow, senders: &Senders) -> Result<Facts, Fault> {
     let text =
         |column: usize| row.try_get(column).map_err(|_| Fault::theirs(CauseKind::Protocol, "a column is missing"));
     let mut columns = [None; COLUMNS];
     for (index, column) in columns.iter_mut().enumerate() {
         *column = text(index)?;
     }
-    interpret(columns)
+    interpret(columns, senders)
 }
 
-pub(crate) fn interpret(columns: [Option<&str>; COLUMNS]) -> Result<Facts, Fault> {
+pub(crate) fn interpret(columns: [Option<&str>; COLUMNS], senders: &Senders) -> Result<Facts, Fault> {
     let [recovery, position, replayed, primary_end, age, stream, synchronous, silence, next, promoted, commit, more] =
         columns;
     let told = role(recovery)?;
@@ -176,7 +178,8 @@ pub(crate) fn interpret(columns: [Option<&str>; COLUMNS]) -> Result<Facts, Fault
         // was known before still holds. A primary that is being killed may look like that.
         Some(Role::Primary) if streaming.is_some() => {
             facts.synchronous = synchronous.map(|text| text == "t");
-            facts.waits_for = more.waits_for.filter(|_| facts.synchronous == Some(true)).unwrap_or_default();
+            let waited_for = more.waits_for.filter(|_| facts.synchronous == Some(true));
+            facts.waits_for = senders.followers(waited_for.unwrap_or_default());
         }
         Some(Role::Primary) | None => {}
         Some(Role::Replica) => {
@@ -225,6 +228,10 @@ fn lag(end: Option<u64>, has: Option<u64>, age: Option<f64>) -> Option<Lag> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn interpret(columns: [Option<&str>; COLUMNS]) -> Result<Facts, Fault> {
+        super::interpret(columns, &Senders::default())
+    }
 
     fn replica(replayed: &'static str, end: &'static str, stream: &'static str) -> Facts {
         interpret([

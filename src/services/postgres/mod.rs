@@ -6,6 +6,7 @@ mod fault;
 pub(crate) mod fetched;
 pub(crate) mod probe;
 mod probe_settings;
+mod senders;
 mod settings;
 
 use std::sync::Arc;

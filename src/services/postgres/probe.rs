@@ -17,6 +17,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::facts::{FACTS, ROLE};
 use super::fault::{Asked, fault_of};
+use super::senders::Senders;
 use super::{PostgresProbe, facts};
 use crate::clients::postgres_address::{Address, Place};
 use crate::clients::tls::Check;
@@ -43,6 +44,7 @@ pub struct Postgres {
     clients: ProbeClients,
     timeout: Duration,
     keeper: Keeper<Session>,
+    senders: Senders,
 }
 
 struct Session {
@@ -72,6 +74,7 @@ impl Postgres {
             clients: context.clients.clone(),
             timeout: context.timeout,
             keeper: Keeper::new(context.nudge.clone()),
+            senders: Senders::default(),
         })
     }
 
@@ -162,7 +165,8 @@ impl Postgres {
             }
             fault_of(&error, Asked::Query)
         })?;
-        facts::read(&row.ok_or_else(|| Fault::theirs(CauseKind::Protocol, "the look at the role gave no row"))?)
+        let row = row.ok_or_else(|| Fault::theirs(CauseKind::Protocol, "the look at the role gave no row"))?;
+        facts::read(&row, &self.senders)
     }
 
     async fn facts(&self) -> Result<Facts, Fault> {

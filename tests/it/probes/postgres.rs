@@ -50,6 +50,35 @@ async fn a_promotion_is_told_until_the_server_is_started_anew_and_a_crash_is_non
     Ok(())
 }
 
+/// As when the primary dies: told without its slot, the standby would count as another one, and a loss be predicted.
+#[tokio::test]
+async fn a_sender_that_is_exiting_is_still_told_with_its_slot() -> Result<()> {
+    let primary = Postgres::primary(PgOptions::default()).await?;
+    let settings = vec![("wal_retrieve_retry_interval".to_owned(), "10ms".to_owned())];
+    let _standby = primary.standby(StandbyOptions { synchronous: true, settings, ..Default::default() }).await?;
+    let on_primary = probe(json!({ "postgres": { "url": primary.url() } }));
+    let named = Follower { name: Some("standby".into()), slot: Some("standby".into()) };
+    for _ in 0..25 {
+        eventually(LONG, "commits to wait for it", async || {
+            ensure!(!facts(&on_primary).await.waits_for.is_empty());
+            Ok(())
+        })
+        .await?;
+        let looks = async {
+            loop {
+                if let Some(other) = facts(&on_primary).await.waits_for.into_iter().find(|one| *one != named) {
+                    break other;
+                }
+            }
+        };
+        tokio::select! {
+            ended = primary.sql("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_replication") => drop(ended?),
+            other = looks => anyhow::bail!("commits wait for {other:?}"),
+        }
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn roles_lag_and_synchronous_commit_are_told() -> Result<()> {
     let primary = Postgres::primary(PgOptions::default()).await?;
