@@ -134,7 +134,13 @@ async fn a_drill_changes_its_stand_ins_and_cleans_up_also_when_it_is_killed() ->
     ensure!(world.evidence().await?.rows[0].verdict == Standing::Meets);
     has(&shop.ok(&["runs", run.id.as_str()]).await?, &["DRILL passed", "cleanup.cache"]);
     shop.told("drill of failover on staging passed").await?;
-    let (_, metrics) = shop.get("/metrics").await?;
+    // What was measured of plans follows a moment after the notice.
+    let metrics = eventually(SOON, "the drill's times in the metrics", async || {
+        let (_, metrics) = shop.get("/metrics").await?;
+        ensure!(metrics.contains("source=\"drills\""), "{metrics}");
+        Ok(metrics)
+    })
+    .await?;
     has(
         &metrics,
         &[
