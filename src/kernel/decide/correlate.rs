@@ -175,7 +175,7 @@ impl Monitor {
     /// Since when it is in doubt whether a probe is part of an outage that began at `start`: since the bad
     /// observation that has made it Down for nobody or too few yet, by the vantage that saw one last; or since
     /// `start`, where it was not seen well since.
-    fn doubted_since(&self, index: usize, start: MonoTime, now: MonoTime) -> Option<MonoTime> {
+    pub(super) fn doubted_since(&self, index: usize, start: MonoTime, now: MonoTime) -> Option<MonoTime> {
         let verdict = self.verdict(index, now);
         if let Verdict::Down { .. } = verdict {
             return None;

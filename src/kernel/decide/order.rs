@@ -2,10 +2,10 @@
 
 use crate::decide::decider::Decider;
 use crate::decide::policy::Guard;
-use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::journal::run::StepState;
-use crate::model::{Decision, HoldReason, RunResult, ScenarioSettings, ServiceName};
+use crate::model::{Decision, HoldReason, MonoTime, Now, RunResult, ScenarioSettings, ServiceName, Truth};
+use crate::plan::fall_budget;
 
 /// How it stands with a service that others need.
 enum Standing {
@@ -19,10 +19,10 @@ enum Standing {
 
 impl Decider {
     /// A service waits for those that it needs, and says so where one of them cannot be brought back.
-    pub(crate) fn after(&self, scenario: &ScenarioSettings) -> Guard {
+    pub(crate) fn after(&self, scenario: &ScenarioSettings, now: Now) -> Guard {
         let service = self.monitor.settings.services.iter().find(|service| service.name == scenario.service);
         let needed = service.map(|service| service.after.as_slice()).unwrap_or_default();
-        let holds = needed.iter().find_map(|service| match self.standing_of(service) {
+        let holds = needed.iter().find_map(|service| match self.standing_of(service, now) {
             Standing::Back => None,
             Standing::Coming(what) => Some(HoldReason::AfterService { service: service.clone(), what }),
             Standing::Stuck(what) => Some(HoldReason::ServiceStuck { service: service.clone(), what }),
@@ -30,11 +30,11 @@ impl Decider {
         Guard::new("after", holds)
     }
 
-    fn standing_of(&self, service: &ServiceName) -> Standing {
+    fn standing_of(&self, service: &ServiceName, now: Now) -> Standing {
         let of_service = self.monitor.settings.scenarios.iter().filter(|scenario| scenario.service == *service);
         let mut worst = Standing::Back;
         for scenario in of_service {
-            let standing = self.standing_of_scenario(scenario);
+            let standing = self.standing_of_scenario(scenario, now);
             match standing {
                 Standing::Stuck(_) => return standing,
                 Standing::Coming(_) => worst = standing,
@@ -44,10 +44,14 @@ impl Decider {
         worst
     }
 
-    fn standing_of_scenario(&self, scenario: &ScenarioSettings) -> Standing {
+    fn standing_of_scenario(&self, scenario: &ScenarioSettings, now: Now) -> Standing {
         let Some(incident) = self.journal.ledger.open_incident(&scenario.name) else {
+            // Scenarios are evaluated in turn: one that has just fallen may not have had its own yet.
+            if self.outage_of(now, scenario).truth == Truth::True {
+                return Standing::Coming("it is down".to_owned());
+            }
             // What is about to fall may be what this service fell with.
-            let doubt = self.monitor.doubted_of(scenario);
+            let doubt = self.monitor.doubted_of(scenario, now.mono);
             return doubt.map_or(Standing::Back, |probe| Standing::Coming(format!("{probe} is in doubt")));
         };
         if let Some(run) = incident.run.as_ref().and_then(|run| self.journal.ledger.runs.get(run)) {
@@ -80,12 +84,17 @@ impl Decider {
 }
 
 impl Monitor {
-    /// A probe that the scenario wants down, and that has begun to fail.
-    fn doubted_of(&self, scenario: &ScenarioSettings) -> Option<&crate::model::ProbeName> {
-        let fails = |own: &&Detector| own.in_doubt() && own.first_bad().is_some();
+    /// A probe that the scenario wants down, and that has begun to fail. A quorum gets as long as the probe takes to fall:
+    /// what is down for one vantage alone must keep nobody waiting for ever.
+    fn doubted_of(&self, scenario: &ScenarioSettings, now: MonoTime) -> Option<&crate::model::ProbeName> {
+        let fails = |index: &usize| {
+            let own = &self.detectors[*index];
+            let since = self.doubted_since(*index, MonoTime::ZERO, now);
+            (own.in_doubt() && own.first_bad().is_some())
+                || since.is_some_and(|since| now < since + fall_budget(&own.settings))
+        };
         let wanted = scenario.when.subjects();
-        let own =
-            wanted.iter().filter_map(|subject| self.index.get(&subject.probe)).map(|index| &self.detectors[*index]);
-        own.into_iter().find(fails).map(|own| &own.settings.name)
+        let found = wanted.iter().filter_map(|subject| self.index.get(&subject.probe).copied()).find(fails);
+        found.map(|index| &self.detectors[index].settings.name)
     }
 }

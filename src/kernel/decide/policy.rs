@@ -188,7 +188,9 @@ impl Decider {
             &|| vec![Guard::new("replicas", self.monitor.replica_veto(now, scenario))],
             &|| self.correlation_guards(now, index, scenario, incident),
             &|| self.target_guards(now, scenario, incident, state.is_alone),
-            &|| std::iter::once(self.after(scenario)).chain(self.journal.limits(now, scenario, incident)).collect(),
+            &|| {
+                std::iter::once(self.after(scenario, now)).chain(self.journal.limits(now, scenario, incident)).collect()
+            },
             &|| {
                 let answered = incident.and_then(|incident| incident.answered.as_ref());
                 let denied = answered.filter(|answer| !answer.approved);

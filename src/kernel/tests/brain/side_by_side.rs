@@ -141,6 +141,45 @@ fn a_service_comes_back_after_those_that_it_needs() {
     assert_eq!(done(&alone), 1);
 }
 
+/// `auth` is evaluated first, also in the moment in which the doubt about `mail` ends and its incident is not yet open.
+#[test]
+fn a_service_waits_for_one_that_falls_more_slowly() {
+    let mut desk = Desk::settled(services(&THREE, |s| {
+        s.services[0].after = vec!["mail".into()];
+        s.probes[2].fall = 30;
+    }));
+    fall(&mut desk, &["auth", "mail"]);
+    desk.run_for(20);
+    assert_eq!(desk.decision_of("auth"), "hold:after");
+    desk.run_for(40);
+    assert_eq!(desk.changes(), "promote-mail route-mail promote-auth route-auth");
+}
+
+/// `mail` is down for us after 29 s. The witness agrees a second later, or never.
+#[test]
+fn a_service_waits_for_the_quorum_on_one_that_it_needs_but_not_for_ever() {
+    for (agrees, changes) in
+        [(true, "promote-mail route-mail promote-auth route-auth"), (false, "promote-auth route-auth")]
+    {
+        let mut desk = Desk::settled(services(&THREE, |s| {
+            s.services[0].after = vec!["mail".into()];
+            s.probes[2].fall = 30;
+            s.witnesses = vec![WitnessSettings { name: "eu".into(), domain: "eu-central-1".into() }];
+            s.quorum = 2;
+            s.probes.push(probe("dns"));
+            (s.anchors, s.anchors_at_least) = (vec!["dns".into()], 1);
+        }));
+        fall(&mut desk, &["auth", "mail"]);
+        for second in 0..60 {
+            desk.vote("eu", "eu-central-1", "standby", Health::Up);
+            desk.vote("eu", "eu-central-1", "auth", Health::Down);
+            desk.vote("eu", "eu-central-1", "mail", if agrees && second >= 30 { Health::Down } else { Health::Up });
+            desk.run_for(1);
+        }
+        assert_eq!(desk.changes(), changes);
+    }
+}
+
 #[test]
 fn a_service_whose_dependency_cannot_be_brought_back_says_so() {
     let mut desk = Desk::settled(services(&THREE, |s| {
