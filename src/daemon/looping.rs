@@ -282,7 +282,8 @@ impl Loop {
             self.executor.heard(call);
             let event = Event::Outcome { call, outcome };
             match next {
-                None if Instant::now() >= self.gathers_until => self.feed(event).map(drop)?,
+                // A daemon that is ending leaves once no call is out: nothing may wait for a later write.
+                None if self.ending.is_some() || Instant::now() >= self.gathers_until => self.feed(event).map(drop)?,
                 _ => self.take_in(event),
             }
         }
