@@ -150,8 +150,7 @@ fn latency(took: Duration, ttl: Duration) -> Result<String, String> {
 
 fn room(state: &EndpointState) -> Result<String, String> {
     let Some((used, quota)) = state.room else {
-        return Ok("not known: etcd does not tell `etcd.user` its status, so only the members' copies show a restore"
-            .to_owned());
+        return Ok("not known: etcd does not give this user its status. A restore of etcd may go unnoticed".to_owned());
     };
     let most = quota.unwrap_or(DEFAULT_QUOTA);
     let text = format!(
@@ -187,6 +186,8 @@ mod tests {
         );
         let used = |quota| room(&EndpointState { latency: ttl, room: Some((1800 << 20, quota)), alarms: Vec::new() });
         assert!(used(None).unwrap_err().contains("--quota-backend-bytes") && used(Some(8 << 30)).is_ok());
+        let untold = room(&EndpointState { latency: ttl, room: None, alarms: Vec::new() });
+        assert!(untold.unwrap().contains("restore of etcd may go unnoticed"));
         assert!(certificate(jiff::Timestamp::now().as_second() + 86_400).is_err());
     }
 }

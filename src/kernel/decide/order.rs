@@ -46,7 +46,7 @@ impl Decider {
 
     fn standing_of_scenario(&self, scenario: &ScenarioSettings, now: Now) -> Standing {
         let Some(incident) = self.journal.ledger.open_incident(&scenario.name) else {
-            // Scenarios are evaluated in turn: one that has just fallen may not have had its own yet.
+            // Scenarios are evaluated in turn: one that has just fallen may have no incident yet.
             if self.outage_of(now, scenario).truth == Truth::True {
                 return Standing::Coming("it is down".to_owned());
             }
