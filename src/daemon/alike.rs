@@ -113,4 +113,20 @@ mod tests {
         assert_eq!(alike.notice(&differ, begun + 3 * LASTING, at), None, "a new one");
         assert!(alike.notice(&differ, begun + 4 * LASTING, at).is_some());
     }
+
+    /// Approvals are bound to plan hashes, and members of different releases compare configuration hashes.
+    #[test]
+    fn hashes_of_the_examples_are_unchanged() {
+        let examples = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples");
+        let runbooks = ["atlantic", "corporate-intel", "firm-template", "platform", "waqiti"];
+        let files = ["aws-calls.toml", "demo.toml", "first.toml", "minimal.toml"].map(String::from);
+        let mut lines = Vec::new();
+        for file in files.into_iter().chain(runbooks.map(|name| format!("{name}/failoverd.toml"))) {
+            let config = crate::config::load(&crate::config::LoadOptions::file_only(examples.join(&file))).unwrap();
+            lines.push(format!("{file}: {}", config.hash));
+            lines.extend(parts(&config.settings).iter().map(|(part, hash)| format!("  member {part}: {hash}")));
+            lines.extend(config.settings.plans.iter().map(|plan| format!("  plan {}: {}", plan.name, plan.hash())));
+        }
+        insta::assert_snapshot!("example_hashes", lines.join("\n"));
+    }
 }

@@ -36,6 +36,9 @@ impl Sim {
         let Some(event) = self.mutation.event(event, looking) else { return Ok(()) };
         let Some(brain) = &mut self.nodes[self.me].brain else { return Ok(()) };
         let effects = brain.handle(now, event);
+        if let Some(digests) = &mut self.digests {
+            digests.record(&effects, || brain.checkpoint(now, "sim"));
+        }
         if asked {
             self.is_written(&effects)?;
         }

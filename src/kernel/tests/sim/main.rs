@@ -43,6 +43,7 @@ mod mutation;
 mod node;
 mod peers;
 mod people;
+mod pins;
 mod rng;
 mod setup;
 mod sim;

@@ -122,6 +122,7 @@ pub struct Sim {
     pub calm: bool,
     /// After so many events the brain is written down, and another one made of it.
     pub revived_each: Option<u64>,
+    pub digests: Option<crate::pins::Digests>,
 }
 
 impl Sim {
@@ -154,6 +155,7 @@ impl Sim {
             first_intent: None,
             calm: false,
             revived_each: None,
+            digests: None,
             case,
         };
         sim.plan_ahead();
