@@ -1,15 +1,14 @@
-//! A probe-hour through the brain: 20 probes every 2 s, all well, 36,000 observations.
+//! One hour of probing through the engine: 20 healthy probes every 2 s, or 36,000 observations.
 //!
-//! `cargo bench --bench brain`. At most 50 ms: the daemon sits beside other services, and what it
-//! does all day is this. Beside it, in the same run, the least that anybody could do with an
-//! observation: find the probe by its name and keep the time.
+//! Run with `cargo bench --bench brain`. The limit is 50 ms, because this is the steady-state load of a daemon that
+//! shares its host with other services. The same run measures a lower bound: find the probe by name and store the time.
 
 use std::collections::HashMap;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use kernel::model::*;
-use kernel::{Brain, Event};
+use kernel::{Engine, Event};
 
 const PROBES: u64 = 20;
 const ROUNDS: u64 = 1_800;
@@ -36,7 +35,7 @@ fn probe(number: u64) -> ProbeSettings {
 fn settings() -> Settings {
     let down = |number: u64| Weighted {
         weight: 1,
-        condition: Condition::Probe(Subject { probe: format!("probe-{number}").into(), is: Is::Down }),
+        condition: Condition::Probe(Subject { probe: format!("probe-{number}").into(), is: ExpectedState::Down }),
     };
     let scenario = |name: &str, from: u64| ScenarioSettings {
         name: name.into(),
@@ -88,8 +87,8 @@ fn settings() -> Settings {
     }
 }
 
-/// Every observation of an hour with the time at which it is handed in.
-fn hour() -> Vec<(Now, Event)> {
+/// Returns every observation of one hour with its delivery time.
+fn hour_of_events() -> Vec<(Now, Event)> {
     let mut events = Vec::with_capacity((PROBES * ROUNDS) as usize);
     for round in 0..ROUNDS {
         for number in 0..PROBES {
@@ -105,22 +104,22 @@ fn hour() -> Vec<(Now, Event)> {
     events
 }
 
-fn through_the_brain(events: Vec<(Now, Event)>) -> Duration {
+fn time_engine(events: Vec<(Now, Event)>) -> Duration {
     let first = events[0].0;
-    let mut brain = Brain::new(settings(), &[], first).expect("a brain");
-    black_box(brain.begin(first, "bench"));
+    let mut engine = Engine::new(settings(), &[], first).expect("a brain");
+    black_box(engine.begin(first, "bench"));
     let start = Instant::now();
     for (now, event) in events {
-        // As the daemon does: woken when it asked for it.
-        if brain.next_wake().is_some_and(|wake| wake <= now.mono) {
-            black_box(brain.handle(now, Event::Tick));
+        // Like the daemon, wake the engine when it requests it.
+        if engine.next_wake().is_some_and(|wake| wake <= now.mono) {
+            black_box(engine.handle(now, Event::Tick));
         }
-        black_box(brain.handle(now, event));
+        black_box(engine.handle(now, event));
     }
     start.elapsed()
 }
 
-fn through_a_map(events: Vec<(Now, Event)>) -> Duration {
+fn time_hash_map(events: Vec<(Now, Event)>) -> Duration {
     let mut map: HashMap<ProbeName, MonoTime> = HashMap::new();
     let start = Instant::now();
     for (now, event) in events {
@@ -131,21 +130,21 @@ fn through_a_map(events: Vec<(Now, Event)>) -> Duration {
     start.elapsed()
 }
 
-fn best(work: impl Fn(Vec<(Now, Event)>) -> Duration) -> Duration {
-    let events = hour();
+fn best_time(work: impl Fn(Vec<(Now, Event)>) -> Duration) -> Duration {
+    let events = hour_of_events();
     (0..REPEATS).map(|_| work(events.clone())).min().unwrap_or_default()
 }
 
 fn main() {
-    let (brain, map) = (best(through_the_brain), best(through_a_map));
+    let (engine, map) = (best_time(time_engine), best_time(time_hash_map));
     let count = PROBES * ROUNDS;
     println!(
         "{count} observations: brain {:.2} ms ({} ns each), a map alone {:.2} ms, ratio {:.1}; limit {} ms",
-        brain.as_secs_f64() * 1e3,
-        brain.as_nanos() / u128::from(count),
+        engine.as_secs_f64() * 1e3,
+        engine.as_nanos() / u128::from(count),
         map.as_secs_f64() * 1e3,
-        brain.as_secs_f64() / map.as_secs_f64(),
+        engine.as_secs_f64() / map.as_secs_f64(),
         LIMIT.as_millis(),
     );
-    assert!(brain <= LIMIT, "a probe-hour took {brain:?}, at most {LIMIT:?}");
+    assert!(engine <= LIMIT, "a probe-hour took {engine:?}, at most {LIMIT:?}");
 }

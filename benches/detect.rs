@@ -1,7 +1,7 @@
-//! From the kill of a process to the verdict on it.
+//! Latency from killing a process to the verdict on it.
 //!
-//! The theoretical minimum of a round: the rest of the interval in which the kill falls, and
-//! `fall − 1` whole intervals; a refused connection costs nothing that could be seen here.
+//! The theoretical minimum of a round is the rest of the interval in which the kill happens, plus `fall − 1` whole
+//! intervals. A refused connection takes negligible time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,89 +11,92 @@ use futures::StreamExt;
 use kernel::model::ProbeName;
 use rustix::process::Signal;
 
-use crate::figures::{Figures, Series, aim, between, micros, ms, random_within, ratio};
+use crate::figures::{
+    ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, now_micros, random_duration,
+};
 use crate::fleet::child::{Proc, command};
-use crate::fleet::{START, port, scratch_dir};
-use crate::reference::{Reference, Timing, Told};
-use crate::rig::Rig;
+use crate::fleet::{START_TIMEOUT, port, scratch_dir};
+use crate::reference::{DownReports, Reference, Timing};
+use crate::rig::Harness;
 use crate::target::{Kind, Target};
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const FALL: u32 = 3;
 const TIMING: Timing =
-    Timing { interval: INTERVAL, fast: INTERVAL, timeout: Duration::from_millis(150), who: "haproxy" };
-/// What may come on top of the minimum, in milliseconds.
-const AIM: f64 = 20.0;
+    Timing { interval: INTERVAL, fast_interval: INTERVAL, timeout: Duration::from_millis(150), label: "haproxy" };
+/// Maximum overhead above the theoretical minimum, in milliseconds.
+const MAX_OVERHEAD_MS: f64 = 20.0;
 
-/// What one checker needed for one kind of target.
+/// The measurements of one checker for one kind of target.
 #[derive(Default)]
-struct Line {
-    /// From the kill to the word of it, outside.
-    told: Series,
-    /// From the kill to the instant that the verdict carries; failoverd only.
+struct Measurements {
+    /// Time from the kill until an external observer is notified.
+    notified: Series,
+    /// Time from the kill to the verdict's timestamp. Measured for failoverd only.
     verdict: Series,
     /// The theoretical minimum.
     minimum: Series,
-    /// `told − minimum`.
-    over: Series,
+    /// `notified − minimum`.
+    overhead: Series,
 }
 
-type Lines = BTreeMap<String, Line>;
+type Results = BTreeMap<String, Measurements>;
 
-/// Measures.
+/// Runs the benchmark and prints its results.
 pub async fn bench(rounds: usize) -> Result<()> {
     let (tcp, http, tcp_reference, http_reference, redis_port) = (port()?, port()?, port()?, port()?, port()?);
     let ports = [(Kind::Tcp, tcp), (Kind::Http, http), (Kind::Tcp, tcp_reference), (Kind::Http, http_reference)];
     let mut target = Target::start(&ports).await?;
     let mut redis = Redis { port: redis_port, server: None };
     redis.start().await?;
-    let mut rig = Rig::start("alert-only", &configuration(tcp, http, redis_port)).await?;
-    let told = Told::default();
-    let watcher = watch(&rig, told.clone()).await?;
+    let mut harness = Harness::start("alert-only", &configuration(tcp, http, redis_port)).await?;
+    let reports = DownReports::default();
+    let watcher = spawn_watcher(&harness, reports.clone()).await?;
     let servers =
         [("tcp", Kind::Tcp, tcp_reference), ("http", Kind::Http, http_reference), ("redis", Kind::Tcp, redis_port)];
-    let reference = Reference::start(&servers, TIMING, &told).await?;
-    let mut lines = Lines::new();
+    let reference = Reference::start(&servers, TIMING, &reports).await?;
+    let mut results = Results::new();
     for _ in 0..rounds {
-        rig.all_up().await?;
-        told.wait(0).await?;
-        // Both must have asked at least twice, so that their phases are known.
-        tokio::time::sleep(2 * INTERVAL + random_within(2 * INTERVAL)).await;
-        let status = rig.client.status().await?;
-        let redis_asked = status.probes.iter().find(|probe| probe.name == ProbeName::new("redis"));
-        let redis_asked = redis_asked.and_then(|probe| probe.last_seen).context("redis was never asked")?.0 * 1000;
-        let killed = target.kill()?;
+        harness.wait_until_healthy().await?;
+        reports.wait_for_count(0).await?;
+        // Both checkers must have probed at least twice, so that their phases are known.
+        tokio::time::sleep(2 * INTERVAL + random_duration(2 * INTERVAL)).await;
+        let status = harness.client.status().await?;
+        let redis_probed_at = status.probes.iter().find(|probe| probe.name == ProbeName::new("redis"));
+        let redis_probed_at =
+            redis_probed_at.and_then(|probe| probe.last_seen).context("redis was never asked")?.0 * 1000;
+        let killed_at = target.kill()?;
         redis.kill()?;
-        let words = told.wait(6).await?;
-        let asked = target.last_asked()?;
-        let verdicts = verdicts(&rig).await?;
-        for (key, at) in words {
-            let (who, what) = key.split_once('/').unwrap_or_default();
-            let ours = who == "failoverd";
-            let last = match (what, ours) {
-                ("tcp", true) => asked.get(&tcp).copied(),
-                ("tcp", false) => asked.get(&tcp_reference).copied(),
-                ("http", true) => asked.get(&http).copied(),
-                ("http", false) => asked.get(&http_reference).copied(),
-                (_, true) => Some(redis_asked),
+        let notifications = reports.wait_for_count(6).await?;
+        let last_probes = target.last_request_times()?;
+        let verdicts = verdict_times(&harness).await?;
+        for (key, at) in notifications {
+            let (checker, kind) = key.split_once('/').unwrap_or_default();
+            let is_failoverd = checker == "failoverd";
+            let last = match (kind, is_failoverd) {
+                ("tcp", true) => last_probes.get(&tcp).copied(),
+                ("tcp", false) => last_probes.get(&tcp_reference).copied(),
+                ("http", true) => last_probes.get(&http).copied(),
+                ("http", false) => last_probes.get(&http_reference).copied(),
+                (_, true) => Some(redis_probed_at),
                 (_, false) => None,
             };
-            let line = lines.entry(key.clone()).or_default();
-            line.told.push(between(killed, at));
+            let entry = results.entry(key.clone()).or_default();
+            entry.notified.push(millis_between(killed_at, at));
             if let Some(last) = last {
-                let minimum = minimum(last, killed);
-                line.minimum.push(minimum);
-                line.over.push(between(killed, at) - minimum);
+                let minimum = theoretical_minimum(last, killed_at);
+                entry.minimum.push(minimum);
+                entry.overhead.push(millis_between(killed_at, at) - minimum);
             }
-            if let Some(verdict) = verdicts.get(what).filter(|_| ours) {
-                line.verdict.push(between(killed, *verdict));
+            if let Some(verdict) = verdicts.get(kind).filter(|_| is_failoverd) {
+                entry.verdict.push(millis_between(killed_at, *verdict));
             }
         }
         target.restart().await?;
         redis.start().await?;
     }
     watcher.abort();
-    show(&lines, reference.name(), rounds);
+    print_results(&results, reference.name(), rounds);
     Ok(())
 }
 
@@ -121,57 +124,58 @@ redis = {{ url = "redis://127.0.0.1:{redis}" }}
     text
 }
 
-/// The rest of the interval, and the whole intervals after it.
-fn minimum(last_asked: i64, killed: i64) -> f64 {
+/// Returns the theoretical minimum: the rest of the current interval plus `fall − 1` whole ones.
+fn theoretical_minimum(last_probe: i64, killed_at: i64) -> f64 {
     let interval = INTERVAL.as_micros() as i64;
-    let next = last_asked + interval * ((killed - last_asked).max(0) / interval + 1);
-    between(killed, next) + f64::from(FALL - 1) * INTERVAL.as_secs_f64() * 1000.0
+    let next = last_probe + interval * ((killed_at - last_probe).max(0) / interval + 1);
+    millis_between(killed_at, next) + f64::from(FALL - 1) * INTERVAL.as_secs_f64() * 1000.0
 }
 
-/// Notes what the daemon pushes to its watchers.
-async fn watch(rig: &Rig, told: Told) -> Result<tokio::task::JoinHandle<()>> {
-    let mut views = Box::pin(rig.client.watch().await?);
+/// Records the states that the daemon pushes to its watchers.
+async fn spawn_watcher(harness: &Harness, reports: DownReports) -> Result<tokio::task::JoinHandle<()>> {
+    let mut views = Box::pin(harness.client.watch().await?);
     Ok(tokio::spawn(async move {
         while let Some(Ok(view)) = views.next().await {
             for scenario in &view.scenarios {
-                told.note("failoverd", scenario.name.as_str(), scenario.incident.is_some());
+                reports.record("failoverd", scenario.name.as_str(), scenario.incident.is_some());
             }
         }
     }))
 }
 
-/// When each open incident began, by the daemon's own clock. Its millisecond is rounded down.
-async fn verdicts(rig: &Rig) -> Result<BTreeMap<String, i64>> {
-    let open = rig.client.incidents().await?.into_iter().filter(|incident| incident.closed.is_none());
+/// Returns the opening time of each open incident by the daemon's clock, rounded down to a millisecond.
+async fn verdict_times(harness: &Harness) -> Result<BTreeMap<String, i64>> {
+    let open = harness.client.incidents().await?.into_iter().filter(|incident| incident.closed.is_none());
     Ok(open.map(|incident| (incident.scenario.to_string(), incident.opened.0 * 1000)).collect())
 }
 
-fn show(lines: &Lines, reference: &str, rounds: usize) {
+fn print_results(results: &Results, reference: &str, rounds: usize) {
     let title = format!("detect: from SIGKILL to the verdict; interval 200 ms, fall {FALL}, {rounds} rounds, medians");
-    let mut figures = Figures::new(
+    let mut table = ResultsTable::new(
         &title,
         &["checker / target", "kill → verdict", "kill → told", "minimum", "over the minimum", "p90", "told / minimum"],
     );
     let mut notes = Vec::new();
-    for (key, line) in lines {
+    for (key, entry) in results {
         let or_dash = |series: &Series, text: String| if series.len() == 0 { "–".to_owned() } else { text };
-        let (told, minimum, over) = (line.told.median(), line.minimum.median(), line.over.median());
-        figures.row(&[
+        let (notified, minimum, overhead) = (entry.notified.median(), entry.minimum.median(), entry.overhead.median());
+        table.add_row(&[
             key.replace('/', " / "),
-            or_dash(&line.verdict, ms(line.verdict.median())),
-            ms(told),
-            or_dash(&line.minimum, ms(minimum)),
-            or_dash(&line.over, ms(over)),
-            or_dash(&line.over, ms(line.over.quantile(0.9))),
-            or_dash(&line.minimum, ratio(told, minimum)),
+            or_dash(&entry.verdict, format_ms(entry.verdict.median())),
+            format_ms(notified),
+            or_dash(&entry.minimum, format_ms(minimum)),
+            or_dash(&entry.overhead, format_ms(overhead)),
+            or_dash(&entry.overhead, format_ms(entry.overhead.quantile(0.9))),
+            or_dash(&entry.minimum, format_ratio(notified, minimum)),
         ]);
-        if let Some(what) = key.strip_prefix("failoverd/") {
-            let theirs = lines.get(&format!("{reference}/{what}")).map_or(f64::NAN, |line| line.told.median());
-            notes.push(aim(
-                over <= AIM,
+        if let Some(kind) = key.strip_prefix("failoverd/") {
+            let reference_ms =
+                results.get(&format!("{reference}/{kind}")).map_or(f64::NAN, |entry| entry.notified.median());
+            notes.push(format_goal(
+                overhead <= MAX_OVERHEAD_MS,
                 &format!(
-                    "{what}: at most {AIM} ms over the minimum; kill → told is {} of {reference}'s",
-                    ratio(told, theirs)
+                    "{kind}: at most {MAX_OVERHEAD_MS} ms over the minimum; kill → told is {} of {reference}'s",
+                    format_ratio(notified, reference_ms)
                 ),
             ));
         }
@@ -181,10 +185,10 @@ fn show(lines: &Lines, reference: &str, rounds: usize) {
     );
     notes
         .push("redis can be below the minimum: its kept connection is cut, and that starts an attempt at once.".into());
-    figures.print(&notes);
+    table.print(&notes);
 }
 
-/// A Redis that can be killed between two instants of the clock.
+/// A Redis server that can be killed at a precisely known time.
 struct Redis {
     port: u16,
     server: Option<(Proc, tempfile::TempDir)>,
@@ -200,7 +204,7 @@ impl Redis {
         let port = self.port;
         let (server, _) = self.server.insert((server, dir));
         server
-            .ready(START, "Redis to listen", async || {
+            .wait_ready(START_TIMEOUT, "Redis to listen", async || {
                 tokio::net::TcpStream::connect(("127.0.0.1", port)).await?;
                 Ok(())
             })
@@ -210,6 +214,6 @@ impl Redis {
     fn kill(&mut self) -> Result<i64> {
         let (server, _) = self.server.as_mut().context("Redis is dead already")?;
         server.signal(Signal::KILL)?;
-        Ok(micros())
+        Ok(now_micros())
     }
 }

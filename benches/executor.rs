@@ -1,4 +1,4 @@
-//! What the executor adds to a plan whose actions take a known time.
+//! The executor's overhead on a plan whose actions take a known time.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,18 +10,18 @@ use kernel::Command;
 use kernel::model::{RunResult, ScenarioName};
 
 use crate::endpoint::Endpoint;
-use crate::figures::{Figures, Series, aim, ms, ratio};
+use crate::figures::{ResultsTable, Series, format_goal, format_ms, format_ratio};
 use crate::fleet::port;
-use crate::rig::Rig;
+use crate::rig::Harness;
 use crate::target::{Kind, Target};
 
-/// Of the critical path.
-const AIM: f64 = 0.02;
+/// Maximum overhead, as a fraction of the critical path.
+const MAX_OVERHEAD_RATIO: f64 = 0.02;
 
-/// A step: its name, how many milliseconds it takes, and what comes before it.
+/// A step's name, duration in milliseconds, and dependencies.
 type Step = (&'static str, u64, &'static [&'static str]);
 
-/// Two regions' worth of work: seven levels, up to four branches at once.
+/// A plan of the size of a regional failover: seven levels and up to four concurrent branches.
 const PLAN: [Step; 14] = [
     ("fence", 400, &[]),
     ("warm-cache", 300, &[]),
@@ -39,53 +39,57 @@ const PLAN: [Step; 14] = [
     ("tell", 500, &["verify"]),
 ];
 
-/// Measures.
+/// Runs the benchmark and prints its results.
 pub async fn bench(rounds: usize) -> Result<()> {
-    let probed = port()?;
-    let _target = Target::start(&[(Kind::Tcp, probed)]).await?;
+    let probe_port = port()?;
+    let _target = Target::start(&[(Kind::Tcp, probe_port)]).await?;
     let endpoint = Endpoint::start().await?;
-    let mut rig = Rig::start("auto", &configuration(probed, &endpoint)).await?;
+    let mut harness = Harness::start("auto", &configuration(probe_port, &endpoint)).await?;
     let path = critical_path();
-    let (mut ours, mut bare, mut writes) = (Series::default(), Series::default(), Series::default());
+    let (mut overheads, mut bare, mut writes) = (Series::default(), Series::default(), Series::default());
     for _ in 0..rounds {
-        rig.all_up().await?;
-        let before = rig.journal_writes().await?;
-        ours.push(run(&mut rig).await? - path);
-        let after = rig.journal_writes().await?;
+        harness.wait_until_healthy().await?;
+        let before = harness.journal_writes().await?;
+        overheads.push(time_run(&mut harness).await? - path);
+        let after = harness.journal_writes().await?;
         writes.push((after.1 - before.1) / (after.0 - before.0));
-        bare.push(bare_program(&endpoint).await? - path);
+        bare.push(time_bare_program(&endpoint).await? - path);
     }
     let title = format!(
         "executor: {} steps of known duration, critical path {} in {} steps, {rounds} rounds",
         PLAN.len(),
-        ms(path),
+        format_ms(path),
         critical_steps()
     );
-    let mut figures =
-        Figures::new(&title, &["who", "over the critical path", "p90", "of the path", "per step of the path"]);
-    for (who, series) in [("failoverd, every step journaled", &ours), ("reference: a bare tokio program", &bare)] {
-        figures.row(&[
-            who.into(),
-            ms(series.median()),
-            ms(series.quantile(0.9)),
+    let mut table =
+        ResultsTable::new(&title, &["who", "over the critical path", "p90", "of the path", "per step of the path"]);
+    for (label, series) in [("failoverd, every step journaled", &overheads), ("reference: a bare tokio program", &bare)]
+    {
+        table.add_row(&[
+            label.into(),
+            format_ms(series.median()),
+            format_ms(series.quantile(0.9)),
             format!("{:.2} %", 100.0 * series.median() / path),
-            ms(series.median() / critical_steps() as f64),
+            format_ms(series.median() / critical_steps() as f64),
         ]);
     }
-    figures.print(&[
-        aim(ours.median() <= AIM * path, &format!("at most {:.0} % of the critical path", AIM * 100.0)),
-        format!("{} times the bare program's", ratio(ours.median(), bare.median())),
-        format!("one journal write takes {} (mean of a round, median)", ms(writes.median())),
+    table.print(&[
+        format_goal(
+            overheads.median() <= MAX_OVERHEAD_RATIO * path,
+            &format!("at most {:.0} % of the critical path", MAX_OVERHEAD_RATIO * 100.0),
+        ),
+        format!("{} times the bare program's", format_ratio(overheads.median(), bare.median())),
+        format!("one journal write takes {} (mean of a round, median)", format_ms(writes.median())),
     ]);
     Ok(())
 }
 
-fn configuration(probed: u16, endpoint: &Endpoint) -> String {
+fn configuration(probe_port: u16, endpoint: &Endpoint) -> String {
     let mut text = format!(
         r#"[probes.primary]
 interval = "200ms"
 timeout = "100ms"
-tcp = {{ address = "127.0.0.1:{probed}" }}
+tcp = {{ address = "127.0.0.1:{probe_port}" }}
 [scenarios.outage]
 severity = "P0"
 when = "primary"
@@ -94,41 +98,42 @@ rto = "1h"
 plan = "work"
 "#
     );
-    for (name, takes, after) in PLAN {
-        let url = endpoint.url(takes);
+    for (name, duration_ms, after) in PLAN {
+        let url = endpoint.url(duration_ms);
         text.push_str(&format!(
             "[plans.work.steps.{name}]\nhttp.request = {{ url = \"{url}\", method = \"PUT\" }}\nafter = {after:?}\n\
-             estimate = \"{takes}ms\"\n"
+             estimate = \"{duration_ms}ms\"\n"
         ));
     }
     text
 }
 
-/// The longest chain: its duration in milliseconds, by step.
-fn ends() -> BTreeMap<&'static str, (u64, usize)> {
-    let mut ends = BTreeMap::new();
-    for (name, takes, after) in PLAN {
-        let (before, steps) = after.iter().map(|name| ends[name]).max().unwrap_or_default();
-        ends.insert(name, (before + takes, steps + 1));
+/// Returns, for each step, the duration in milliseconds and the length of the longest chain that ends with it.
+fn longest_chains() -> BTreeMap<&'static str, (u64, usize)> {
+    let mut chains = BTreeMap::new();
+    for (name, duration_ms, after) in PLAN {
+        let (before, steps) = after.iter().map(|name| chains[name]).max().unwrap_or_default();
+        chains.insert(name, (before + duration_ms, steps + 1));
     }
-    ends
+    chains
 }
 
 fn critical_path() -> f64 {
-    ends().values().max().map_or(0, |end| end.0) as f64
+    longest_chains().values().max().map_or(0, |end| end.0) as f64
 }
 
 fn critical_steps() -> usize {
-    ends().values().max().map_or(0, |end| end.1)
+    longest_chains().values().max().map_or(0, |end| end.1)
 }
 
-/// Carries the plan out by hand; milliseconds from the run's record to its end's.
-async fn run(rig: &mut Rig) -> Result<f64> {
-    let client = rig.client.clone();
+/// Starts the plan manually. Returns the milliseconds between the run's start and end records.
+async fn time_run(harness: &mut Harness) -> Result<f64> {
+    let client = harness.client.clone();
     let last = client.runs().await?.first().map(|run| run.id.clone());
     client.command(&Command::Failover { scenario: ScenarioName::new("outage"), allow_data_loss: None }).await?;
-    rig.daemon
-        .ready(Duration::from_secs(60), "the run to end", async || {
+    harness
+        .daemon
+        .wait_ready(Duration::from_secs(60), "the run to end", async || {
             let run = client.runs().await?.into_iter().next().context("no run")?;
             ensure!(Some(&run.id) != last.as_ref(), "it has not begun");
             let ended = run.ended.context("it runs")?;
@@ -138,14 +143,14 @@ async fn run(rig: &mut Rig) -> Result<f64> {
         .await
 }
 
-/// The same calls in the same order, and nothing else; milliseconds.
-async fn bare_program(endpoint: &Endpoint) -> Result<f64> {
+/// Makes the same calls in the same order without the daemon. Returns the milliseconds taken.
+async fn time_bare_program(endpoint: &Endpoint) -> Result<f64> {
     let client = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).build()?;
-    let begun = Instant::now();
+    let start = Instant::now();
     let mut steps: BTreeMap<&str, Shared<BoxFuture<'static, Result<(), String>>>> = BTreeMap::new();
-    for (name, takes, after) in PLAN {
+    for (name, duration_ms, after) in PLAN {
         let before: Vec<_> = after.iter().map(|name| steps[name].clone()).collect();
-        let request = client.put(endpoint.url(takes));
+        let request = client.put(endpoint.url(duration_ms));
         let step = async move {
             futures::future::try_join_all(before).await?;
             let sent = async { request.send().await?.error_for_status()?.bytes().await };
@@ -154,5 +159,5 @@ async fn bare_program(endpoint: &Endpoint) -> Result<f64> {
         steps.insert(name, step.boxed().shared());
     }
     futures::future::try_join_all(steps.into_values()).await.map_err(anyhow::Error::msg)?;
-    Ok(begun.elapsed().as_secs_f64() * 1000.0)
+    Ok(start.elapsed().as_secs_f64() * 1000.0)
 }

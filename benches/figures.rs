@@ -1,40 +1,40 @@
-//! Series of measurements, and how they are shown.
+//! Measurement series and result tables.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 
-/// Of a table of words.
-const WIDTH: u16 = 150;
+/// Width of a text table, in columns.
+const TEXT_TABLE_WIDTH: u16 = 150;
 
-/// Measurements of one thing, in one unit.
+/// Measurements of one quantity, in one unit.
 #[derive(Clone, Debug, Default)]
 pub struct Series(Vec<f64>);
 
 impl Series {
-    /// Adds one.
+    /// Adds a measurement.
     pub fn push(&mut self, value: f64) {
         self.0.push(value);
     }
 
-    /// How many there are.
+    /// Returns the number of measurements.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// The middle one.
+    /// Returns the median.
     pub fn median(&self) -> f64 {
         self.quantile(0.5)
     }
 
-    /// The value that this share of the measurements stays below, between neighbours by proportion.
-    pub fn quantile(&self, share: f64) -> f64 {
+    /// Returns the `q` quantile, interpolating linearly between neighbors.
+    pub fn quantile(&self, q: f64) -> f64 {
         let mut sorted = self.0.clone();
         sorted.sort_by(f64::total_cmp);
         let Some(last) = sorted.len().checked_sub(1) else { return f64::NAN };
-        let place = share * last as f64;
-        let (below, above) = (sorted[place.floor() as usize], sorted[place.ceil() as usize]);
-        below + (above - below) * place.fract()
+        let rank = q * last as f64;
+        let (lower, upper) = (sorted[rank.floor() as usize], sorted[rank.ceil() as usize]);
+        lower + (upper - lower) * rank.fract()
     }
 }
 
@@ -44,14 +44,14 @@ impl FromIterator<f64> for Series {
     }
 }
 
-/// A table with its title; all columns but the first are figures.
-pub struct Figures {
+/// A table of results with a title.
+pub struct ResultsTable {
     title: String,
     table: Table,
 }
 
-impl Figures {
-    /// An empty one.
+impl ResultsTable {
+    /// Creates an empty table whose columns, except the first, are right-aligned.
     pub fn new(title: &str, headings: &[&str]) -> Self {
         let mut table = Table::new();
         table.load_style(presets::UTF8_HORIZONTAL_ONLY).set_header(headings);
@@ -61,20 +61,20 @@ impl Figures {
         Self { title: title.to_owned(), table }
     }
 
-    /// An empty one of words, which are wrapped.
-    pub fn words(title: &str, headings: &[&str]) -> Self {
+    /// Creates an empty table for text, which is wrapped.
+    pub fn for_text(title: &str, headings: &[&str]) -> Self {
         let mut table = Table::new();
         table.load_style(presets::UTF8_HORIZONTAL_ONLY).set_header(headings);
-        table.set_content_arrangement(ContentArrangement::Dynamic).set_width(WIDTH);
+        table.set_content_arrangement(ContentArrangement::Dynamic).set_width(TEXT_TABLE_WIDTH);
         Self { title: title.to_owned(), table }
     }
 
-    /// Adds a line.
-    pub fn row(&mut self, cells: &[String]) {
+    /// Adds a row.
+    pub fn add_row(&mut self, cells: &[String]) {
         self.table.add_row(cells);
     }
 
-    /// Prints it, and what is to be said about it.
+    /// Prints the table, followed by `notes`.
     pub fn print(&self, notes: &[String]) {
         println!("\n{}\n{}", self.title, self.table);
         for note in notes {
@@ -83,47 +83,47 @@ impl Figures {
     }
 }
 
-/// Milliseconds for people.
-pub fn ms(value: f64) -> String {
+/// Formats a value in milliseconds.
+pub fn format_ms(value: f64) -> String {
     format!("{value:.1} ms")
 }
 
-/// A ratio for people.
-pub fn ratio(of: f64, to: f64) -> String {
-    format!("{:.2}", of / to)
+/// Formats the ratio of two values.
+pub fn format_ratio(numerator: f64, denominator: f64) -> String {
+    format!("{:.2}", numerator / denominator)
 }
 
-/// An aim, and whether it was met.
-pub fn aim(met: bool, text: &str) -> String {
+/// Formats a goal as met or missed.
+pub fn format_goal(met: bool, text: &str) -> String {
     format!("{} {text}", if met { "met:" } else { "MISSED:" })
 }
 
-/// The wall clock in microseconds: what several processes on one machine have in common.
-pub fn micros() -> i64 {
+/// Returns the wall-clock time in microseconds. Unlike `Instant`, it can be compared across processes.
+pub fn now_micros() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// Milliseconds between two points in microseconds.
-pub fn between(from: i64, to: i64) -> f64 {
+/// Returns the milliseconds between two times given in microseconds.
+pub fn millis_between(from: i64, to: i64) -> f64 {
     (to - from) as f64 / 1000.0
 }
 
-/// A random time within `span`, different in every round: a kill must not keep step with a probe.
-pub fn random_within(span: Duration) -> Duration {
+/// Returns a random duration below `span`, so that a kill does not stay in phase with a probe.
+pub fn random_duration(span: Duration) -> Duration {
     use std::hash::{BuildHasher, Hasher};
     let random = std::hash::RandomState::new().build_hasher().finish();
     span.mul_f64((random >> 11) as f64 / (1u64 << 53) as f64)
 }
 
-/// The machine, and what else it does: figures of a busy one are compared by their ratios only.
-pub fn machine() -> String {
+/// Describes the machine and its load. Results from a busy machine are comparable only as ratios.
+pub fn describe_machine() -> String {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split(' ').next().unwrap_or("unknown").to_owned();
     let processors = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
-    let about = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model =
-        about.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": ")).map(|(_, model)| model);
+        cpuinfo.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": ")).map(|(_, model)| model);
     let (model, kernel) = (model.unwrap_or("of an unknown model"), rustix::system::uname());
     format!("{processors} × {model}, Linux {}, load {load}", kernel.release().to_string_lossy())
 }

@@ -1,7 +1,7 @@
-//! A region of a hundred services whose plans all change DNS records, where the API takes few requests a second: how close
-//! to what the limit allows?
+//! A hundred services whose plans all change DNS records through a rate-limited API. Measures how close the recovery
+//! time is to the minimum that the limit allows.
 //!
-//! The API is a double with Route 53's limit of five requests a second for an account
+//! The API is a test double with Route 53's limit of five requests per second per account
 //! (<https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/DNSLimitations.html#limits-api-requests>).
 
 use std::fmt::Write;
@@ -10,32 +10,34 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use failoverd::control::client::Client;
 
-use crate::figures::{Figures, aim, ratio};
-use crate::fleet::moto::{Fault, Kind, Moto};
+use crate::figures::{ResultsTable, format_goal, format_ratio};
+use crate::fleet::moto::{Fault, FaultKind, Moto};
 use crate::fleet::process::Failoverd;
 use crate::fleet::{eventually, scratch_dir};
 use crate::rig;
-use crate::services::server;
+use crate::services::tcp_server;
 
 const SERVICES: usize = 100;
-const PER_SECOND: u32 = 5;
-/// What is no request: `fall` × `interval` + `timeout` + `confirm_for`, and three steps of a second, one after the other.
-const CHAIN: f64 = 3.0 + 0.5 + 1.0 + 3.0;
+const REQUESTS_PER_SECOND: u32 = 5;
+/// The seconds not spent on requests: `fall` × `interval` + `timeout` + `confirm_for`, plus three sequential one-second
+/// steps.
+const FIXED_DELAY_SECS: f64 = 3.0 + 0.5 + 1.0 + 3.0;
 
-/// Measures.
+/// Runs the benchmark and prints its results.
 pub async fn bench() -> Result<()> {
     let moto = Moto::start().await?;
     moto.set_delay("route53_insync", Duration::from_secs(1)).await?;
     let zone = moto.create_zone("shop.example").await?;
     for service in 0..SERVICES {
-        let record = crate::fleet::aws::record(&format!("s{service}.shop.example"), "CNAME", 60, "main.shop.example");
+        let record =
+            crate::fleet::aws::record_xml(&format!("s{service}.shop.example"), "CNAME", 60, "main.shop.example");
         moto.change_records(&zone, &[("CREATE", &record)]).await?;
     }
-    moto.fault(Fault::new(Kind::Throttle).service("route53").above(PER_SECOND)).await?;
-    let ((region, serving), (elsewhere, _anchor)) = (server().await?, server().await?);
+    moto.inject_fault(Fault::new(FaultKind::Throttle).service("route53").above_rate(REQUESTS_PER_SECOND)).await?;
+    let ((region, serving), (anchor_address, _anchor)) = (tcp_server().await?, tcp_server().await?);
     let dir = scratch_dir("limited")?;
-    let mut text = rig::head(dir.path(), "auto", "");
-    let _ = writeln!(text, "[limits]\nroute53 = {PER_SECOND}\n[anchors]\ntcp = [\"{elsewhere}\"]");
+    let mut text = rig::common_config(dir.path(), "auto", "");
+    let _ = writeln!(text, "[limits]\nroute53 = {REQUESTS_PER_SECOND}\n[anchors]\ntcp = [\"{anchor_address}\"]");
     for service in 0..SERVICES {
         let _ = writeln!(
             text,
@@ -56,34 +58,39 @@ pub async fn bench() -> Result<()> {
     let client = Client::new(&dir.path().join("failoverd.sock"))?;
     eventually(Duration::from_secs(30), "failoverd to answer", async || Ok(client.status().await.map(drop)?)).await?;
     tokio::time::sleep(Duration::from_secs(3)).await;
-    moto.forget_calls().await?;
+    moto.clear_calls().await?;
     serving.abort();
-    let killed = Instant::now();
+    let killed_at = Instant::now();
     eventually(Duration::from_secs(300), "the end of all runs", async || {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        // A run that its pre-failover check ended has moved nothing.
+        // A run that its precheck aborted has moved nothing, so count only completed runs.
         let done = client.runs().await?.iter().filter(|run| run.result == Some(kernel::model::RunResult::Done)).count();
         ensure!(done == SERVICES, "{done} runs are done");
         Ok(())
     })
     .await?;
-    let took = killed.elapsed().as_secs_f64();
+    let elapsed = killed_at.elapsed().as_secs_f64();
     let calls: Vec<_> =
         moto.calls().await?.into_iter().filter(|call| call.service.as_deref() == Some("route53")).collect();
-    let taken = calls.iter().filter(|call| call.fault.is_none()).count();
-    let allowed = taken as f64 / f64::from(PER_SECOND) + CHAIN;
-    let mut figures = Figures::new(
-        &format!("{SERVICES} services whose plans change a DNS record each, at {PER_SECOND} requests a second"),
+    let accepted = calls.iter().filter(|call| call.fault.is_none()).count();
+    let lower_bound = accepted as f64 / f64::from(REQUESTS_PER_SECOND) + FIXED_DELAY_SECS;
+    let mut table = ResultsTable::new(
+        &format!(
+            "{SERVICES} services whose plans change a DNS record each, at {REQUESTS_PER_SECOND} requests a second"
+        ),
         &["", "from the kill to the end of all runs", "requests", "refused by the limit"],
     );
-    let refused = calls.len() - taken;
-    figures.row(&["failoverd".into(), format!("{took:.1} s"), taken.to_string(), refused.to_string()]);
-    figures.row(&[
+    let refused = calls.len() - accepted;
+    table.add_row(&["failoverd".into(), format!("{elapsed:.1} s"), accepted.to_string(), refused.to_string()]);
+    table.add_row(&[
         "reference: what the limit and the longest chain allow".into(),
-        format!("{allowed:.1} s"),
-        taken.to_string(),
+        format!("{lower_bound:.1} s"),
+        accepted.to_string(),
         "-".into(),
     ]);
-    figures.print(&[aim(took <= 1.1 * allowed, &format!("at most 1.1 times that: {}", ratio(took, allowed)))]);
+    table.print(&[format_goal(
+        elapsed <= 1.1 * lower_bound,
+        &format!("at most 1.1 times that: {}", format_ratio(elapsed, lower_bound)),
+    )]);
     Ok(())
 }

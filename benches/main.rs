@@ -1,8 +1,9 @@
-//! `make bench`: how quick, how small. Each figure stands beside a reference that was measured in
-//! the same run on the same machine, so that the ratio means something where the machine is busy.
+//! `make bench`: latency and footprint benchmarks. Each measurement is shown with a reference from the same run on the
+//! same machine, so that the ratio is meaningful on a busy machine.
 //!
-//! `cargo bench --bench daemon -- detect` runs one of them, `-- detection` all that `make bench-detect` shows;
-//! `FAILOVERD_BENCH_ROUNDS` sets how often each figure is taken. Nothing here fails by a figure: timed assertions belong in no test.
+//! `cargo bench --bench daemon -- detect` runs one benchmark, and `-- detection` runs all those of `make bench-detect`.
+//! `FAILOVERD_BENCH_ROUNDS` sets the number of rounds. No measurement fails the run, because timing assertions do not
+//! belong in tests.
 
 #[path = "../tests/fleet/mod.rs"]
 mod fleet;
@@ -27,20 +28,20 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-use crate::detection::{Line, PARTS};
+use crate::detection::{PARTS, SummaryRow};
 
-/// What runs without a name.
+/// The benchmarks that run if none is named.
 const BENCHES: [&str; 8] = ["detect", "act", "executor", "regional", "services", "limited", "years", "footprint"];
-/// All parts of `make bench-detect`.
+/// The name that selects all parts of `make bench-detect`.
 const DETECTION: &str = "detection";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
-    if let Some(code) = arguments.split_first().and_then(|(first, rest)| play(first, rest)) {
+    if let Some(code) = arguments.split_first().and_then(|(first, rest)| run_helper(first, rest)) {
         return code;
     }
-    let known = |wanted: &str| wanted == DETECTION || BENCHES.contains(&wanted) || PARTS.contains(&wanted);
-    if let Some(unknown) = arguments.iter().find(|wanted| !known(wanted)) {
+    let is_known = |name: &str| name == DETECTION || BENCHES.contains(&name) || PARTS.contains(&name);
+    if let Some(unknown) = arguments.iter().find(|name| !is_known(name)) {
         let (benches, parts) = (BENCHES.join(", "), PARTS.join(", "));
         eprintln!("bench: there is no {unknown}; there are {benches}, and {DETECTION} with its parts {parts}");
         return ExitCode::from(2);
@@ -52,49 +53,50 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    println!("{}", figures::machine());
-    let wanted = |bench: &str| arguments.is_empty() || arguments.iter().any(|argument| argument == bench);
+    println!("{}", figures::describe_machine());
+    let is_selected = |bench: &str| arguments.is_empty() || arguments.iter().any(|argument| argument == bench);
     let mut failed = false;
-    for bench in BENCHES.into_iter().filter(|bench| wanted(bench)) {
-        if let Err(error) = runtime.block_on(run(bench)) {
+    for bench in BENCHES.into_iter().filter(|bench| is_selected(bench)) {
+        if let Err(error) = runtime.block_on(run_bench(bench)) {
             eprintln!("bench {bench}: could not be run: {error:#}");
             failed = true;
         }
     }
-    let wanted = |part: &str| arguments.iter().any(|argument| argument == DETECTION || argument == part);
+    let is_selected = |part: &str| arguments.iter().any(|argument| argument == DETECTION || argument == part);
     let mut lines = Vec::new();
-    for part in PARTS.into_iter().filter(|part| wanted(part)) {
-        match runtime.block_on(detection::part(part)) {
+    for part in PARTS.into_iter().filter(|part| is_selected(part)) {
+        match runtime.block_on(detection::run_part(part)) {
             Ok(measured) => lines.extend(measured),
             Err(error) => {
                 eprintln!("bench {part}: could not be run: {error:#}");
-                lines.push(Line::not_run(part));
+                lines.push(SummaryRow::not_run(part));
                 failed = true;
             }
         }
     }
     if !lines.is_empty() {
-        detection::show(&lines);
+        detection::print_summary(&lines);
     }
     if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-/// What this program is when a bench starts it once more, as somebody to measure with.
-fn play(part: &str, rest: &[String]) -> Option<ExitCode> {
+/// Runs the helper process that `part` selects, when a benchmark re-executes this binary. Returns `None` for any other
+/// argument.
+fn run_helper(part: &str, rest: &[String]) -> Option<ExitCode> {
     match part {
         target::FLAG => Some(target::serve(rest)),
-        campaign::PART => Some(campaign::play()),
-        services::FLOOR_FLAG => Some(services::floor(rest)),
+        campaign::PARTICIPANT_FLAG => Some(campaign::run_participant()),
+        services::FLOOR_FLAG => Some(services::run_connect_loop(rest)),
         detection::crowd::FLAG => Some(detection::crowd::serve(rest)),
-        detection::cost::FLOOR_FLAG => Some(detection::cost::floor(rest)),
+        detection::cost::FLOOR_FLAG => Some(detection::cost::run_floor(rest)),
         detection::blackbox::FLAG => Some(detection::blackbox::scrape(rest)),
-        detection::frozen::FLAG => Some(detection::frozen::run(rest)),
-        detection::loss::FLAG => Some(detection::loss::inside()),
+        detection::frozen::FLAG => Some(detection::frozen::run_plain_loops(rest)),
+        detection::loss::FLAG => Some(detection::loss::run_in_namespace()),
         _ => None,
     }
 }
 
-async fn run(bench: &str) -> Result<()> {
+async fn run_bench(bench: &str) -> Result<()> {
     match bench {
         "detect" => detect::bench(rounds(24)).await,
         "act" => act::bench(rounds(24)).await,
@@ -107,8 +109,8 @@ async fn run(bench: &str) -> Result<()> {
     }
 }
 
-/// How often each figure is taken.
-fn rounds(usual: usize) -> usize {
-    let wanted = std::env::var("FAILOVERD_BENCH_ROUNDS").ok();
-    wanted.and_then(|text| text.parse().ok()).filter(|rounds| *rounds > 0).unwrap_or(usual)
+/// Returns the number of rounds from `FAILOVERD_BENCH_ROUNDS`, or `default`.
+fn rounds(default: usize) -> usize {
+    let configured = std::env::var("FAILOVERD_BENCH_ROUNDS").ok();
+    configured.and_then(|text| text.parse().ok()).filter(|rounds| *rounds > 0).unwrap_or(default)
 }

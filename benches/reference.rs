@@ -1,4 +1,4 @@
-//! Another health checker on the same targets: HAProxy, or a plain loop where it is not installed.
+//! A reference health checker for the same targets: HAProxy, or a plain loop if HAProxy is not installed.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,86 +11,86 @@ use tempfile::TempDir;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinHandle;
 
-use crate::figures::micros;
+use crate::figures::now_micros;
 use crate::fleet::child::{Proc, command};
-use crate::fleet::{START, eventually, scratch_dir};
+use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
 use crate::target::Kind;
 
-/// Where Debian has it.
+/// The path of HAProxy on Debian.
 pub const HAPROXY: &str = "/usr/sbin/haproxy";
 
-/// What is down by whom, and since when he says so (microseconds).
+/// The targets that each checker reports as down, with the time of the first report in microseconds.
 #[derive(Clone, Default)]
-pub struct Told(Arc<Mutex<BTreeMap<String, i64>>>);
+pub struct DownReports(Arc<Mutex<BTreeMap<String, i64>>>);
 
-impl Told {
-    /// Somebody says how it is now. Only the first word counts.
-    pub fn note(&self, who: &str, what: &str, down: bool) {
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = format!("{who}/{what}");
+impl DownReports {
+    /// Records a checker's report on a target. Repeated Down reports keep the first time.
+    pub fn record(&self, checker: &str, target: &str, down: bool) {
+        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = format!("{checker}/{target}");
         if down {
-            told.entry(key).or_insert_with(micros);
+            reports.entry(key).or_insert_with(now_micros);
         } else {
-            told.remove(&key);
+            reports.remove(&key);
         }
     }
 
-    /// Waits until so many say down.
-    pub async fn wait(&self, many: usize) -> Result<BTreeMap<String, i64>> {
-        eventually(START, "every checker's word", async || {
-            let told = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            ensure!(told.len() == many, "down are {:?}", told.keys());
-            Ok(told)
+    /// Waits until exactly `count` Down reports are recorded.
+    pub async fn wait_for_count(&self, count: usize) -> Result<BTreeMap<String, i64>> {
+        eventually(START_TIMEOUT, "every checker's word", async || {
+            let reports = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            ensure!(reports.len() == count, "down are {:?}", reports.keys());
+            Ok(reports)
         })
         .await
     }
 }
 
-/// What is checked: its name, how, and where.
+/// A checked server's name, protocol and port.
 pub type Server = (&'static str, Kind, u16);
 
-/// How it is checked; the third failure in a row makes it down.
+/// The timing of the checks. Three consecutive failures mark a server down.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// From start to start.
+    /// The time between the starts of two checks.
     pub interval: Duration,
-    /// The same after a failure.
-    pub fast: Duration,
-    /// For the connection, and once more for the answer.
+    /// The interval after a failure.
+    pub fast_interval: Duration,
+    /// The timeout for the connection, and again for the response.
     pub timeout: Duration,
-    /// What such a HAProxy is called in the tables.
-    pub who: &'static str,
+    /// The name of this HAProxy configuration in the tables.
+    pub label: &'static str,
 }
 
-/// The reference.
+/// A running reference checker.
 pub enum Reference {
     /// HAProxy's health checks.
-    Haproxy { who: &'static str, _proxy: Proc, log: JoinHandle<()>, _dir: TempDir },
-    /// An interval, a connection, a counter.
+    Haproxy { label: &'static str, _proxy: Proc, log: JoinHandle<()>, _dir: TempDir },
+    /// One loop for each server, which connects on an interval and counts failures.
     Loops(Vec<JoinHandle<()>>),
 }
 
 impl Reference {
-    /// Begins to check these servers.
-    pub async fn start(servers: &[Server], timing: Timing, told: &Told) -> Result<Self> {
+    /// Starts checking `servers`.
+    pub async fn start(servers: &[Server], timing: Timing, reports: &DownReports) -> Result<Self> {
         if Path::new(HAPROXY).exists() {
-            return Self::haproxy(servers, timing, told).await;
+            return Self::start_haproxy(servers, timing, reports).await;
         }
-        let check = |(name, _, port): &Server| tokio::spawn(plain_loop(name, *port, timing, told.clone()));
+        let check = |(name, _, port): &Server| tokio::spawn(plain_loop(name, *port, timing, reports.clone()));
         Ok(Self::Loops(servers.iter().map(check).collect()))
     }
 
-    /// What it is called in the tables.
+    /// Returns the checker's name for the tables.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Haproxy { who, .. } => who,
+            Self::Haproxy { label, .. } => label,
             Self::Loops(_) => "plain loop",
         }
     }
 
-    /// Its words are taken from its log, which it sends the moment that a state changes; the stats
-    /// socket would have to be polled.
-    async fn haproxy(servers: &[Server], timing: Timing, told: &Told) -> Result<Self> {
+    /// Starts HAProxy and reads state changes from its log. The log is sent immediately, whereas the stats socket would
+    /// need polling.
+    async fn start_haproxy(servers: &[Server], timing: Timing, reports: &DownReports) -> Result<Self> {
         let socket = UdpSocket::bind("127.0.0.1:0").await?;
         let dir = scratch_dir("haproxy")?;
         let file = dir.path().join("haproxy.cfg");
@@ -98,20 +98,20 @@ impl Reference {
         let mut proxy = command(HAPROXY);
         proxy.arg("-db").arg("-f").arg(&file);
         let proxy = Proc::start("haproxy", proxy, &dir.path().join("log"))?;
-        let (names, told): (Vec<&str>, _) = (servers.iter().map(|server| server.0).collect(), told.clone());
+        let (names, reports): (Vec<&str>, _) = (servers.iter().map(|server| server.0).collect(), reports.clone());
         let log = tokio::spawn(async move {
             let mut buffer = [0; 2048];
             while let Ok(length) = socket.recv(&mut buffer).await {
                 let line = String::from_utf8_lossy(&buffer[..length]).into_owned();
                 for name in &names {
-                    let says = |state: &str| line.contains(&format!("Server {name}/{name} is {state}"));
-                    if says("DOWN") || says("UP") {
-                        told.note(timing.who, name, says("DOWN"));
+                    let has_state = |state: &str| line.contains(&format!("Server {name}/{name} is {state}"));
+                    if has_state("DOWN") || has_state("UP") {
+                        reports.record(timing.label, name, has_state("DOWN"));
                     }
                 }
             }
         });
-        Ok(Self::Haproxy { who: timing.who, _proxy: proxy, log, _dir: dir })
+        Ok(Self::Haproxy { label: timing.label, _proxy: proxy, log, _dir: dir })
     }
 }
 
@@ -125,7 +125,7 @@ impl Drop for Reference {
 }
 
 fn configuration(servers: &[Server], timing: Timing, log: u16, dir: &Path) -> Result<String> {
-    let [inter, fast, timeout] = [timing.interval, timing.fast, timing.timeout].map(|time| time.as_millis());
+    let [inter, fast, timeout] = [timing.interval, timing.fast_interval, timing.timeout].map(|time| time.as_millis());
     let mut text = format!(
         "global\n  log 127.0.0.1:{log} local0\n\
          defaults\n  log global\n  mode tcp\n  timeout connect {timeout}ms\n  timeout check {timeout}ms\n  timeout client 1s\n  \
@@ -143,7 +143,7 @@ fn configuration(servers: &[Server], timing: Timing, log: u16, dir: &Path) -> Re
     Ok(text)
 }
 
-async fn plain_loop(name: &'static str, port: u16, timing: Timing, told: Told) {
+async fn plain_loop(name: &'static str, port: u16, timing: Timing, reports: DownReports) {
     let mut ticks = tokio::time::interval(timing.interval);
     let mut failures = 0;
     loop {
@@ -151,7 +151,7 @@ async fn plain_loop(name: &'static str, port: u16, timing: Timing, told: Told) {
         let connected = tokio::time::timeout(timing.timeout, TcpStream::connect(("127.0.0.1", port))).await;
         failures = if matches!(connected, Ok(Ok(_))) { 0 } else { failures + 1 };
         if failures == 0 || failures == 3 {
-            told.note("plain loop", name, failures > 0);
+            reports.record("plain loop", name, failures > 0);
         }
     }
 }

@@ -1,21 +1,21 @@
-//! A region with a thousand services falls: what deciding and carrying out their plans costs the brain.
+//! The engine's CPU cost of deciding and executing plans when a region with a thousand services fails.
 //!
-//! `cargo bench --bench region`. Three probes a second for each service, and a plan of four steps; in virtual time,
-//! with what comes in within 50 ms taken in together, as the daemon does under load. The reference is the same with a
-//! hundred services.
+//! Run with `cargo bench --bench region`. Each service has three probes per second and a plan of four steps. Time is
+//! virtual, and events within 50 ms are batched, as in the daemon under load. The reference is the same with a hundred
+//! services.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use kernel::model::*;
-use kernel::{Brain, Effect, Event};
+use kernel::{Effect, Engine, Event};
 
 const SECOND: u64 = 1_000_000_000;
-/// What comes in within this time is thought about at once.
-const TOGETHER: u64 = SECOND / 20;
-const QUIET: u64 = 20;
-const OUTAGE: u64 = 60;
+/// Events that arrive within this time are evaluated as one batch.
+const BATCH_WINDOW: u64 = SECOND / 20;
+const QUIET_SECS: u64 = 20;
+const OUTAGE_SECS: u64 = 60;
 
 fn probe(name: String) -> ProbeSettings {
     ProbeSettings {
@@ -67,7 +67,10 @@ fn settings(services: usize) -> Settings {
     let scenario = |service: usize| {
         let down = |part: usize| Weighted {
             weight: 1,
-            condition: Condition::Probe(Subject { probe: format!("probe-{service}-{part}").into(), is: Is::Down }),
+            condition: Condition::Probe(Subject {
+                probe: format!("probe-{service}-{part}").into(),
+                is: ExpectedState::Down,
+            }),
         };
         ScenarioSettings {
             name: format!("outage-{service}").into(),
@@ -137,114 +140,114 @@ fn settings(services: usize) -> Settings {
 }
 
 struct Region {
-    brain: Brain,
+    engine: Engine,
     now: u64,
     is_down: bool,
-    /// What comes in, by its time.
-    due: BTreeMap<(u64, u64), Event>,
-    numbers: u64,
+    /// The pending events, by arrival time.
+    pending: BTreeMap<(u64, u64), Event>,
+    next_seq: u64,
 }
 
 impl Region {
-    fn at(&self) -> Now {
+    fn current_time(&self) -> Now {
         Now { mono: MonoTime(self.now), wall: WallTime(1_767_571_200_000 + (self.now / 1_000_000).cast_signed()) }
     }
 
-    fn later(&mut self, at: u64, event: Event) {
-        self.numbers += 1;
-        self.due.insert((at, self.numbers), event);
+    fn schedule(&mut self, at: u64, event: Event) {
+        self.next_seq += 1;
+        self.pending.insert((at, self.next_seq), event);
     }
 
-    /// A look at each probe within the second that begins.
-    fn looks(&mut self) {
-        let names: Vec<ProbeName> = self.brain.settings().probes.iter().map(|probe| probe.name.clone()).collect();
-        let between = SECOND / names.len() as u64;
-        for (place, name) in names.into_iter().enumerate() {
-            let started = self.now + place as u64 * between;
-            self.look(name, started);
+    /// Schedules one attempt of each probe within the next second.
+    fn schedule_probes(&mut self) {
+        let names: Vec<ProbeName> = self.engine.settings().probes.iter().map(|probe| probe.name.clone()).collect();
+        let spacing = SECOND / names.len() as u64;
+        for (index, name) in names.into_iter().enumerate() {
+            let started = self.now + index as u64 * spacing;
+            self.schedule_probe(name, started);
         }
     }
 
-    fn look(&mut self, probe: ProbeName, started: u64) {
+    fn schedule_probe(&mut self, probe: ProbeName, started: u64) {
         let observation = match self.is_down && probe.as_str() != "anchor" {
             true => Observation::down(CauseKind::ConnectionRefused, "refused"),
             false => Observation::up(Duration::from_millis(3)),
         };
         let started_at = MonoTime(started);
-        self.later(started + 3_000_000, Event::Observed { probe, started: started_at, observation });
+        self.schedule(started + 3_000_000, Event::Observed { probe, started: started_at, observation });
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    fn dispatch(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::ProbeNow(probe) => self.look(probe, self.now),
+                Effect::ProbeNow(probe) => self.schedule_probe(probe, self.now),
                 Effect::Call(call) => {
-                    let seen = || "as wanted".to_owned();
+                    let evidence = || "as wanted".to_owned();
                     let outcome = match call.phase {
                         Phase::Observe => {
-                            CallOutcome::Observed(Observed::NotDone { evidence: seen(), before: "before".into() })
+                            CallOutcome::Observed(Observed::NotDone { evidence: evidence(), before: "before".into() })
                         }
                         Phase::Apply | Phase::Compensate => {
-                            CallOutcome::Applied(Applied::Accepted { evidence: seen() })
+                            CallOutcome::Applied(Applied::Accepted { evidence: evidence() })
                         }
-                        Phase::Verify => CallOutcome::Verified(Verified::yes(seen())),
+                        Phase::Verify => CallOutcome::Verified(Verified::yes(evidence())),
                     };
-                    self.later(self.now + SECOND / 10, Event::Outcome { call: call.call, outcome });
+                    self.schedule(self.now + SECOND / 10, Event::Outcome { call: call.call, outcome });
                 }
                 _ => {}
             }
         }
     }
 
-    /// Lives through so many seconds; gives how long the brain has thought.
-    fn live(&mut self, seconds: u64) -> Duration {
-        let mut thought = Duration::ZERO;
+    /// Simulates `seconds` and returns the time spent in the engine.
+    fn run_for(&mut self, seconds: u64) -> Duration {
+        let mut engine_time = Duration::ZERO;
         for _ in 0..seconds {
-            self.looks();
+            self.schedule_probes();
             let end = self.now + SECOND;
             while self.now < end {
-                self.now += TOGETHER;
-                let later = self.due.split_off(&(self.now + 1, 0));
-                let events = std::mem::replace(&mut self.due, later).into_values();
-                let now = self.at();
-                let began = Instant::now();
-                events.for_each(|event| self.brain.take_in(now, event));
-                let wakes = self.brain.next_wake().is_some_and(|at| at <= now.mono);
+                self.now += BATCH_WINDOW;
+                let later = self.pending.split_off(&(self.now + 1, 0));
+                let events = std::mem::replace(&mut self.pending, later).into_values();
+                let now = self.current_time();
+                let start = Instant::now();
+                events.for_each(|event| self.engine.ingest(now, event));
+                let is_due = self.engine.next_wake().is_some_and(|at| at <= now.mono);
                 let effects =
-                    if self.brain.is_pending() || wakes { self.brain.handle(now, Event::Tick) } else { Vec::new() };
-                thought += began.elapsed();
-                self.carry_out(black_box(effects));
+                    if self.engine.is_pending() || is_due { self.engine.handle(now, Event::Tick) } else { Vec::new() };
+                engine_time += start.elapsed();
+                self.dispatch(black_box(effects));
             }
         }
-        thought
+        engine_time
     }
 }
 
-/// How long the brain thinks in a quiet second, and over the whole outage.
+/// Returns the engine's time for one quiet second and for the whole outage.
 fn measure(services: usize) -> (Duration, Duration) {
     let settings = settings(services);
     let now = Now { mono: MonoTime(SECOND), wall: WallTime(1_767_571_200_000) };
-    let brain = Brain::new(settings, &[], now).expect("a brain");
-    let mut region = Region { brain, now: SECOND, is_down: false, due: BTreeMap::new(), numbers: 0 };
-    let effects = region.brain.begin(now, "bench");
-    region.carry_out(effects);
-    region.live(5);
-    let quiet = region.live(QUIET) / u32::try_from(QUIET).unwrap_or(1);
+    let engine = Engine::new(settings, &[], now).expect("a brain");
+    let mut region = Region { engine, now: SECOND, is_down: false, pending: BTreeMap::new(), next_seq: 0 };
+    let effects = region.engine.begin(now, "bench");
+    region.dispatch(effects);
+    region.run_for(5);
+    let quiet = region.run_for(QUIET_SECS) / u32::try_from(QUIET_SECS).unwrap_or(1);
     region.is_down = true;
-    let outage = region.live(OUTAGE);
-    let done = region.brain.ledger().runs.values().filter(|run| run.ended.is_some()).count();
+    let outage = region.run_for(OUTAGE_SECS);
+    let done = region.engine.ledger().runs.values().filter(|run| run.ended.is_some()).count();
     assert_eq!(done, services, "services that were failed over");
     (quiet, outage)
 }
 
 fn main() {
-    let (few, many) = (measure(100), measure(1_000));
+    let (small, large) = (measure(100), measure(1_000));
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
-    println!("100 services:   {:.2} ms of thought a quiet second, {:.0} ms for their outage", ms(few.0), ms(few.1));
-    println!("1,000 services: {:.2} ms of thought a quiet second, {:.0} ms for their outage", ms(many.0), ms(many.1));
+    println!("100 services:   {:.2} ms of thought a quiet second, {:.0} ms for their outage", ms(small.0), ms(small.1));
+    println!("1,000 services: {:.2} ms of thought a quiet second, {:.0} ms for their outage", ms(large.0), ms(large.1));
     println!(
         "ten times as many: {:.1} times the quiet second, {:.1} times the outage",
-        many.0.as_secs_f64() / few.0.as_secs_f64(),
-        many.1.as_secs_f64() / few.1.as_secs_f64(),
+        large.0.as_secs_f64() / small.0.as_secs_f64(),
+        large.1.as_secs_f64() / small.1.as_secs_f64(),
     );
 }

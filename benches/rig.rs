@@ -1,4 +1,4 @@
-//! The daemon as a process with a configuration of the bench's own.
+//! Runs the daemon as a process with a benchmark's configuration.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,51 +9,51 @@ use kernel::model::Health;
 use kernel::report::view::StatusView;
 use tempfile::TempDir;
 
-use crate::fleet::process::{Failoverd, Running};
+use crate::fleet::process::{Failoverd, RunningProcess};
 use crate::fleet::{port, scratch_dir};
 
-/// The binary that `cargo bench` built with this program, or the one that is named.
+/// Returns the path in `FAILOVERD_BENCH_BINARY`, or else the binary that `cargo bench` built.
 pub fn binary() -> PathBuf {
     std::env::var_os("FAILOVERD_BENCH_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_failoverd").into(), PathBuf::from)
 }
 
-/// A daemon that runs.
-pub struct Rig {
-    pub daemon: Running,
+/// A running daemon.
+pub struct Harness {
+    pub daemon: RunningProcess,
     pub client: Client,
-    metrics: u16,
+    metrics_port: u16,
     dir: TempDir,
 }
 
-impl Rig {
-    /// Starts it on `[daemon]` and `[metrics]` of the rig's own and the rest as given.
-    pub async fn start(mode: &str, rest: &str) -> Result<Self> {
-        Self::start_in(scratch_dir("bench")?, mode, rest).await
+impl Harness {
+    /// Starts the daemon with the common configuration followed by `config_tail`.
+    pub async fn start(mode: &str, config_tail: &str) -> Result<Self> {
+        Self::start_in(scratch_dir("bench")?, mode, config_tail).await
     }
 
-    /// The same where there may be a state already.
-    pub async fn start_in(dir: TempDir, mode: &str, rest: &str) -> Result<Self> {
+    /// Like `start`, but in a directory that may already hold state.
+    pub async fn start_in(dir: TempDir, mode: &str, config_tail: &str) -> Result<Self> {
         let metrics = port()?;
-        let head = head(dir.path(), mode, &format!("127.0.0.1:{metrics}"));
+        let common = common_config(dir.path(), mode, &format!("127.0.0.1:{metrics}"));
         let config = dir.path().join("failoverd.toml");
-        std::fs::write(&config, format!("{head}\n{rest}"))?;
+        std::fs::write(&config, format!("{common}\n{config_tail}"))?;
         let daemon = Failoverd::new(binary()).args(["run", "--config"]).arg(&config).start()?;
         let client = Client::new(&dir.path().join("failoverd.sock"))?;
-        let mut this = Self { daemon, client, metrics, dir };
-        this.all_up().await?;
+        let mut this = Self { daemon, client, metrics_port: metrics, dir };
+        this.wait_until_healthy().await?;
         Ok(this)
     }
 
-    /// Where its state is.
+    /// Returns the daemon's state directory.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
     /// Waits until every probe is up and no incident is open.
-    pub async fn all_up(&mut self) -> Result<StatusView> {
+    pub async fn wait_until_healthy(&mut self) -> Result<StatusView> {
         let client = self.client.clone();
         self.daemon
-            .ready(Duration::from_secs(30), "failoverd to see everything up", async || {
+            .wait_ready(Duration::from_secs(30), "failoverd to see everything up", async || {
                 let status = client.status().await?;
                 let down = status.probes.iter().find(|probe| probe.health != Health::Up);
                 ensure!(down.is_none(), "{down:?}");
@@ -64,10 +64,10 @@ impl Rig {
             .await
     }
 
-    /// How often the journal was written so far, and for how many milliseconds.
+    /// Returns the number of journal writes so far and their total time in milliseconds.
     pub async fn journal_writes(&self) -> Result<(f64, f64)> {
-        let url = format!("http://127.0.0.1:{}/metrics", self.metrics);
-        let text = crate::fleet::http().get(url).send().await?.error_for_status()?.text().await?;
+        let url = format!("http://127.0.0.1:{}/metrics", self.metrics_port);
+        let text = crate::fleet::http_client().get(url).send().await?.error_for_status()?.text().await?;
         let value = |name: &str| {
             let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
             line.and_then(|value| value.trim().parse::<f64>().ok()).with_context(|| format!("no metric {name}"))
@@ -77,8 +77,8 @@ impl Rig {
     }
 }
 
-/// The tables that every configuration of a bench begins with.
-pub fn head(dir: &Path, mode: &str, metrics: &str) -> String {
+/// Returns the tables that every benchmark's configuration starts with.
+pub fn common_config(dir: &Path, mode: &str, metrics: &str) -> String {
     let dir = dir.display();
     format!(
         r#"[daemon]

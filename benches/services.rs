@@ -1,5 +1,5 @@
-//! A region with a hundred services, and one with a thousand: what watching costs, how soon all are being failed over once
-//! the region is killed, and what that costs. And `check` with two thousand.
+//! Regions with a hundred and a thousand services: the cost of monitoring, the time until all are failing over after
+//! the region is killed, and the cost of that failover. Also times `check` with two thousand services.
 
 use std::fmt::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -12,44 +12,44 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::detection::cores::{allow_files, cpu};
-use crate::figures::{Figures, Series, aim, ratio};
+use crate::detection::cores::{cpu_time, raise_file_limit};
+use crate::figures::{ResultsTable, Series, format_goal, format_ratio};
 use crate::fleet::child::Proc;
 use crate::fleet::process::Failoverd;
 use crate::fleet::{eventually, scratch_dir};
-use crate::rig::{self, Rig};
+use crate::rig::{self, Harness};
 use crate::target::Kind;
 
-const PROBES: usize = 3;
-const WATCHED: Duration = Duration::from_secs(30);
-/// `fall` × `interval` + `timeout` + `confirm_for`, as `check` prints it; in seconds.
-const BUDGET: f64 = 3.0 + 0.5 + 1.0;
-/// What the steps of a plan take, one after the other.
-const PLAN: Duration = Duration::from_secs(4);
-/// Between two looks at the daemon.
-const LOOK: Duration = Duration::from_secs(1);
-/// Of a core, in percent.
-const QUIET_AIM: f64 = 10.0;
-/// 120 MB.
-const RESIDENT_AIM: f64 = 114.0;
-/// Of a core, in percent.
-const OUTAGE_AIM: f64 = 50.0;
+const PROBES_PER_SERVICE: usize = 3;
+const MEASURE_WINDOW: Duration = Duration::from_secs(30);
+/// The detection budget that `check` prints, in seconds: `fall` × `interval` + `timeout` + `confirm_for`.
+const DETECTION_BUDGET_SECS: f64 = 3.0 + 0.5 + 1.0;
+/// The total duration of a plan's sequential steps.
+const PLAN_DURATION: Duration = Duration::from_secs(4);
+/// The interval at which the benchmark polls the daemon.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum CPU use while monitoring, in percent of a core.
+const MAX_IDLE_CPU_PERCENT: f64 = 10.0;
+/// Maximum resident memory: 120 MB, in mebibytes.
+const MAX_RESIDENT_MIB: f64 = 114.0;
+/// Maximum CPU use during the outage, in percent of a core.
+const MAX_OUTAGE_CPU_PERCENT: f64 = 50.0;
 
-/// The argument that makes this program such a loop.
+/// The argument that runs this program as the reference connect loop.
 pub const FLOOR_FLAG: &str = "--connects";
 
-/// Measures.
+/// Runs the benchmark and prints its results.
 pub async fn bench() -> Result<()> {
-    allow_files();
+    raise_file_limit();
     for kind in [Kind::Http, Kind::Tcp] {
-        with(kind).await?;
+        bench_probe_kind(kind).await?;
     }
-    check().await
+    bench_check().await
 }
 
-async fn with(kind: Kind) -> Result<()> {
-    let (few, many) = (measure(100, kind).await?, measure(1_000, kind).await?);
-    let mut figures = Figures::new(
+async fn bench_probe_kind(kind: Kind) -> Result<()> {
+    let (small, large) = (measure(100, kind).await?, measure(1_000, kind).await?);
+    let mut table = ResultsTable::new(
         &format!("a region that is killed: three {kind:?} probes a second for each service, a plan of four steps each"),
         &[
             "services",
@@ -60,43 +60,52 @@ async fn with(kind: Kind) -> Result<()> {
             "CPU to the reference",
         ],
     );
-    for (services, measured) in [("1,000", &many), ("reference: 100", &few)] {
-        figures.row(&[
+    for (services, measured) in [("1,000", &large), ("reference: 100", &small)] {
+        table.add_row(&[
             services.into(),
-            format!("{:.1} %", measured.quiet),
-            format!("{:.1} s", measured.begun),
-            format!("{:.0} %", measured.outage),
+            format!("{:.1} %", measured.idle_cpu),
+            format!("{:.1} s", measured.all_started_secs),
+            format!("{:.0} %", measured.outage_cpu),
             format!("{:.0} MiB", measured.resident),
-            ratio(measured.outage, few.outage),
+            format_ratio(measured.outage_cpu, small.outage_cpu),
         ]);
     }
     if kind == Kind::Tcp {
-        let (floor, none) = (connects(1_000 * PROBES).await?, || "-".to_owned());
-        figures.row(&["the connects of 1,000 alone".into(), format!("{floor:.1} %"), none(), none(), none(), none()]);
+        let (floor, none) = (measure_connects(1_000 * PROBES_PER_SERVICE).await?, || "-".to_owned());
+        table.add_row(&["the connects of 1,000 alone".into(), format!("{floor:.1} %"), none(), none(), none(), none()]);
     }
-    figures.print(&[
-        aim(
-            many.begun <= BUDGET + 1.5,
-            &format!("all begun within the detection budget of {BUDGET} s and a last look"),
+    table.print(&[
+        format_goal(
+            large.all_started_secs <= DETECTION_BUDGET_SECS + 1.5,
+            &format!("all begun within the detection budget of {DETECTION_BUDGET_SECS} s and a last look"),
         ),
-        aim(many.quiet <= QUIET_AIM, &format!("watching takes at most {QUIET_AIM} % of a core")),
-        aim(many.outage <= OUTAGE_AIM, &format!("the outage takes at most {OUTAGE_AIM} % of a core")),
-        aim(many.outage <= 12.0 * few.outage, "ten times the services take at most twelve times the CPU"),
-        aim(many.resident <= RESIDENT_AIM, &format!("at most {RESIDENT_AIM:.0} MiB resident")),
+        format_goal(
+            large.idle_cpu <= MAX_IDLE_CPU_PERCENT,
+            &format!("watching takes at most {MAX_IDLE_CPU_PERCENT} % of a core"),
+        ),
+        format_goal(
+            large.outage_cpu <= MAX_OUTAGE_CPU_PERCENT,
+            &format!("the outage takes at most {MAX_OUTAGE_CPU_PERCENT} % of a core"),
+        ),
+        format_goal(
+            large.outage_cpu <= 12.0 * small.outage_cpu,
+            "ten times the services take at most twelve times the CPU",
+        ),
+        format_goal(large.resident <= MAX_RESIDENT_MIB, &format!("at most {MAX_RESIDENT_MIB:.0} MiB resident")),
     ]);
     Ok(())
 }
 
-/// What one size came to.
-struct Measured {
-    quiet: f64,
-    begun: f64,
-    outage: f64,
+/// The results for one number of services.
+struct Measurements {
+    idle_cpu: f64,
+    all_started_secs: f64,
+    outage_cpu: f64,
     resident: f64,
 }
 
-/// Answers every connection by taking it; ends when it is aborted.
-pub async fn server() -> Result<(SocketAddr, JoinHandle<()>)> {
+/// Starts a server that accepts and closes every connection until its task is aborted.
+pub async fn tcp_server() -> Result<(SocketAddr, JoinHandle<()>)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
     let serve = async move {
@@ -107,11 +116,11 @@ pub async fn server() -> Result<(SocketAddr, JoinHandle<()>)> {
     Ok((address, tokio::spawn(serve)))
 }
 
-/// Answers every request with 200; its connections end with it.
+/// Starts a server that responds to every request with 200. Aborting its task closes its connections.
 async fn web_server() -> Result<(SocketAddr, JoinHandle<()>)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    let answer = |mut connection: tokio::net::TcpStream| async move {
+    let respond = |mut connection: tokio::net::TcpStream| async move {
         let mut request = [0; 1024];
         while let Ok(1..) = connection.read(&mut request).await {
             let _gone = connection.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").await;
@@ -120,17 +129,17 @@ async fn web_server() -> Result<(SocketAddr, JoinHandle<()>)> {
     let serve = async move {
         let mut open = JoinSet::new();
         while let Ok((connection, _)) = listener.accept().await {
-            open.spawn(answer(connection));
+            open.spawn(respond(connection));
             while open.try_join_next().is_some() {}
         }
     };
     Ok((address, tokio::spawn(serve)))
 }
 
-fn configuration(services: usize, kind: Kind, region: SocketAddr, elsewhere: SocketAddr) -> String {
-    let mut text = format!("[anchors]\ntcp = [\"{elsewhere}\"]\n");
+fn configuration(services: usize, kind: Kind, region: SocketAddr, anchor_address: SocketAddr) -> String {
+    let mut text = format!("[anchors]\ntcp = [\"{anchor_address}\"]\n");
     for service in 0..services {
-        for part in 0..PROBES {
+        for part in 0..PROBES_PER_SERVICE {
             let probe = match kind {
                 Kind::Tcp => format!("tcp = {{ address = \"{region}\" }}"),
                 Kind::Http => format!("http = {{ url = \"http://{region}/{service}/{part}\" }}"),
@@ -149,70 +158,71 @@ fn configuration(services: usize, kind: Kind, region: SocketAddr, elsewhere: Soc
     text
 }
 
-async fn measure(services: usize, kind: Kind) -> Result<Measured> {
-    let (region, serving) = if kind == Kind::Http { web_server().await? } else { server().await? };
-    let (elsewhere, _anchor) = server().await?;
-    let rig = Rig::start("auto", &configuration(services, kind, region, elsewhere)).await?;
-    let pid = rig.daemon.pid();
-    // What the start took is over.
+async fn measure(services: usize, kind: Kind) -> Result<Measurements> {
+    let (region, serving) = if kind == Kind::Http { web_server().await? } else { tcp_server().await? };
+    let (anchor_address, _anchor) = tcp_server().await?;
+    let harness = Harness::start("auto", &configuration(services, kind, region, anchor_address)).await?;
+    let pid = harness.daemon.pid();
+    // Wait until the startup work has finished.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let (before, watched) = (cpu(pid)?, Instant::now());
-    tokio::time::sleep(WATCHED).await;
-    let quiet = share(cpu(pid)? - before, watched);
+    let (before, window_start) = (cpu_time(pid)?, Instant::now());
+    tokio::time::sleep(MEASURE_WINDOW).await;
+    let idle_cpu = cpu_percent(cpu_time(pid)? - before, window_start);
     serving.abort();
-    let (before, killed) = (cpu(pid)?, Instant::now());
-    let client = rig.client.clone();
-    let begun = loop {
-        // Nobody asks for the whole status meanwhile: to tell it of a thousand services takes the daemon a sixth of a second.
-        tokio::time::sleep(LOOK).await;
-        if runs(&client).await? >= services {
-            // When the newest began, and not when that was looked at.
+    let (before, killed_at) = (cpu_time(pid)?, Instant::now());
+    let client = harness.client.clone();
+    let all_started_secs = loop {
+        // Avoid requesting the full status. With a thousand services it costs the daemon a sixth of a second.
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if run_count(&client).await? >= services {
+            // Use the start time of the latest run, not the time of this poll.
             let newest = client.newest_runs(1).await?.pop().context("a run")?.started;
-            break killed.elapsed().saturating_sub(failoverd::cli::context::now().since(newest)).as_secs_f64();
+            break killed_at.elapsed().saturating_sub(failoverd::cli::context::now().since(newest)).as_secs_f64();
         }
-        ensure!(killed.elapsed() < Duration::from_secs(60), "not all services have a run after a minute");
+        ensure!(killed_at.elapsed() < Duration::from_secs(60), "not all services have a run after a minute");
     };
-    tokio::time::sleep(PLAN + LOOK).await;
-    let (outage, resident) = (share(cpu(pid)? - before, killed), rig.daemon.rss()? as f64 / f64::from(1 << 20));
+    tokio::time::sleep(PLAN_DURATION + POLL_INTERVAL).await;
+    let (outage_cpu, resident) =
+        (cpu_percent(cpu_time(pid)? - before, killed_at), harness.daemon.rss()? as f64 / f64::from(1 << 20));
     eventually(Duration::from_secs(10), "the end of all runs", async || {
         let status = client.status().await?;
         ensure!(status.runs.is_empty(), "{} are active", status.runs.len());
         Ok(())
     })
     .await?;
-    Ok(Measured { quiet, begun, outage, resident })
+    Ok(Measurements { idle_cpu, all_started_secs, outage_cpu, resident })
 }
 
-/// How many there were, by the number of the newest.
-async fn runs(client: &Client) -> Result<usize> {
+/// Returns the number of runs so far, from the latest run's ID.
+async fn run_count(client: &Client) -> Result<usize> {
     let newest = client.newest_runs(1).await?;
     let Some(run) = newest.first() else { return Ok(0) };
     let number = run.id.as_str().rsplit('-').next().unwrap_or_default();
     number.parse().with_context(|| format!("the number of {}", run.id))
 }
 
-/// What so many connects a second take, of a core, in percent.
-async fn connects(each_second: usize) -> Result<f64> {
-    let (target, _serving) = server().await?;
+/// Returns the CPU use of `per_second` bare connects per second, in percent of a core.
+async fn measure_connects(per_second: usize) -> Result<f64> {
+    let (target, _serving) = tcp_server().await?;
     let dir = scratch_dir("connects")?;
     let mut program = Command::new(std::env::current_exe()?);
-    program.args([FLOOR_FLAG, &target.to_string(), &each_second.to_string()]);
+    program.args([FLOOR_FLAG, &target.to_string(), &per_second.to_string()]);
     let running = Proc::start("the connects", program, &dir.path().join("log"))?;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let (before, watched) = (cpu(running.pid())?, Instant::now());
-    tokio::time::sleep(WATCHED).await;
-    Ok(share(cpu(running.pid())? - before, watched))
+    let (before, window_start) = (cpu_time(running.pid())?, Instant::now());
+    tokio::time::sleep(MEASURE_WINDOW).await;
+    Ok(cpu_percent(cpu_time(running.pid())? - before, window_start))
 }
 
-/// Connects and closes, a hundred times a second so many at once.
-pub fn floor(rest: &[String]) -> ExitCode {
-    let [target, each_second] = rest else { return ExitCode::from(2) };
-    let (Ok(target), Ok(each_second)) = (target.parse::<SocketAddr>(), each_second.parse::<usize>()) else {
+/// Runs the reference loop, which connects and closes in 100 bursts per second.
+pub fn run_connect_loop(arguments: &[String]) -> ExitCode {
+    let [target, per_second] = arguments else { return ExitCode::from(2) };
+    let (Ok(target), Ok(per_second)) = (target.parse::<SocketAddr>(), per_second.parse::<usize>()) else {
         return ExitCode::from(2);
     };
     let mut next = Instant::now();
     loop {
-        let streams: Vec<_> = (0..each_second / 100).map(|_| TcpStream::connect(target)).collect();
+        let streams: Vec<_> = (0..per_second / 100).map(|_| TcpStream::connect(target)).collect();
         if let Some(error) = streams.iter().find_map(|stream| stream.as_ref().err()) {
             eprintln!("the connects: {error}");
             return ExitCode::FAILURE;
@@ -223,36 +233,39 @@ pub fn floor(rest: &[String]) -> ExitCode {
     }
 }
 
-/// Microseconds of processor time as a share of one core, in percent.
-fn share(used: f64, since: Instant) -> f64 {
+/// Converts microseconds of CPU time used since `since` to percent of one core.
+fn cpu_percent(used: f64, since: Instant) -> f64 {
     used / since.elapsed().as_secs_f64() / 1e4
 }
 
-async fn check() -> Result<()> {
+async fn bench_check() -> Result<()> {
     let dir = scratch_dir("check")?;
-    let nowhere: SocketAddr = "127.0.0.1:9".parse()?;
-    let mut figures = Figures::new("check: with so many services", &["services", "median", "to the reference"]);
+    let unused_address: SocketAddr = "127.0.0.1:9".parse()?;
+    let mut table = ResultsTable::new("check: with so many services", &["services", "median", "to the reference"]);
     let mut medians = Vec::new();
     for services in [200, 2_000] {
         let config = dir.path().join("failoverd.toml");
-        let head = rig::head(dir.path(), "auto", "127.0.0.1:9");
-        std::fs::write(&config, format!("{head}\n{}", configuration(services, Kind::Tcp, nowhere, nowhere)))?;
+        let common = rig::common_config(dir.path(), "auto", "127.0.0.1:9");
+        std::fs::write(
+            &config,
+            format!("{common}\n{}", configuration(services, Kind::Tcp, unused_address, unused_address)),
+        )?;
         let mut series = Series::default();
         for _ in 0..5 {
-            let begun = Instant::now();
-            let done = Failoverd::new(rig::binary())
+            let start = Instant::now();
+            let output = Failoverd::new(rig::binary())
                 .args(["check", "--config"])
                 .arg(&config)
                 .run(Duration::from_secs(60))
                 .await?;
-            series.push(begun.elapsed().as_secs_f64());
-            ensure!(done.status.success(), "{}", done.stderr);
+            series.push(start.elapsed().as_secs_f64());
+            ensure!(output.status.success(), "{}", output.stderr);
         }
         medians.push(series.median());
     }
     for (services, median) in [("2,000", medians[1]), ("reference: 200", medians[0])] {
-        figures.row(&[services.into(), format!("{median:.2} s"), ratio(median, medians[0])]);
+        table.add_row(&[services.into(), format!("{median:.2} s"), format_ratio(median, medians[0])]);
     }
-    figures.print(&[aim(medians[1] <= 1.0, "at most a second with 2,000")]);
+    table.print(&[format_goal(medians[1] <= 1.0, "at most a second with 2,000")]);
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! What is probed and killed: a process of its own (this program once more) that answers on several
-//! ports and writes down when it was asked, so that the phase of each prober is known from outside.
+//! The target that is probed and killed. It is this program in a child process, which serves several ports and logs the
+//! time of each request, so that each prober's phase is known.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -11,19 +11,19 @@ use anyhow::{Context, Result};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::figures::micros;
+use crate::figures::now_micros;
 use crate::fleet::child::{Proc, command};
-use crate::fleet::{START, scratch_dir};
+use crate::fleet::{START_TIMEOUT, scratch_dir};
 
-/// The argument that makes this program a target.
+/// The argument that runs this program as a target.
 pub const FLAG: &str = "--target";
 
-/// How a port answers.
+/// The protocol of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Accepts and closes.
+    /// Accepts and closes each connection.
     Tcp,
-    /// Answers every request with 200.
+    /// Responds to every request with 200.
     Http,
 }
 
@@ -43,9 +43,9 @@ pub fn serve(ports: &[String]) -> ExitCode {
             for stream in listener.incoming().flatten() {
                 let port = port.clone();
                 if http {
-                    std::thread::spawn(move || answer(stream, &port));
+                    std::thread::spawn(move || serve_http(stream, &port));
                 } else {
-                    note(&port);
+                    log_request(&port);
                 }
             }
         }));
@@ -54,22 +54,22 @@ pub fn serve(ports: &[String]) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn answer(mut stream: TcpStream, port: &str) {
+fn serve_http(mut stream: TcpStream, port: &str) {
     let mut buffer = [0; 4096];
     let mut head = Vec::new();
     while let Ok(length @ 1..) = stream.read(&mut buffer) {
         head.extend_from_slice(&buffer[..length]);
         if head.ends_with(b"\r\n\r\n") {
-            note(port);
+            log_request(port);
             head.clear();
             let _gone = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok");
         }
     }
 }
 
-/// One write: what was noted before a SIGKILL is in the file.
-fn note(port: &str) {
-    let line = format!("{port} {}\n", micros());
+/// Logs a request with a single write, so that the line survives a SIGKILL.
+fn log_request(port: &str) {
+    let line = format!("{port} {}\n", now_micros());
     let _nobody_reads = std::io::stdout().write_all(line.as_bytes());
 }
 
@@ -78,31 +78,31 @@ pub struct Target {
     ports: Vec<(Kind, u16)>,
     server: Option<Proc>,
     dir: TempDir,
-    lives: u32,
+    generation: u32,
 }
 
 impl Target {
-    /// Starts it.
+    /// Starts the target.
     pub async fn start(ports: &[(Kind, u16)]) -> Result<Self> {
-        let mut this = Self { ports: ports.to_vec(), server: None, dir: scratch_dir("target")?, lives: 0 };
+        let mut this = Self { ports: ports.to_vec(), server: None, dir: scratch_dir("target")?, generation: 0 };
         this.restart().await?;
         Ok(this)
     }
 
-    /// Starts it again on the same ports.
+    /// Starts the target again on the same ports.
     pub async fn restart(&mut self) -> Result<()> {
         self.server = None;
-        self.lives += 1;
+        self.generation += 1;
         let mut program = command(std::env::current_exe()?);
         program.arg(FLAG);
         for (kind, port) in &self.ports {
             program.arg(format!("{}:{port}", if *kind == Kind::Http { "http" } else { "tcp" }));
         }
-        let server = Proc::start_split("the target", program, &self.log(), &self.dir.path().join("stderr"))?;
+        let server = Proc::start_split("the target", program, &self.log_path(), &self.dir.path().join("stderr"))?;
         let ports = self.ports.clone();
         self.server
             .insert(server)
-            .ready(START, "the target to listen", async || {
+            .wait_ready(START_TIMEOUT, "the target to listen", async || {
                 for (_, port) in &ports {
                     TcpStream::connect(("127.0.0.1", *port))?;
                 }
@@ -111,33 +111,33 @@ impl Target {
             .await
     }
 
-    fn log(&self) -> PathBuf {
-        self.dir.path().join(format!("asked.{}", self.lives))
+    fn log_path(&self) -> PathBuf {
+        self.dir.path().join(format!("asked.{}", self.generation))
     }
 
-    /// SIGKILL; tells when.
+    /// Sends SIGKILL and returns the time in microseconds.
     pub fn kill(&mut self) -> Result<i64> {
-        let at = micros();
+        let at = now_micros();
         self.server.as_mut().context("the target is dead already")?.signal(Signal::KILL)?;
         Ok(at)
     }
 
-    /// SIGSTOP: its connections stand, and nobody answers; tells when.
+    /// Sends SIGSTOP, which leaves connections open but unanswered, and returns the time in microseconds.
     pub fn hang(&mut self) -> Result<i64> {
-        let at = micros();
+        let at = now_micros();
         self.server.as_mut().context("the target is dead already")?.signal(Signal::STOP)?;
         Ok(at)
     }
 
-    /// SIGCONT.
-    pub fn go_on(&mut self) -> Result<()> {
+    /// Sends SIGCONT.
+    pub fn resume(&mut self) -> Result<()> {
         self.server.as_mut().context("the target is dead already")?.signal(Signal::CONT)
     }
 
-    /// When each port was asked last in this life.
-    pub fn last_asked(&self) -> Result<BTreeMap<u16, i64>> {
+    /// Returns the time of the last request to each port since the latest start.
+    pub fn last_request_times(&self) -> Result<BTreeMap<u16, i64>> {
         let mut last = BTreeMap::new();
-        for line in std::fs::read_to_string(self.log())?.lines() {
+        for line in std::fs::read_to_string(self.log_path())?.lines() {
             if let Some((port, at)) = line.split_once(' ') {
                 last.insert(port.parse()?, at.parse()?);
             }

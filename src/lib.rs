@@ -1,37 +1,37 @@
-//! `failoverd` watches a primary region, decides by quorum and by the owner's recovery objectives,
-//! and carries out the disaster-recovery plan.
+//! `failoverd` watches a primary region, decides by quorum and by the owner's recovery objectives, and executes the
+//! disaster-recovery plan.
 //!
 //! ```text
 //! probe attempt ─Observation→ detector ─Vote→ quorum ─Verdict→ scenario ─Incident→ policy ─Decision→ run ─Call→ action
 //!    ▲ other vantages' votes ────────────────┘                                                        ▲ Outcome ──┘
 //!                                     journal ◄── every record                      notices, metrics ◄── effects
 //! ```
-//! Everything that decides is [`kernel::Brain`]: events and `now` go in, effects come out. The daemon drives
-//! it with real time, the simulator with virtual time and seeded faults.
+//! All decisions are made by [`kernel::Engine`]: events and `now` go in, effects come out. The daemon drives it with
+//! real time, the simulator with virtual time and seeded faults.
 //!
-//! Each folder imports only `kernel` and what stands above it (`tests/architecture.rs`):
+//! Each module imports only `kernel` and the modules listed above it (`tests/architecture.rs`):
 //!
-//! | folder | what lives there |
+//! | module | contents |
 //! |---|---|
-//! | [`outside`] | texts from outside: without secrets, and nothing but text wherever they are shown |
-//! | [`ports`] | how effects leave, and how the outside is seen: the traits |
-//! | [`settings`] | where a setting stands, what is wrong with it, secrets by reference |
-//! | [`clients`] | connections, credentials, TLS, rate limits of outside services |
-//! | [`probing`] | when targets are looked at, and whose fault a failure is |
-//! | [`services`] | one folder for each outside service: its parameters, actions and probes |
-//! | [`notify`] | routes to people |
-//! | [`discovery`] | what is there already, for a first configuration |
-//! | [`config`] | from text to checked settings |
-//! | [`state`] | the journal on disk, or in etcd |
-//! | [`rights`] | what a configuration has to be permitted |
-//! | [`readiness`] | could the plans be carried out now? |
+//! | [`outside`] | redaction and sanitizing of external strings |
+//! | [`ports`] | traits for executing effects and observing external systems |
+//! | [`settings`] | source locations, diagnostics and secret references |
+//! | [`clients`] | connections, credentials, TLS and rate limits for external services |
+//! | [`probing`] | probe scheduling and failure classification |
+//! | [`validate`] | one directory per external service: its parameters, actions and probes |
+//! | [`notify`] | notification receivers |
+//! | [`discovery`] | discovery of existing resources, for a first configuration |
+//! | [`config`] | configuration parsing and validation |
+//! | [`state`] | the journal, on disk or in etcd |
+//! | [`rights`] | the permissions that a configuration requires |
+//! | [`readiness`] | checks that the plans could be executed now |
 //! | [`backtest`] | decisions over recorded history |
-//! | [`reports`] | the report on an incident as a document |
-//! | [`control`] | socket, HTTP API, who may do what, metrics |
-//! | [`vantage`] | votes between daemons and witnesses |
-//! | [`console`] | the pages for people, signed links, and the API over the network |
-//! | [`daemon`] | the loop that wires all of it |
-//! | [`cli`] | the verbs |
+//! | [`reports`] | incident reports |
+//! | [`control`] | control socket, HTTP API, authorization and metrics |
+//! | [`vantage`] | vote exchange between daemons and witnesses |
+//! | [`console`] | web console, signed links and the API over the network |
+//! | [`daemon`] | the event loop that connects these modules |
+//! | [`cli`] | subcommands |
 
 #![warn(missing_docs)]
 

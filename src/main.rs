@@ -1,33 +1,33 @@
-//! The entry: reads the command line and hands over.
+//! Entry point: parses the command line and dispatches to the subcommand.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use failoverd::cli::args::{Cli, Global, Verb};
+use failoverd::cli::args::{Cli, CliCommand, Global};
 use failoverd::cli::check::load_options;
 use failoverd::cli::exit::{Exit, Failure};
 use failoverd::daemon::{RunOptions, StartError};
 use failoverd::{cli, config, daemon};
 
-/// With ten thousand probes reading the configuration takes 100 MB for a moment. glibc would keep them
-/// for the life of the daemon; this one gives them back, by a thread of its own, also where the one that used them sleeps.
+/// Loading a configuration with ten thousand probes briefly takes 100 MB. glibc would retain that memory until the
+/// daemon exits. jemalloc returns it from a background thread, even while the allocating thread is idle.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// How long tasks that are still under way at the end may take.
-const LAST_TASKS: Duration = Duration::from_secs(1);
+/// Time allowed at shutdown for tasks that are still running.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
-    // One TLS stack for every client. An error means that somebody was quicker, with the same one.
+    // All clients share one TLS provider. An error means that the same provider is already installed.
     let _installed = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let cli = Cli::parse();
     let result = match &cli.verb {
-        Verb::Run { alert_only } => run(&cli.global, Body::Daemon { alert_only: *alert_only }),
-        Verb::Witness { name } => run(&cli.global, Body::Witness { name }),
-        verb => runtime(tokio::runtime::Builder::new_current_thread())
-            .and_then(|runtime| runtime.block_on(cli::dispatch(&cli.global, verb))),
+        CliCommand::Run { alert_only } => run(&cli.global, Mode::Daemon { alert_only: *alert_only }),
+        CliCommand::Witness { name } => run(&cli.global, Mode::Witness { name }),
+        subcommand => build_runtime(tokio::runtime::Builder::new_current_thread())
+            .and_then(|runtime| runtime.block_on(cli::dispatch(&cli.global, subcommand))),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -35,44 +35,44 @@ fn main() -> ExitCode {
     }
 }
 
-fn runtime(mut builder: tokio::runtime::Builder) -> Result<tokio::runtime::Runtime, Failure> {
-    let failed = |error| Failure::new(Exit::Failed, "runtime", format!("cannot start: {error}"));
-    builder.enable_all().build().map_err(failed)
+fn build_runtime(mut builder: tokio::runtime::Builder) -> Result<tokio::runtime::Runtime, Failure> {
+    let startup_error = |error| Failure::new(Exit::Failed, "runtime", format!("cannot start: {error}"));
+    builder.enable_all().build().map_err(startup_error)
 }
 
-/// What runs until it is stopped.
-enum Body<'a> {
+/// The kind of long-running process to start.
+enum Mode<'a> {
     Daemon { alert_only: bool },
     Witness { name: &'a str },
 }
 
-/// Runs it. Two workers: one for the loop, one for what must not wait for it.
-fn run(global: &Global, body: Body<'_>) -> Result<(), Failure> {
+/// Runs the daemon or witness on two worker threads: one for the event loop, one for tasks that must not wait for it.
+fn run(global: &Global, mode: Mode<'_>) -> Result<(), Failure> {
     let user = Some(rustix::process::geteuid().as_raw());
-    let load = config::LoadOptions { user, ..load_options(global, true) };
-    // Told where the log goes: whoever runs a daemon reads that.
-    let wrong = |faults: failoverd::settings::Faults| {
-        let found = faults.render(false);
-        Failure::new(Exit::Usage, "configuration", format!("the configuration is wrong, nothing is begun\n{found}"))
+    let load_opts = config::LoadOptions { user, ..load_options(global, true) };
+    // Diagnostics go where the log goes, because that is what the operator of a daemon reads.
+    let config_error = |diagnostics: failoverd::settings::Diagnostics| {
+        let rendered = diagnostics.render(false);
+        Failure::new(Exit::Usage, "configuration", format!("the configuration is wrong, nothing is begun\n{rendered}"))
     };
-    let loaded = config::load(&load).map_err(wrong)?;
+    let loaded = config::load(&load_opts).map_err(config_error)?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.worker_threads(2);
-    let runtime = runtime(builder)?;
-    let ended = match body {
-        Body::Daemon { alert_only } => {
-            let options = RunOptions { load, socket: global.socket.clone(), alert_only };
+    let runtime = build_runtime(builder)?;
+    let result = match mode {
+        Mode::Daemon { alert_only } => {
+            let options = RunOptions { load: load_opts, socket: global.socket.clone(), alert_only };
             runtime.block_on(daemon::run(loaded, options))
         }
-        Body::Witness { name } => runtime.block_on(daemon::run_witness(loaded, load, name)),
+        Mode::Witness { name } => runtime.block_on(daemon::run_witness(loaded, load_opts, name)),
     };
-    // The state is closed in order with the tasks that hold it; what does not end, such as the helper
-    // of a kubeconfig, must not hold up the end.
-    runtime.shutdown_timeout(LAST_TASKS);
-    ended.map_err(|error| {
+    // The store closes cleanly with the tasks that hold it. A task that hangs, such as a kubeconfig credential helper,
+    // must not block shutdown.
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    result.map_err(|error| {
         let exit = if error.exit_code() == 2 { Exit::Usage } else { Exit::Failed };
         match error {
-            StartError::Told { .. } => Failure::said(exit),
+            StartError::Told { .. } => Failure::silent(exit),
             error => Failure::new(exit, "daemon", error.to_string()),
         }
     })

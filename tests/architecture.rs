@@ -1,6 +1,6 @@
-//! The rules of the code, checked on the text of `src/`: the order of the folders (the tables in `src/lib.rs` and
-//! `src/kernel/lib.rs` are the rule itself), how long a file may be, what the kernel must not touch, and where the
-//! clients of outside services may appear.
+//! Architecture rules, checked on the text of `src/`: the module order (defined by the tables in `src/lib.rs` and
+//! `src/kernel/lib.rs`), the maximum file length, the APIs that the kernel must not use, and the modules that may use
+//! clients of external services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -8,13 +8,13 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// A file is meant to stay below 500 lines; above this it has to be taken apart.
-const LONGEST: usize = 600;
+/// Maximum number of lines in a file. Files should stay below 500.
+const MAX_FILE_LINES: usize = 600;
 
-/// The folders in which a client of somebody else's protocol may be named.
+/// The modules that may use a client of an external protocol.
 const ADAPTERS: [&str; 5] = ["discovery", "clients", "probing", "services", "notify"];
 
-/// What makes a decision depend on anything but its events: pattern, and what it would bring in.
+/// Patterns that would make a decision depend on something other than its events, each with an explanation.
 const BANNED_IN_KERNEL: [(&str, &str); 8] = [
     (r"\b(Instant|SystemTime)\b|\b(Timestamp|Zoned)::now\b", "a clock; `now` is handed in"),
     (r"\b(rand|fastrand|getrandom)::|RandomState", "randomness; derive it from names"),
@@ -28,53 +28,53 @@ const BANNED_IN_KERNEL: [(&str, &str); 8] = [
 
 struct Source {
     path: PathBuf,
-    /// `daemon` for `src/daemon/start.rs`, `ports` for `src/ports.rs`.
-    folder: String,
-    /// The code with its comments blanked, line by line.
+    /// The top-level module: `daemon` for `src/daemon/start.rs`, `ports` for `src/ports.rs`.
+    module: String,
+    /// The lines of the file, with comment lines blanked.
     lines: Vec<String>,
 }
 
-/// A crate of ours: its folder below the root, and the files in it.
+/// A workspace crate: its directory relative to the root, and its source files.
 struct Package {
     root: &'static str,
     sources: Vec<Source>,
 }
 
-fn files(dir: &Path, found: &mut Vec<PathBuf>) {
+fn collect_rust_files(dir: &Path, paths: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            files(&path, found);
+            collect_rust_files(&path, paths);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            found.push(path);
+            paths.push(path);
         }
     }
 }
 
-fn package(root: &'static str, least: usize, leave_out: &str) -> Package {
-    let below = Path::new(env!("CARGO_MANIFEST_DIR")).join(root);
+fn load_package(root: &'static str, min_count: usize, excluded: &str) -> Package {
+    let base_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join(root);
     let mut paths = Vec::new();
-    files(&below, &mut paths);
-    paths.retain(|path| !path.starts_with(below.join(leave_out)));
+    collect_rust_files(&base_dir, &mut paths);
+    paths.retain(|path| !path.starts_with(base_dir.join(excluded)));
     paths.sort();
-    assert!(paths.len() > least, "{root} was not found");
-    Package { root, sources: paths.into_iter().map(|path| read(&below, &path)).collect() }
+    assert!(paths.len() > min_count, "{root} was not found");
+    Package { root, sources: paths.into_iter().map(|path| read_source(&base_dir, &path)).collect() }
 }
 
-fn daemon() -> Package {
-    package("src", 100, "kernel")
+fn daemon_package() -> Package {
+    load_package("src", 100, "kernel")
 }
 
-fn kernel() -> Package {
-    package("src/kernel", 50, "tests")
+fn kernel_package() -> Package {
+    load_package("src/kernel", 50, "tests")
 }
 
-fn read(below: &Path, path: &Path) -> Source {
-    let relative = path.strip_prefix(below).unwrap();
+fn read_source(base_dir: &Path, path: &Path) -> Source {
+    let relative = path.strip_prefix(base_dir).unwrap();
     let first = relative.components().next().unwrap().as_os_str().to_str().unwrap();
     let text = std::fs::read_to_string(path).unwrap();
     Source {
-        folder: first.trim_end_matches(".rs").to_owned(),
+        module: first.trim_end_matches(".rs").to_owned(),
         path: relative.to_owned(),
         lines: text.lines().map(without_comment).collect(),
     }
@@ -85,213 +85,225 @@ fn without_comment(line: &str) -> String {
 }
 
 impl Package {
-    /// The folders in the order of the table in `lib.rs`: each may use those before it.
-    fn order(&self) -> Vec<String> {
+    /// Returns the modules in the order of the table in `lib.rs`. Each may use those before it.
+    fn module_order(&self) -> Vec<String> {
         let text =
             std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(self.root).join("lib.rs")).unwrap();
         let row = Regex::new(r"^//! \| \[`(\w+)`\] \|").unwrap();
-        text.lines().filter_map(|line| row.captures(line)).map(|found| found[1].to_owned()).collect()
+        text.lines().filter_map(|line| row.captures(line)).map(|captures| captures[1].to_owned()).collect()
     }
 
-    /// Every line that uses what stands at or below its own folder in the table.
-    fn upward(&self, uses: impl Fn(&str) -> Vec<String>) -> Vec<String> {
-        let order = self.order();
-        let place = |folder: &str| order.iter().position(|known| known == folder);
-        let mut wrong = Vec::new();
+    /// Returns every line that uses a module listed after its own in the table.
+    fn order_violations(&self, uses: impl Fn(&str) -> Vec<String>) -> Vec<String> {
+        let order = self.module_order();
+        let position_of = |module: &str| order.iter().position(|listed| listed == module);
+        let mut violations = Vec::new();
         for source in &self.sources {
-            // The crate's own root sees all; `fuzzing` is there for tests alone.
-            let Some(own) = place(&source.folder) else {
+            // The crate root may use every module, and `fuzzing` exists only for tests.
+            let Some(own_position) = position_of(&source.module) else {
                 assert!(
-                    ["lib", "main", "fuzzing"].contains(&source.folder.as_str()),
+                    ["lib", "main", "fuzzing"].contains(&source.module.as_str()),
                     "{} is not in the table",
-                    source.folder
+                    source.module
                 );
                 continue;
             };
             for (number, line) in source.lines.iter().enumerate() {
-                for folder in uses(line).iter().filter(|folder| place(folder).is_some_and(|place| place > own)) {
-                    wrong.push(format!("{}/{}:{}: {folder}", self.root, source.path.display(), number + 1));
+                for module in uses(line)
+                    .iter()
+                    .filter(|module| position_of(module).is_some_and(|position| position > own_position))
+                {
+                    violations.push(format!("{}/{}:{}: {module}", self.root, source.path.display(), number + 1));
                 }
             }
         }
-        wrong
+        violations
     }
 }
 
-static ONE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\bcrate::(\w+)").unwrap());
-static MANY: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\bcrate::\{([^}]*)").unwrap());
+static SINGLE_IMPORT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\bcrate::(\w+)").unwrap());
+static GROUPED_IMPORT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\bcrate::\{([^}]*)").unwrap());
 
-/// Every folder of ours that a line names: `crate::x`, and each of `crate::{x, y::z}`.
-fn imported(line: &str) -> Vec<String> {
-    let mut folders: Vec<String> = ONE.captures_iter(line).map(|found| found[1].to_owned()).collect();
-    for group in MANY.captures_iter(line) {
+/// Returns the modules that a line refers to: `crate::x`, and each of `crate::{x, y::z}`.
+fn imported_modules(line: &str) -> Vec<String> {
+    let mut modules: Vec<String> = SINGLE_IMPORT.captures_iter(line).map(|captures| captures[1].to_owned()).collect();
+    for group in GROUPED_IMPORT.captures_iter(line) {
         let parts = group[1].split(',').map(str::trim);
-        folders.extend(parts.filter_map(|part| part.split("::").next()).map(str::to_owned));
+        modules.extend(parts.filter_map(|part| part.split("::").next()).map(str::to_owned));
     }
-    folders
+    modules
 }
 
-fn complain(what: &str, found: &[String]) {
-    assert!(found.is_empty(), "{what}:\n  {}", found.join("\n  "));
+fn assert_none(message: &str, violations: &[String]) {
+    assert!(violations.is_empty(), "{message}:\n  {}", violations.join("\n  "));
 }
 
 #[test]
-fn each_folder_imports_only_what_stands_above_it() {
-    for (package, folders) in [(daemon(), 19), (kernel(), 10)] {
-        assert_eq!(package.order().len(), folders, "the table of {}/lib.rs: {:?}", package.root, package.order());
-        complain("imports that make a circle of folders", &package.upward(imported));
+fn imports_follow_module_order() {
+    for (package, module_count) in [(daemon_package(), 19), (kernel_package(), 10)] {
+        assert_eq!(
+            package.module_order().len(),
+            module_count,
+            "the table of {}/lib.rs: {:?}",
+            package.root,
+            package.module_order()
+        );
+        assert_none("imports that make a circle of folders", &package.order_violations(imported_modules));
     }
 }
 
-/// The methods of the kernel's five parts are spread over its folders: a call needs no import.
+/// The methods of the kernel's five components are spread over its modules, and a method call needs no import.
 #[test]
-fn each_folder_of_the_kernel_calls_only_what_stands_above_it() {
-    const PARTS: [&str; 5] = ["Monitor", "Journal", "Decider", "Runs", "Brain"];
-    let begins = Regex::new(r"^impl (\w+) \{").unwrap();
+fn kernel_method_calls_follow_module_order() {
+    const COMPONENTS: [&str; 5] = ["Monitor", "Journal", "Decider", "Runs", "Brain"];
+    let impl_start = Regex::new(r"^impl (\w+) \{").unwrap();
     let method = Regex::new(r"^    (?:pub(?:\(crate\))? )?fn (\w+)").unwrap();
-    let mut kernel = kernel();
-    // A test may ask the whole brain what became of one part.
+    let mut kernel = kernel_package();
+    // A test of one component may query the whole engine.
     kernel.sources.retain(|source| !source.path.to_string_lossy().ends_with("_tests.rs"));
     let mut methods: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for source in &kernel.sources {
-        let mut part = false;
+        let mut in_component = false;
         for line in &source.lines {
-            if let Some(found) = begins.captures(line) {
-                part = PARTS.contains(&&found[1]);
+            if let Some(captures) = impl_start.captures(line) {
+                in_component = COMPONENTS.contains(&&captures[1]);
             }
-            if let Some(found) = method.captures(line).filter(|_| part) {
-                methods.entry(found[1].to_owned()).or_default().insert(source.folder.clone());
+            if let Some(captures) = method.captures(line).filter(|_| in_component) {
+                methods.entry(captures[1].to_owned()).or_default().insert(source.module.clone());
             }
         }
     }
     assert!(methods.len() > 200, "only {} methods were found", methods.len());
     let call = Regex::new(r"\b(?:monitor|journal|decider|runs)\.(\w+)\(").unwrap();
     let called = |line: &str| -> Vec<String> {
-        let names = call.captures_iter(line).map(|found| found[1].to_owned());
-        names.filter_map(|name| methods.get(&name)).filter(|at| at.len() == 1).flatten().cloned().collect()
+        let names = call.captures_iter(line).map(|captures| captures[1].to_owned());
+        names.filter_map(|name| methods.get(&name)).filter(|modules| modules.len() == 1).flatten().cloned().collect()
     };
-    complain("calls that make a circle of folders", &kernel.upward(called));
+    assert_none("calls that make a circle of folders", &kernel.order_violations(called));
 }
 
-/// Which folders of `src/services` each of them uses, tests aside. What `services/mod.rs` offers under its own name
-/// counts for the folder that it comes from.
-fn uses_among_services() -> BTreeMap<String, BTreeSet<String>> {
-    let sources = daemon().sources;
+/// Returns the modules of `src/services` that each of them uses, excluding tests. A re-export from `services/mod.rs`
+/// counts for the module that defines it.
+fn service_dependencies() -> BTreeMap<String, BTreeSet<String>> {
+    let sources = daemon_package().sources;
     let word = Regex::new(r"\w+").unwrap();
     let root = sources.iter().find(|source| source.path == Path::new("services/mod.rs")).unwrap().lines.join("\n");
-    let mut homes = BTreeMap::new();
-    for offered in Regex::new(r"pub use (\w+)::(?:\w+::)*([^;]+);").unwrap().captures_iter(&root) {
-        homes.extend(word.find_iter(&offered[2]).map(|name| (name.as_str().to_owned(), offered[1].to_owned())));
+    let mut defining_modules = BTreeMap::new();
+    for re_export in Regex::new(r"pub use (\w+)::(?:\w+::)*([^;]+);").unwrap().captures_iter(&root) {
+        defining_modules
+            .extend(word.find_iter(&re_export[2]).map(|name| (name.as_str().to_owned(), re_export[1].to_owned())));
     }
     let used = Regex::new(r"\bservices::(\w+|\{[^;]*)").unwrap();
     let mut uses: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for source in sources.iter().filter(|source| !source.path.to_string_lossy().contains("tests")) {
         let parts: Vec<&str> = source.path.iter().filter_map(|part| part.to_str()).collect();
-        let ["services", folder, _, ..] = parts[..] else { continue };
-        for found in used.captures_iter(&source.lines.join("\n")) {
-            let names = found[1].split(',').filter_map(|path| word.find(path)).map(|name| name.as_str());
-            let others =
-                names.map(|name| homes.get(name).map_or(name, String::as_str)).filter(|other| *other != folder);
-            uses.entry(folder.to_owned()).or_default().extend(others.map(str::to_owned));
+        let ["services", module, _, ..] = parts[..] else { continue };
+        for captures in used.captures_iter(&source.lines.join("\n")) {
+            let names = captures[1].split(',').filter_map(|path| word.find(path)).map(|name| name.as_str());
+            let others = names
+                .map(|name| defining_modules.get(name).map_or(name, String::as_str))
+                .filter(|other| *other != module);
+            uses.entry(module.to_owned()).or_default().extend(others.map(str::to_owned));
         }
     }
     uses
 }
 
 #[test]
-fn the_folders_of_the_services_make_no_circle() {
-    let uses = uses_among_services();
+fn service_modules_have_no_cycles() {
+    let uses = service_dependencies();
     assert!(uses["velero"].contains("kubernetes") && uses["tcp"].contains("probe"), "imports are not seen: {uses:?}");
     let mut graph = petgraph::Graph::<&str, ()>::new();
-    let nodes: BTreeMap<&str, _> = uses.keys().map(|folder| (folder.as_str(), graph.add_node(folder))).collect();
-    for (folder, others) in &uses {
-        let own = nodes[folder.as_str()];
-        graph.extend_with_edges(others.iter().filter_map(|other| Some((own, *nodes.get(other.as_str())?))));
-        // The registry names them in a macro.
-        graph.add_edge(nodes["registry"], own, ());
+    let nodes: BTreeMap<&str, _> = uses.keys().map(|module| (module.as_str(), graph.add_node(module))).collect();
+    for (module, others) in &uses {
+        let own_node = nodes[module.as_str()];
+        graph.extend_with_edges(others.iter().filter_map(|other| Some((own_node, *nodes.get(other.as_str())?))));
+        // The registry refers to every module in a macro.
+        graph.add_edge(nodes["registry"], own_node, ());
     }
-    let circles = petgraph::algo::tarjan_scc(&graph).into_iter().filter(|folders| folders.len() > 1);
-    let named = circles.map(|folders| folders.into_iter().map(|node| graph[node]).collect::<Vec<_>>().join(", "));
-    complain("these folders of src/services use each other", &named.collect::<Vec<_>>());
+    let cycles = petgraph::algo::tarjan_scc(&graph).into_iter().filter(|component| component.len() > 1);
+    let descriptions =
+        cycles.map(|component| component.into_iter().map(|node| graph[node]).collect::<Vec<_>>().join(", "));
+    assert_none("these folders of src/services use each other", &descriptions.collect::<Vec<_>>());
 }
 
 #[test]
-fn the_import_rule_sees_both_ways_to_write_it() {
-    assert_eq!(imported("use crate::model::Plan;"), ["model"]);
-    assert_eq!(imported("use crate::{model::Plan, daemon};"), ["model", "daemon"]);
-    assert_eq!(imported("let x = crate::plan::ancestors(p);"), ["plan"]);
-    assert!(imported("let krate = 1; // nothing").is_empty());
+fn import_parser_handles_single_and_grouped_imports() {
+    assert_eq!(imported_modules("use crate::model::Plan;"), ["model"]);
+    assert_eq!(imported_modules("use crate::{model::Plan, daemon};"), ["model", "daemon"]);
+    assert_eq!(imported_modules("let x = crate::plan::ancestors(p);"), ["plan"]);
+    assert!(imported_modules("let krate = 1; // nothing").is_empty());
 }
 
 #[test]
-fn no_file_is_too_long_to_be_read() {
-    let all = [daemon(), kernel()];
-    let long: Vec<String> = all
+fn no_file_exceeds_line_limit() {
+    let packages = [daemon_package(), kernel_package()];
+    let long: Vec<String> = packages
         .iter()
         .flat_map(|package| &package.sources)
-        .filter(|source| source.lines.len() > LONGEST)
-        .map(|source| format!("{}: {} lines, at most {LONGEST}", source.path.display(), source.lines.len()))
+        .filter(|source| source.lines.len() > MAX_FILE_LINES)
+        .map(|source| format!("{}: {} lines, at most {MAX_FILE_LINES}", source.path.display(), source.lines.len()))
         .collect();
-    complain("take these apart", &long);
+    assert_none("take these apart", &long);
 }
 
 #[test]
-fn the_kernel_has_no_clock_no_chance_no_outside_and_no_wait() {
+fn kernel_uses_no_clock_randomness_io_or_async() {
     let banned: Vec<(Regex, &str)> =
-        BANNED_IN_KERNEL.iter().map(|(pattern, why)| (Regex::new(pattern).unwrap(), *why)).collect();
-    let mut wrong = Vec::new();
-    for source in &kernel().sources {
+        BANNED_IN_KERNEL.iter().map(|(pattern, reason)| (Regex::new(pattern).unwrap(), *reason)).collect();
+    let mut violations = Vec::new();
+    for source in &kernel_package().sources {
         for (number, line) in source.lines.iter().enumerate() {
-            for (_, why) in banned.iter().filter(|(pattern, _)| pattern.is_match(line)) {
-                wrong.push(format!("{}:{}: {why}: {}", source.path.display(), number + 1, line.trim()));
+            for (_, reason) in banned.iter().filter(|(pattern, _)| pattern.is_match(line)) {
+                violations.push(format!("{}:{}: {reason}: {}", source.path.display(), number + 1, line.trim()));
             }
         }
     }
-    complain("the kernel must not use", &wrong);
+    assert_none("the kernel must not use", &violations);
 }
 
 #[test]
-fn foreign_clients_stay_in_their_adapters() {
+fn external_clients_stay_in_adapters() {
     let client = Regex::new(
         r"(?:^|[^:\w])(?:::)?(aws_sdk_\w+|aws_config|kube|k8s_openapi|tokio_postgres|tokio_postgres_rustls|redis)::",
     )
     .unwrap();
     assert!(client.is_match("use redis::aio::ConnectionLike;") && !client.is_match("use super::redis::Server;"));
-    let mut wrong = Vec::new();
-    for source in daemon().sources.iter().filter(|source| !ADAPTERS.contains(&source.folder.as_str())) {
+    let mut violations = Vec::new();
+    for source in daemon_package().sources.iter().filter(|source| !ADAPTERS.contains(&source.module.as_str())) {
         for (number, line) in source.lines.iter().enumerate() {
-            if let Some(found) = client.captures(line) {
-                wrong.push(format!("{}:{}: {}", source.path.display(), number + 1, &found[1]));
+            if let Some(captures) = client.captures(line) {
+                violations.push(format!("{}:{}: {}", source.path.display(), number + 1, &captures[1]));
             }
         }
     }
-    complain("clients outside of their adapters", &wrong);
+    assert_none("clients outside of their adapters", &violations);
 }
 
 #[test]
-fn every_folder_says_what_lives_there() {
-    for package in [daemon(), kernel()] {
-        for folder in package.order() {
+fn every_module_has_a_doc_comment() {
+    for package in [daemon_package(), kernel_package()] {
+        for module in package.module_order() {
             let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(package.root);
-            let paths = [root.join(&folder).join("mod.rs"), root.join(format!("{folder}.rs"))];
+            let paths = [root.join(&module).join("mod.rs"), root.join(format!("{module}.rs"))];
             let path = paths.iter().find(|path| path.exists());
             let text =
-                std::fs::read_to_string(path.unwrap_or_else(|| panic!("{folder} is in the table only"))).unwrap();
-            assert!(text.starts_with("//! "), "{folder} has no head that says what lives there");
+                std::fs::read_to_string(path.unwrap_or_else(|| panic!("{module} is in the table only"))).unwrap();
+            assert!(text.starts_with("//! "), "{module} has no head that says what lives there");
         }
     }
 }
 
-/// What the detection budget counts with is what the runner of the probes does.
+/// The detection budget must assume the probe runner's actual concurrency.
 #[test]
-fn as_many_attempts_run_at_a_time_as_the_budget_counts_with() {
-    assert_eq!(kernel::plan::MOST_IN_FLIGHT, failoverd::probing::runner::MOST_IN_FLIGHT);
+fn budget_and_probe_runner_agree_on_concurrency() {
+    assert_eq!(kernel::plan::MAX_IN_FLIGHT, failoverd::probing::runner::MAX_IN_FLIGHT);
 }
 
-/// What changes something outside, as the actions write it; and how often at least it is found.
-const CHANGES: [(&str, usize); 14] = [
+/// Patterns of the calls with which actions change external state, each with its minimum number of matches.
+const MUTATING_CALLS: [(&str, usize); 14] = [
     (r"signed\.write\(until", 2),
-    // AWS: all that is called and only looks begins so.
+    // AWS: every call matches this pattern. Read-only ones are filtered out by their prefix.
     (r#"aws::call\(\s*"[\w-]+ (?:[A-Z])\w*""#, 20),
     (r"aws::call\(sns::WHAT", 1),
     // Kubernetes: `Cluster::send`, through which every write goes.
@@ -308,39 +320,43 @@ const CHANGES: [(&str, usize); 14] = [
     (r"move \|\| set\(&directory", 1),
 ];
 
-/// S3: a permit stands immediately before each call that changes something: in the same function, and
-/// nothing is waited for in between.
+/// S3: each mutating call must directly follow a permit check, in the same function and with no await in between.
 #[test]
-fn nothing_outside_is_changed_without_a_permit_immediately_before() {
-    let looks = Regex::new(r#""[\w-]+ (?:Describe|List|Get|Head|Simulate)"#).unwrap();
-    let begins = Regex::new(r"\bfn \w+").unwrap();
-    let mut wrong = Vec::new();
-    for (pattern, least) in CHANGES {
+fn every_mutating_call_directly_follows_a_permit() {
+    let read_only = Regex::new(r#""[\w-]+ (?:Describe|List|Get|Head|Simulate)"#).unwrap();
+    let fn_start = Regex::new(r"\bfn \w+").unwrap();
+    let mut violations = Vec::new();
+    for (pattern, min_count) in MUTATING_CALLS {
         let change = Regex::new(pattern).unwrap();
-        let mut seen = 0;
-        for source in daemon().sources.iter().filter(|source| source.folder == "services") {
+        let mut match_count = 0;
+        for source in daemon_package().sources.iter().filter(|source| source.module == "services") {
             let is_test = source.path.ends_with("tests.rs");
             let text = source.lines.join("\n");
-            for found in change.find_iter(&text).filter(|found| !is_test && !looks.is_match(found.as_str())) {
-                seen += 1;
-                let before = &text[..found.start()];
+            for captures in
+                change.find_iter(&text).filter(|captures| !is_test && !read_only.is_match(captures.as_str()))
+            {
+                match_count += 1;
+                let before = &text[..captures.start()];
                 let after = before.rfind("permit()").map(|at| &before[at..]);
-                if after.is_none_or(|after| after.contains(".await") || begins.is_match(after)) {
+                if after.is_none_or(|after| after.contains(".await") || fn_start.is_match(after)) {
                     let line = before.lines().count();
-                    wrong.push(format!("{}:{line}: {}", source.path.display(), found.as_str()));
+                    violations.push(format!("{}:{line}: {}", source.path.display(), captures.as_str()));
                 }
             }
         }
-        assert!(seen >= least, "{pattern} is found {seen} times, and {least} at least before: is it written anew?");
+        assert!(
+            match_count >= min_count,
+            "{pattern} is found {match_count} times, and {min_count} at least before: is it written anew?"
+        );
     }
-    complain("these are called without a permit immediately before", &wrong);
+    assert_none("these are called without a permit immediately before", &violations);
 }
 
-/// `Cluster::send` asks for a permit only if it is given the step's context.
+/// `Cluster::send` checks the permit only if it is given the step's context.
 #[test]
 fn every_kubernetes_write_is_sent_with_its_context() {
     let write = Regex::new(r"\)\s*\.(?:patch|create|delete|replace)\(").unwrap();
-    let sources = daemon().sources;
+    let sources = daemon_package().sources;
     let text = sources.iter().find(|source| source.path.ends_with("kubernetes/cluster.rs")).unwrap().lines.join("\n");
     let functions = text.split("async fn ").filter(|function| write.is_match(function));
     let (permitted, others): (Vec<&str>, Vec<&str>) =
@@ -351,18 +367,18 @@ fn every_kubernetes_write_is_sent_with_its_context() {
     assert_eq!(names(&others), "would_patch may", "only a dry run and an access review change nothing");
 }
 
-/// Its heading as a link names it.
-fn anchor(heading: &str) -> String {
-    let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
-    kept.collect::<String>().to_lowercase().replace(' ', "-")
+/// Returns the link anchor of a Markdown heading.
+fn heading_anchor(heading: &str) -> String {
+    let allowed = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+    allowed.collect::<String>().to_lowercase().replace(' ', "-")
 }
 
 #[test]
-fn the_manual_begins_with_one_screen_and_has_no_dead_links() {
+fn readme_is_short_and_manual_has_no_dead_links() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut pages = vec![root.join("README.md")];
-    for folder in ["docs", "docs/reference"] {
-        let entries = std::fs::read_dir(root.join(folder)).unwrap().map(|entry| entry.unwrap().path());
+    for dir in ["docs", "docs/reference"] {
+        let entries = std::fs::read_dir(root.join(dir)).unwrap().map(|entry| entry.unwrap().path());
         pages.extend(entries.filter(|path| path.is_file()));
     }
     assert!(pages.len() > 10, "the manual was not found");
@@ -372,15 +388,16 @@ fn the_manual_begins_with_one_screen_and_has_no_dead_links() {
     let mut dead = Vec::new();
     for page in &pages {
         let text = std::fs::read_to_string(page).unwrap();
-        for found in link.captures_iter(&text).filter(|found| !found[1].contains("://")) {
-            let target = if found[1].is_empty() { page.clone() } else { page.parent().unwrap().join(&found[1]) };
+        for captures in link.captures_iter(&text).filter(|captures| !captures[1].contains("://")) {
+            let target = if captures[1].is_empty() { page.clone() } else { page.parent().unwrap().join(&captures[1]) };
             let has_heading = || {
                 let text = std::fs::read_to_string(&target).unwrap_or_default();
-                text.lines()
-                    .any(|line| line.starts_with('#') && anchor(line.trim_start_matches('#').trim()) == found[2])
+                text.lines().any(|line| {
+                    line.starts_with('#') && heading_anchor(line.trim_start_matches('#').trim()) == captures[2]
+                })
             };
-            if !target.exists() || (!found[2].is_empty() && !has_heading()) {
-                dead.push(format!("{}: {}", page.display(), &found[0]));
+            if !target.exists() || (!captures[2].is_empty() && !has_heading()) {
+                dead.push(format!("{}: {}", page.display(), &captures[0]));
             }
         }
         let name = page.strip_prefix(root).unwrap().display().to_string();

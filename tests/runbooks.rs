@@ -1,6 +1,6 @@
-//! The examples that stand for real runbooks: every line of one has its counterpart, every counterpart is carried out, and
-//! what people read meanwhile is held in snapshots. Targets are doubles that do as they are told; the plans on real
-//! servers are in `tests/it/runbooks`.
+//! Tests of the examples that replace real runbooks. Every runbook line has a counterpart in the configuration, every
+//! counterpart is executed, and the resulting notices are compared with snapshots. The targets are test doubles that
+//! accept every call. The same plans run on real servers in `tests/it/runbooks`.
 
 #[path = "runbooks/marks.rs"]
 mod marks;
@@ -15,15 +15,15 @@ use std::path::{Path, PathBuf};
 
 use failoverd::config::{LoadOptions, Loaded, load};
 
-/// The folder of an example.
-pub fn folder(example: &str) -> PathBuf {
+/// Returns the directory of an example.
+pub fn example_dir(example: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples").join(example)
 }
 
-/// An example, as a daemon reads it.
-pub fn loaded(example: &str) -> Loaded {
-    let file = folder(example).join("failoverd.toml");
-    load(&LoadOptions::file_only(file)).unwrap_or_else(|faults| panic!("{example}:\n{faults}"))
+/// Loads an example as the daemon would.
+pub fn load_example(example: &str) -> Loaded {
+    let file = example_dir(example).join("failoverd.toml");
+    load(&LoadOptions::file_only(file)).unwrap_or_else(|diagnostics| panic!("{example}:\n{diagnostics}"))
 }
 
 macro_rules! examples {

@@ -1,7 +1,8 @@
-//! Minutes of random partitions and outages between two regions and three vantages, held against what the
-//! clients saw. `tests/fleet/partitions` plays and judges; here is the length, the seed, and the table.
+//! Minutes of random partitions and outages across two regions and three vantages, checked against the clients'
+//! observations. `tests/fleet/partitions` runs and evaluates them. This module sets the duration and the seed, and
+//! prints the table.
 //!
-//! `FAILOVERD_CAMPAIGN_SECONDS` (600) and `FAILOVERD_CAMPAIGN_SEED` (a new one each time; it is printed).
+//! `FAILOVERD_CAMPAIGN_SECONDS` defaults to 600. `FAILOVERD_CAMPAIGN_SEED` defaults to a new seed, which is printed.
 
 mod table;
 
@@ -10,23 +11,23 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::detection::Line;
-use crate::figures::micros;
-use crate::fleet::partitions::arena::Arena;
-use crate::fleet::partitions::judge::{Found, Report, judge};
-use crate::fleet::partitions::part::{self, Myself};
-use crate::fleet::partitions::schedule::{Rng, draw};
+use crate::detection::SummaryRow;
+use crate::figures::now_micros;
+use crate::fleet::partitions::arena::Testbed;
+use crate::fleet::partitions::judge::{Detection, Report, check_history};
+use crate::fleet::partitions::part::{self, HelperLauncher};
+use crate::fleet::partitions::schedule::{Rng, random_episode};
 use crate::rig::binary;
 
-/// The argument that makes this program a client or a server of the campaign.
-pub const PART: &str = "--part-of-the-campaign";
+/// The argument that runs this program as a client or a server of the campaign.
+pub const PARTICIPANT_FLAG: &str = "--part-of-the-campaign";
 
-/// What may come on top of the budget: the way of the vote, the journal, the call.
+/// Time allowed beyond the budget for vote delivery, the journal write and the call.
 const MARGIN: Duration = Duration::from_secs(1);
 
-/// This program once more, in a namespace.
-pub fn play() -> ExitCode {
-    match part::play() {
+/// Runs this program as a campaign participant inside a network namespace.
+pub fn run_participant() -> ExitCode {
+    match part::run_helper() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error:#}");
@@ -35,34 +36,35 @@ pub fn play() -> ExitCode {
     }
 }
 
-/// Plays and judges; what was violated is printed with its timeline.
+/// Runs and evaluates the campaign, and prints each violation with its timeline.
 ///
 /// # Errors
-/// Where it could not be played.
-pub async fn bench() -> Result<Vec<Line>> {
-    let length = Duration::from_secs(number("FAILOVERD_CAMPAIGN_SECONDS").unwrap_or(600));
-    let seed = number("FAILOVERD_CAMPAIGN_SEED").unwrap_or_else(|| micros().unsigned_abs() / 1000 % 1_000_000);
-    let mut arena = Arena::start(binary(), Myself { arguments: vec![PART.to_owned()] }).await?;
+/// Returns an error if the campaign could not be run.
+pub async fn bench() -> Result<Vec<SummaryRow>> {
+    let length = Duration::from_secs(env_number("FAILOVERD_CAMPAIGN_SECONDS").unwrap_or(600));
+    let seed = env_number("FAILOVERD_CAMPAIGN_SEED").unwrap_or_else(|| now_micros().unsigned_abs() / 1000 % 1_000_000);
+    let mut arena = Testbed::start(binary(), HelperLauncher { arguments: vec![PARTICIPANT_FLAG.to_owned()] }).await?;
     let budget = arena.budget().await?;
     println!("\ncampaign: seed {seed}, {length:?}; FAILOVERD_CAMPAIGN_SEED={seed} draws the same again");
-    let (mut rng, begun) = (Rng::new(seed), Instant::now());
+    let (mut rng, start) = (Rng::new(seed), Instant::now());
     let mut episodes = 0;
-    while begun.elapsed() < length {
-        arena.play(&draw(&mut rng, budget.whole())).await?;
+    while start.elapsed() < length {
+        arena.play(&random_episode(&mut rng, budget.total())).await?;
         episodes += 1;
     }
-    let record = arena.record()?;
-    let report = judge(&record, budget, MARGIN);
-    table::show(&report, &record, budget, seed, episodes, begun.elapsed());
-    Ok(vec![line(&report, begun.elapsed())])
+    let record = arena.history()?;
+    let report = check_history(&record, budget, MARGIN);
+    table::print_report(&report, &record, budget, seed, episodes, start.elapsed());
+    Ok(vec![summary_row(&report, start.elapsed())])
 }
 
-fn line(report: &Report, took: Duration) -> Line {
-    let found = |wanted: fn(&Found) -> bool| report.outages.iter().filter(|(_, found)| wanted(found)).count();
-    let in_time = found(|found| matches!(found, Found::InTime(_) | Found::AfterPartition));
-    let missed = found(|found| *found == Found::Missed);
-    Line {
-        figure: format!("{:.0} s of random partitions, 3 vantages, 2 regions", took.as_secs_f64()),
+fn summary_row(report: &Report, elapsed: Duration) -> SummaryRow {
+    let outcome =
+        |predicate: fn(&Detection) -> bool| report.outages.iter().filter(|(_, outcome)| predicate(outcome)).count();
+    let in_time = outcome(|outcome| matches!(outcome, Detection::InTime(_) | Detection::AfterPartition));
+    let missed = outcome(|outcome| *outcome == Detection::Missed);
+    SummaryRow {
+        figure: format!("{:.0} s of random partitions, 3 vantages, 2 regions", elapsed.as_secs_f64()),
         reference: "ground truth of 5 clients".into(),
         ours: format!(
             "{} failovers, {} of them false; of outages {in_time} found in time, {missed} missed",
@@ -73,6 +75,6 @@ fn line(report: &Report, took: Duration) -> Line {
     }
 }
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }

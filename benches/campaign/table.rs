@@ -1,99 +1,109 @@
-//! What the campaign prints.
+//! The campaign's result tables.
 
 use std::time::Duration;
 
 use kernel::model::Health;
 
-use crate::figures::{Figures, Series, aim};
-use crate::fleet::partitions::judge::{Found, Report};
-use crate::fleet::partitions::record::{Budget, Record};
+use crate::figures::{ResultsTable, Series, format_goal};
+use crate::fleet::partitions::judge::{Detection, Report};
+use crate::fleet::partitions::record::{Budget, History};
 
 use super::MARGIN;
 
-/// The table, what it says, and what was violated.
-pub fn show(report: &Report, record: &Record, budget: Budget, seed: u64, episodes: u32, took: Duration) {
+/// Prints the result tables, the goals and the violations.
+pub fn print_report(report: &Report, record: &History, budget: Budget, seed: u64, episodes: u32, elapsed: Duration) {
     let title = format!(
         "campaign: random partitions between 3 vantages and 2 regions; seed {seed}, {episodes} episodes in {:.0} s",
-        took.as_secs_f64()
+        elapsed.as_secs_f64()
     );
-    let mut kinds = Figures::new(&title, &["what broke", "times", "in all", "verdict, at most"]);
-    for (kind, line) in &report.kinds {
-        let worst = match line.worst {
+    let mut kinds = ResultsTable::new(&title, &["what broke", "times", "in all", "verdict, at most"]);
+    for (kind, stats) in &report.kinds {
+        let worst = match stats.worst {
             Health::Up => "up",
             Health::Unknown => "inconclusive",
             Health::Down => "down",
         };
-        kinds.row(&[kind.clone(), line.times.to_string(), seconds(line.total.as_secs_f64()), worst.to_owned()]);
+        kinds.add_row(&[
+            kind.clone(),
+            stats.count.to_string(),
+            format_secs(stats.total.as_secs_f64()),
+            worst.to_owned(),
+        ]);
     }
     kinds.print(&[format!(
         "ground truth: {} questions of {} clients; the primary served a majority of them for {}",
         record.clients.iter().map(Vec::len).sum::<usize>(),
         record.clients.len(),
-        seconds(report.served.as_secs_f64()),
+        format_secs(report.served.as_secs_f64()),
     )]);
-    outages(report);
-    aims(report, budget);
-    for odd in &report.odd {
-        println!("\nfailed over once more, or late, seed {seed}:\n{odd}");
+    print_outages(report);
+    print_goals(report, budget);
+    for anomaly in &report.anomalies {
+        println!("\nfailed over once more, or late, seed {seed}:\n{anomaly}");
     }
     for violation in &report.violations {
         println!("\nVIOLATION, seed {seed}: {violation}");
     }
 }
 
-fn outages(report: &Report) {
-    let mut figures = Figures::new(
+fn print_outages(report: &Report) {
+    let mut table = ResultsTable::new(
         "campaign: outages",
         &["outage", "times", "found in time", "missed", "too short or unseen", "of these found", "stalled"],
     );
-    let mut kinds: Vec<String> = report.outages.iter().map(|(what, _)| what.kind()).collect();
+    let mut kinds: Vec<String> = report.outages.iter().map(|(outage, _)| outage.label()).collect();
     kinds.sort();
     kinds.dedup();
     for kind in kinds {
-        let count = |wanted: fn(&Found) -> bool| {
-            report.outages.iter().filter(|(what, found)| what.kind() == kind && wanted(found)).count().to_string()
+        let count = |predicate: fn(&Detection) -> bool| {
+            report
+                .outages
+                .iter()
+                .filter(|(outage, outcome)| outage.label() == kind && predicate(outcome))
+                .count()
+                .to_string()
         };
-        figures.row(&[
+        table.add_row(&[
             kind.clone(),
             count(|_| true),
-            count(|found| matches!(found, Found::InTime(_) | Found::AfterPartition)),
-            count(|found| *found == Found::Missed),
-            count(|found| matches!(found, Found::Anyway | Found::NotToBeSeen)),
-            count(|found| *found == Found::Anyway),
-            count(|found| *found == Found::Stalled),
+            count(|outcome| matches!(outcome, Detection::InTime(_) | Detection::AfterPartition)),
+            count(|outcome| *outcome == Detection::Missed),
+            count(|outcome| matches!(outcome, Detection::DetectedAnyway | Detection::Undetectable)),
+            count(|outcome| *outcome == Detection::DetectedAnyway),
+            count(|outcome| *outcome == Detection::Stalled),
         ]);
     }
-    figures.print(&[]);
+    table.print(&[]);
 }
 
-fn aims(report: &Report, budget: Budget) {
-    let times: Series = report.times().into_iter().collect();
-    let missed = report.ended(|found| *found == Found::Missed);
+fn print_goals(report: &Report, budget: Budget) {
+    let times: Series = report.detection_times().into_iter().collect();
+    let missed = report.count_outages(|outcome| *outcome == Detection::Missed);
     let notes = [
-        aim(
+        format_goal(
             report.wrong_failovers == 0,
             &format!(
                 "no failover while the primary serves a majority of clients: {} of {} ({} more when it had just come back, {} once more in the same outage, or after its end)",
                 report.wrong_failovers,
                 report.failovers,
                 report.hasty_failovers,
-                report.odd.len()
+                report.anomalies.len()
             ),
         ),
-        aim(
+        format_goal(
             missed == 0,
             &format!(
                 "each real outage that a quorum can see is found in its budget: {missed} missed; median {:.2} s, at most {:.2} s, budget {} + {} as `check` prints it, and {} for a last look at what hangs: {} (and {} for the vote's way, the journal and the call)",
                 times.median(),
                 times.quantile(1.0),
-                seconds(budget.detection.as_secs_f64()),
-                seconds(budget.confirm_for.as_secs_f64()),
-                seconds(budget.last_look.as_secs_f64()),
-                seconds(budget.whole().as_secs_f64()),
-                seconds(MARGIN.as_secs_f64()),
+                format_secs(budget.detection.as_secs_f64()),
+                format_secs(budget.confirm_for.as_secs_f64()),
+                format_secs(budget.final_check.as_secs_f64()),
+                format_secs(budget.total().as_secs_f64()),
+                format_secs(MARGIN.as_secs_f64()),
             ),
         ),
-        aim(
+        format_goal(
             report.wrong_verdicts == 0,
             &format!(
                 "partitions end in Inconclusive at most: {} verdicts of Down, {} of them in asymmetric ones",
@@ -106,6 +116,6 @@ fn aims(report: &Report, budget: Budget) {
     }
 }
 
-fn seconds(value: f64) -> String {
+fn format_secs(value: f64) -> String {
     format!("{value:.1} s")
 }

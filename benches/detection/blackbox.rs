@@ -1,4 +1,4 @@
-//! blackbox_exporter, which probes when it is scraped, and a scraper.
+//! blackbox_exporter, which probes when it is scraped, and a scraper for it.
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -9,20 +9,20 @@ use anyhow::Result;
 use tempfile::TempDir;
 
 use super::cores::{Core, pinned};
-use super::crowd::Crowd;
+use super::crowd::CountingServer;
 use crate::fleet::child::Proc;
-use crate::fleet::{START, port, scratch_dir};
+use crate::fleet::{START_TIMEOUT, port, scratch_dir};
 
-/// The argument that makes this program a Prometheus that scrapes.
+/// The argument that runs this program as the scraper, in place of Prometheus.
 pub const FLAG: &str = "--scrape";
-/// In a second.
-pub const SCRAPES: u64 = 500;
+/// Number of scrapes per second.
+pub const SCRAPES_PER_SECOND: u64 = 500;
 
 const BLACKBOX: &str = "/usr/bin/prometheus-blackbox-exporter";
-/// So many scrapes may be under way.
+/// Maximum number of concurrent scrapes.
 const LANES: u32 = 25;
 
-/// The exporter, and what scrapes it.
+/// A running exporter and its scraper.
 pub struct Blackbox {
     server: Proc,
     _scraper: Proc,
@@ -30,12 +30,12 @@ pub struct Blackbox {
 }
 
 impl Blackbox {
-    /// Starts both; `None` where it is not installed.
-    pub async fn start(crowd: &mut Crowd) -> Result<Option<Self>> {
+    /// Starts the exporter and the scraper. Returns `None` if the exporter is not installed.
+    pub async fn start(crowd: &mut CountingServer) -> Result<Option<Self>> {
         if !Path::new(BLACKBOX).exists() {
             return Ok(None);
         }
-        let (dir, own) = (scratch_dir("blackbox")?, port()?);
+        let (dir, listen_port) = (scratch_dir("blackbox")?, port()?);
         let config = dir.path().join("blackbox.yml");
         std::fs::write(
             &config,
@@ -43,17 +43,19 @@ impl Blackbox {
         )?;
         let mut program = pinned(Core::Prober, BLACKBOX);
         program.arg(format!("--config.file={}", config.display()));
-        program.arg(format!("--web.listen-address=127.0.0.1:{own}"));
+        program.arg(format!("--web.listen-address=127.0.0.1:{listen_port}"));
         let mut server = Proc::start("blackbox_exporter", program, &dir.path().join("log"))?;
-        server.ready(START, "it to listen", async || Ok(TcpStream::connect(("127.0.0.1", own))?)).await?;
+        server
+            .wait_ready(START_TIMEOUT, "it to listen", async || Ok(TcpStream::connect(("127.0.0.1", listen_port))?))
+            .await?;
         let mut program = pinned(Core::Target, std::env::current_exe()?);
-        program.args([FLAG, &own.to_string(), &crowd.port(0).to_string()]);
+        program.args([FLAG, &listen_port.to_string(), &crowd.port(0).to_string()]);
         let scraper = Proc::start("the scraper", program, &dir.path().join("scraper"))?;
-        crowd.asked(2 * SCRAPES).await?;
+        crowd.wait_for_requests(2 * SCRAPES_PER_SECOND).await?;
         Ok(Some(Self { server, _scraper: scraper, _dir: dir }))
     }
 
-    /// The exporter's process id.
+    /// Returns the exporter's process ID.
     pub fn pid(&self) -> i32 {
         self.server.pid()
     }
@@ -67,24 +69,24 @@ pub fn scrape(arguments: &[String]) -> ExitCode {
         return ExitCode::FAILURE;
     };
     runtime.block_on(async {
-        // Made for what it installs: the way to speak TLS, without which no client can be built.
-        drop(crate::fleet::http());
+        // Building this client installs the TLS provider, which every other client needs.
+        drop(crate::fleet::http_client());
         let Ok(client) = reqwest::Client::builder().no_proxy().build() else { return };
-        let lanes = (0..LANES).map(|lane| ask_on(client.clone(), url.clone(), lane));
+        let lanes = (0..LANES).map(|lane| scrape_loop(client.clone(), url.clone(), lane));
         futures::future::join_all(lanes).await;
     });
     ExitCode::SUCCESS
 }
 
-/// Every lane asks in its turn.
-async fn ask_on(client: reqwest::Client, url: String, lane: u32) {
-    let period = Duration::from_secs(u64::from(LANES)) / SCRAPES as u32;
+/// Scrapes in a loop, offset in time from the other lanes.
+async fn scrape_loop(client: reqwest::Client, url: String, lane: u32) {
+    let period = Duration::from_secs(u64::from(LANES)) / SCRAPES_PER_SECOND as u32;
     let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + period * lane / LANES, period);
     loop {
         ticks.tick().await;
-        // The target counts what came of it.
-        if let Ok(answer) = client.get(&url).send().await {
-            drop(answer.bytes().await);
+        // The target counts the resulting probes.
+        if let Ok(response) = client.get(&url).send().await {
+            drop(response.bytes().await);
         }
     }
 }

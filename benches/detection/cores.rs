@@ -1,4 +1,4 @@
-//! Who runs where, what it costs, and how many files it may have open.
+//! CPU pinning, CPU time measurement and the open file limit.
 
 use std::ffi::OsStr;
 use std::process::Command;
@@ -8,44 +8,45 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::fleet::child::command;
 
-/// The prober has a core of its own, so that nothing else's caches and wake-ups are measured.
+/// The core that a process is pinned to. The prober has its own, so that other processes' cache use and wake-ups are
+/// not measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Core {
     /// The first core.
     Prober,
-    /// The last.
+    /// The last core.
     Target,
 }
 
-/// A command on that core only.
+/// Returns a command that runs `program` on the given core only.
 pub fn pinned(core: Core, program: impl AsRef<OsStr>) -> Command {
     let mut command = command(TASKSET);
-    command.args(place(core)).arg(program);
+    command.args(taskset_args(core)).arg(program);
     command
 }
 
-/// What starts a program on a core only; it becomes that program, with the same process id.
+/// The tool that pins a program to a core. It execs the program, so the process ID stays the same.
 pub const TASKSET: &str = "taskset";
 
-/// Its arguments before the program's name.
-pub fn place(core: Core) -> [String; 2] {
+/// Returns the `taskset` arguments that precede the program's name.
+pub fn taskset_args(core: Core) -> [String; 2] {
     let last = std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1);
     ["-c".to_owned(), if core == Core::Prober { 0 } else { last }.to_string()]
 }
 
-/// Children may open as many files as this process may allow them.
-pub fn allow_files() {
+/// Raises the open file limit to its maximum, for this process and its children.
+pub fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
-    // Where it cannot be raised, the part that needs it says so itself.
+    // If the limit cannot be raised, the part that needs it reports the error.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
 }
 
-/// How long all threads of a process have run, in microseconds: by the scheduler's own clock, which
-/// counts nanoseconds and not ticks.
-pub fn cpu(pid: i32) -> Result<f64> {
+/// Returns the CPU time of all threads of a process, in microseconds. It uses the scheduler's nanosecond counters
+/// instead of ticks.
+pub fn cpu_time(pid: i32) -> Result<f64> {
     let mut nanoseconds = 0.0;
     for thread in std::fs::read_dir(format!("/proc/{pid}/task")).context("the process has ended")? {
-        // A thread may end between the two reads; what it ran is then lost, and was little.
+        // A thread may exit between the two reads. Its small CPU time is then not counted.
         let Ok(text) = std::fs::read_to_string(thread?.path().join("schedstat")) else { continue };
         nanoseconds += text.split(' ').next().and_then(|ran| ran.parse::<f64>().ok()).context("no schedstat")?;
     }

@@ -1,5 +1,5 @@
-//! What thousands of probes look at: one process (this program once more) that answers HTTP on several
-//! ports, and counts. So the number of probes is told by whom they reached, and not by whom we measure.
+//! The target of thousands of probes: this program in a child process, which serves HTTP on several ports and counts
+//! requests. Probes are thus counted by their target, not by the prober under test.
 
 use std::io::{Read, Write};
 use std::process::ExitCode;
@@ -13,36 +13,36 @@ use tokio::net::{TcpSocket, TcpStream};
 
 use super::cores::{Core, pinned};
 use crate::fleet::child::Proc;
-use crate::fleet::{START, port, scratch_dir};
+use crate::fleet::{START_TIMEOUT, port, scratch_dir};
 
-/// The argument that makes this program a crowd's target.
+/// The argument that runs this program as the counting server.
 pub const FLAG: &str = "--crowd";
-/// So many ports, so that the closed connections of one do not use up the client's ports.
+/// Number of ports. Several are used so that closed connections to one do not exhaust the client's ports.
 const PORTS: usize = 16;
 const BACKLOG: u32 = 4096;
-const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
-const LAST_ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok";
-/// Asks for the counts.
-const COUNT: &[u8] = b"GET /count ";
+const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+const CLOSING_RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok";
+/// The start of a request for the counts.
+const COUNT_REQUEST: &[u8] = b"GET /count ";
 
-/// What has come so far.
+/// The totals received so far.
 #[derive(Clone, Copy, Debug)]
 pub struct Counts {
-    /// Requests.
+    /// Number of requests.
     pub requests: u64,
-    /// Connections.
+    /// Number of connections.
     pub connections: u64,
 }
 
-/// A running target.
-pub struct Crowd {
+/// A running counting server.
+pub struct CountingServer {
     ports: Vec<u16>,
     server: Proc,
     _dir: TempDir,
 }
 
-impl Crowd {
-    /// Starts it on a core of its own.
+impl CountingServer {
+    /// Starts the server on its own core.
     pub async fn start() -> Result<Self> {
         let ports = (0..PORTS).map(|_| port()).collect::<Result<Vec<u16>>>()?;
         let dir = scratch_dir("crowd")?;
@@ -50,42 +50,42 @@ impl Crowd {
         program.arg(FLAG).args(ports.iter().map(u16::to_string));
         let mut server = Proc::start("the target", program, &dir.path().join("log"))?;
         let first = ports[0];
-        server.ready(START, "the target to count", async || counts(first)).await?;
+        server.wait_ready(START_TIMEOUT, "the target to count", async || fetch_counts(first)).await?;
         Ok(Self { ports, server, _dir: dir })
     }
 
-    /// The port of the probe with this number.
+    /// Returns the port for the probe with the given number.
     pub fn port(&self, number: usize) -> u16 {
         self.ports[number % self.ports.len()]
     }
 
-    /// All of them.
+    /// Returns all ports.
     pub fn ports(&self) -> &[u16] {
         &self.ports
     }
 
-    /// What has come so far.
+    /// Returns the totals received so far.
     pub fn counts(&self) -> Result<Counts> {
-        counts(self.ports[0])
+        fetch_counts(self.ports[0])
     }
 
-    /// Waits until so many more requests have come.
-    pub async fn asked(&mut self, many: u64) -> Result<()> {
-        let (first, from) = (self.ports[0], self.counts()?.requests);
+    /// Waits until `count` more requests have arrived.
+    pub async fn wait_for_requests(&mut self, count: u64) -> Result<()> {
+        let (first, baseline) = (self.ports[0], self.counts()?.requests);
         self.server
-            .ready(2 * START, "the target to be asked", async || {
-                let came = counts(first)?.requests - from;
-                anyhow::ensure!(came >= many, "{came} of {many} requests came");
+            .wait_ready(2 * START_TIMEOUT, "the target to be asked", async || {
+                let received = fetch_counts(first)?.requests - baseline;
+                anyhow::ensure!(received >= count, "{received} of {count} requests came");
                 Ok(())
             })
             .await
     }
 }
 
-/// Over the same wire as the probes, and not counted itself.
-fn counts(port: u16) -> Result<Counts> {
+/// Fetches the counts over the probes' port. This request is not counted.
+fn fetch_counts(port: u16) -> Result<Counts> {
     let mut stream = std::net::TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(START))?;
+    stream.set_read_timeout(Some(START_TIMEOUT))?;
     stream.write_all(b"GET /count HTTP/1.0\r\n\r\n")?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
@@ -99,7 +99,7 @@ struct Counters {
     connections: AtomicU64,
 }
 
-/// Serves these ports until it is killed.
+/// Serves the given ports until the process is killed.
 pub fn serve(ports: &[String]) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime.map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(listen(ports))) {
@@ -121,40 +121,40 @@ async fn listen(ports: &[String]) -> Result<()> {
         let counters = Arc::clone(&counters);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(answer(stream, Arc::clone(&counters)));
+                tokio::spawn(serve_connection(stream, Arc::clone(&counters)));
             }
         });
     }
     std::future::pending().await
 }
 
-async fn answer(mut stream: TcpStream, counters: Arc<Counters>) -> std::io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, counters: Arc<Counters>) -> std::io::Result<()> {
     let mut head = Vec::with_capacity(256);
-    let mut known = false;
+    let mut is_counted = false;
     while stream.read_buf(&mut head).await? > 0 {
         if !head.ends_with(b"\r\n\r\n") {
             continue;
         }
-        if head.starts_with(COUNT) {
+        if head.starts_with(COUNT_REQUEST) {
             let [requests, connections] =
                 [&counters.requests, &counters.connections].map(|c| c.load(Ordering::Relaxed));
             return stream.write_all(format!("{requests} {connections}\n").as_bytes()).await;
         }
         counters.requests.fetch_add(1, Ordering::Relaxed);
-        if !std::mem::replace(&mut known, true) {
+        if !std::mem::replace(&mut is_counted, true) {
             counters.connections.fetch_add(1, Ordering::Relaxed);
         }
-        if ends(&head) {
-            return stream.write_all(LAST_ANSWER).await;
+        if closes_connection(&head) {
+            return stream.write_all(CLOSING_RESPONSE).await;
         }
-        stream.write_all(ANSWER).await?;
+        stream.write_all(RESPONSE).await?;
         head.clear();
     }
     Ok(())
 }
 
-/// Does the request say that it is the last one of its connection?
-fn ends(head: &[u8]) -> bool {
+/// Returns true if the request is the last on its connection.
+fn closes_connection(head: &[u8]) -> bool {
     let text = String::from_utf8_lossy(head).to_ascii_lowercase();
     text.contains(" http/1.0\r\n") || text.contains("\r\nconnection: close\r\n")
 }

@@ -1,4 +1,4 @@
-//! HAProxy with thousands of health checks on a crowd's target.
+//! HAProxy with thousands of health checks on the counting server.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -8,13 +8,13 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use super::cores::{Core, pinned};
-use super::crowd::Crowd;
-use super::prober::Many;
+use super::crowd::CountingServer;
+use super::prober::ProbeSet;
 use crate::fleet::child::Proc;
-use crate::fleet::{START, scratch_dir};
+use crate::fleet::{START_TIMEOUT, scratch_dir};
 use crate::reference::HAPROXY;
 
-/// A HAProxy that runs.
+/// A running HAProxy.
 pub struct Haproxy {
     proxy: Proc,
     stats: PathBuf,
@@ -22,45 +22,45 @@ pub struct Haproxy {
 }
 
 impl Haproxy {
-    /// Starts it, and waits until it has asked a few times; `None` where it is not installed.
-    pub async fn start(many: Many, crowd: &mut Crowd, core: Core) -> Result<Option<Self>> {
-        let Some(this) = Self::begin(many, crowd, core).await? else { return Ok(None) };
-        crowd.asked(3 * many.probes as u64).await?;
+    /// Starts HAProxy and waits for a few rounds of checks. Returns `None` if it is not installed.
+    pub async fn start(probe_set: ProbeSet, targets: &mut CountingServer, core: Core) -> Result<Option<Self>> {
+        let Some(this) = Self::spawn(probe_set, targets, core).await? else { return Ok(None) };
+        targets.wait_for_requests(3 * probe_set.probes as u64).await?;
         Ok(Some(this))
     }
 
-    /// Starts it.
-    pub async fn begin(many: Many, crowd: &Crowd, core: Core) -> Result<Option<Self>> {
+    /// Starts HAProxy without waiting for its checks.
+    pub async fn spawn(probe_set: ProbeSet, targets: &CountingServer, core: Core) -> Result<Option<Self>> {
         if !Path::new(HAPROXY).exists() {
             return Ok(None);
         }
         let dir = scratch_dir("haproxy")?;
         let (file, stats) = (dir.path().join("haproxy.cfg"), dir.path().join("stats"));
-        std::fs::write(&file, configuration(many, crowd, &stats, dir.path()))?;
+        std::fs::write(&file, configuration(probe_set, targets, &stats, dir.path()))?;
         let mut program = pinned(core, HAPROXY);
         program.arg("-db").arg("-f").arg(&file);
         let mut proxy = Proc::start("haproxy", program, &dir.path().join("log"))?;
         let socket = stats.clone();
-        proxy.ready(START, "HAProxy to answer", async || Ok(UnixStream::connect(&socket)?)).await?;
+        proxy.wait_ready(START_TIMEOUT, "HAProxy to answer", async || Ok(UnixStream::connect(&socket)?)).await?;
         Ok(Some(Self { proxy, stats, _dir: dir }))
     }
 
-    /// The process id.
+    /// Returns the process ID.
     pub fn pid(&self) -> i32 {
         self.proxy.pid()
     }
 
-    /// How often a server was called down, so far.
-    pub fn downs(&self) -> Result<usize> {
+    /// Returns the number of times that any server has been marked down.
+    pub fn down_count(&self) -> Result<usize> {
         let mut stream = UnixStream::connect(&self.stats)?;
-        stream.set_read_timeout(Some(START))?;
+        stream.set_read_timeout(Some(START_TIMEOUT))?;
         stream.write_all(b"show stat\n")?;
         let mut text = String::new();
         stream.read_to_string(&mut text)?;
         let mut lines = text.lines();
         let columns = lines.next().context("HAProxy tells no columns")?.trim_start_matches("# ");
-        let place = |name| columns.split(',').position(|column| column == name).context("a column is missing");
-        let (server, downs) = (place("svname")?, place("chkdown")?);
+        let column_index = |name| columns.split(',').position(|column| column == name).context("a column is missing");
+        let (server, downs) = (column_index("svname")?, column_index("chkdown")?);
         let rows = lines.map(|line| line.split(',').collect::<Vec<_>>());
         let servers: Vec<_> = rows.filter(|row| row.get(server).is_some_and(|name| name.starts_with('s'))).collect();
         ensure!(!servers.is_empty(), "HAProxy tells of no server");
@@ -68,8 +68,8 @@ impl Haproxy {
     }
 }
 
-fn configuration(many: Many, crowd: &Crowd, stats: &Path, dir: &Path) -> String {
-    let Many { probes, interval, .. } = many;
+fn configuration(probe_set: ProbeSet, targets: &CountingServer, stats: &Path, dir: &Path) -> String {
+    let ProbeSet { probes, interval, .. } = probe_set;
     let mut text = format!(
         "global\n  stats socket {}\n  maxconn 100\n\
          defaults\n  mode http\n  timeout connect 1s\n  timeout check 1s\n  timeout client 1s\n  timeout server 1s\n  \
@@ -78,11 +78,11 @@ fn configuration(many: Many, crowd: &Crowd, stats: &Path, dir: &Path) -> String 
         stats.display(),
         dir.display()
     );
-    let ports = crowd.ports();
-    for (place, port) in ports.iter().enumerate() {
-        let here = (probes + ports.len() - 1 - place) / ports.len();
+    let ports = targets.ports();
+    for (index, port) in ports.iter().enumerate() {
+        let server_count = (probes + ports.len() - 1 - index) / ports.len();
         text.push_str(&format!(
-            "backend b{place}\n  option httpchk GET /health\n  server-template s 1-{here} 127.0.0.1:{port} check\n"
+            "backend b{index}\n  option httpchk GET /health\n  server-template s 1-{server_count} 127.0.0.1:{port} check\n"
         ));
     }
     text

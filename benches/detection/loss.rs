@@ -1,5 +1,5 @@
-//! How often a target that is well is called down because the network loses packets: one of twenty in each
-//! direction, in a network namespace of its own, by nftables (this kernel may have no netem).
+//! The rate of false Down votes under packet loss. nftables drops one packet in twenty in each direction, in a private
+//! network namespace. It is used because the kernel may lack netem.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -7,28 +7,28 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use kernel::model::Health;
 
-use super::Line;
-use super::cores::{Core, allow_files, cpu};
-use super::crowd::Crowd;
+use super::SummaryRow;
+use super::cores::{Core, cpu_time, raise_file_limit};
+use super::crowd::CountingServer;
 use super::haproxy::Haproxy;
-use super::prober::{Many, Prober};
-use crate::figures::{Figures, aim};
+use super::prober::{ProbeSet, Prober};
+use crate::figures::{ResultsTable, format_goal};
 use crate::fleet::child::{Proc, command, run};
-use crate::fleet::{START, eventually, scratch_dir};
+use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
 use crate::rounds;
 
-/// The argument that makes this program measure where it is: in the namespace.
+/// The argument that runs this program as the measurement inside the namespace.
 pub const FLAG: &str = "--loss";
 
-const OURS: Many = Many { probes: 6000, interval: 1, more: "" };
-/// It has enough false Downs to count with fewer.
-const THEIRS: Many = Many { probes: 2000, ..OURS };
+const FAILOVERD_PROBES: ProbeSet = ProbeSet { probes: 6000, interval: 1, extra_keys: "" };
+/// HAProxy produces enough false Downs to measure with fewer probes.
+const HAPROXY_PROBES: ProbeSet = ProbeSet { probes: 2000, ..FAILOVERD_PROBES };
 const MINUTE: Duration = Duration::from_secs(60);
-/// For each target and hour.
-const AIM: f64 = 0.01;
+/// Maximum number of false Downs per target-hour.
+const MAX_FALSE_DOWN_RATE: f64 = 0.01;
 
-/// Measures in a namespace that ends with the measurement.
-pub async fn bench() -> Result<Vec<Line>> {
+/// Runs the measurement in a temporary network namespace.
+pub async fn bench() -> Result<Vec<SummaryRow>> {
     let dir = scratch_dir("loss")?;
     let (out, err) = (dir.path().join("lines"), dir.path().join("log"));
     let mut program = command("unshare");
@@ -38,24 +38,24 @@ pub async fn bench() -> Result<Vec<Line>> {
             program.env(name, value);
         }
     }
-    let mut inside = Proc::start_split("the measurement (it needs root for its namespace)", program, &out, &err)?;
-    let ended = inside.wait_exit(minutes() + 6 * START).await?;
-    let said = std::fs::read_to_string(&out)?;
-    anyhow::ensure!(ended.success(), "{ended}\n{said}\n{}", inside.log());
-    let (line, table) = said.split_once('\n').context("nothing was measured")?;
+    let mut child = Proc::start_split("the measurement (it needs root for its namespace)", program, &out, &err)?;
+    let status = child.wait_exit(duration() + 6 * START_TIMEOUT).await?;
+    let output = std::fs::read_to_string(&out)?;
+    anyhow::ensure!(status.success(), "{status}\n{output}\n{}", child.log());
+    let (line, table) = output.split_once('\n').context("nothing was measured")?;
     print!("{table}");
     Ok(vec![serde_json::from_str(line)?])
 }
 
-/// The rounds of this part are minutes.
-fn minutes() -> Duration {
+/// Returns the duration of the measurement. Each round is one minute.
+fn duration() -> Duration {
     MINUTE * rounds(3) as u32
 }
 
-/// Measures here.
-pub fn inside() -> ExitCode {
-    let measured = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(anyhow::Error::from);
-    match measured.and_then(|runtime| runtime.block_on(measure())) {
+/// Runs the measurement in the current namespace.
+pub fn run_in_namespace() -> ExitCode {
+    let runtime_result = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(anyhow::Error::from);
+    match runtime_result.and_then(|runtime| runtime.block_on(measure())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error:#}");
@@ -65,35 +65,37 @@ pub fn inside() -> ExitCode {
 }
 
 async fn measure() -> Result<()> {
-    allow_files();
+    raise_file_limit();
     let mut link = command("ip");
     link.args(["link", "set", "lo", "up"]);
-    run(link, START).await?;
-    let mut crowd = Crowd::start().await?;
-    lose(crowd.ports()).await?;
-    let ours = Prober::begin(OURS, &crowd)?;
-    let theirs = Haproxy::begin(THEIRS, &crowd, Core::Target).await?;
-    eventually(2 * START, "every probe to be up", async || {
-        let up = ours.votes(Health::Up);
-        anyhow::ensure!(up >= OURS.probes, "{up} are up");
+    run(link, START_TIMEOUT).await?;
+    let mut targets = CountingServer::start().await?;
+    drop_packets(targets.ports()).await?;
+    let failoverd = Prober::spawn(FAILOVERD_PROBES, &targets)?;
+    let haproxy = Haproxy::spawn(HAPROXY_PROBES, &targets, Core::Target).await?;
+    eventually(2 * START_TIMEOUT, "every probe to be up", async || {
+        let up = failoverd.vote_count(Health::Up);
+        anyhow::ensure!(up >= FAILOVERD_PROBES.probes, "{up} are up");
         Ok(())
     })
     .await?;
-    crowd.asked(3 * OURS.probes as u64).await?;
-    let downs = || anyhow::Ok((ours.votes(Health::Down), theirs.as_ref().map(Haproxy::downs).transpose()?));
-    let (before, blind, ran) = (downs()?, ours.votes(Health::Unknown), cpu(ours.daemon.pid())?);
-    tokio::time::sleep(minutes()).await;
-    let (after, ran) = (downs()?, cpu(ours.daemon.pid())? - ran);
-    let blind = ours.votes(Health::Unknown) - blind;
-    let busy = ran / 1e4 / minutes().as_secs_f64();
-    let ours = Rate::new(after.0 - before.0, OURS.probes);
-    let theirs = after.1.zip(before.1).map(|(after, before)| Rate::new(after - before, THEIRS.probes));
-    show(&ours, theirs.as_ref(), blind, busy)
+    targets.wait_for_requests(3 * FAILOVERD_PROBES.probes as u64).await?;
+    let downs =
+        || anyhow::Ok((failoverd.vote_count(Health::Down), haproxy.as_ref().map(Haproxy::down_count).transpose()?));
+    let (before, abstentions, cpu_micros) =
+        (downs()?, failoverd.vote_count(Health::Unknown), cpu_time(failoverd.daemon.pid())?);
+    tokio::time::sleep(duration()).await;
+    let (after, cpu_micros) = (downs()?, cpu_time(failoverd.daemon.pid())? - cpu_micros);
+    let abstentions = failoverd.vote_count(Health::Unknown) - abstentions;
+    let cpu_percent = cpu_micros / 1e4 / duration().as_secs_f64();
+    let failoverd = Rate::new(after.0 - before.0, FAILOVERD_PROBES.probes);
+    let haproxy = after.1.zip(before.1).map(|(after, before)| Rate::new(after - before, HAPROXY_PROBES.probes));
+    print_results(&failoverd, haproxy.as_ref(), abstentions, cpu_percent)
 }
 
-/// One of twenty in each direction, where it would be received: a packet that is refused where it is sent
-/// would be told to the sender.
-async fn lose(ports: &[u16]) -> Result<()> {
+/// Drops one packet in twenty in each direction. The rule is on input, because a drop on output would be reported to
+/// the sender.
+async fn drop_packets(ports: &[u16]) -> Result<()> {
     let dir = scratch_dir("nft")?;
     let file = dir.path().join("loss.nft");
     let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
@@ -108,11 +110,11 @@ async fn lose(ports: &[u16]) -> Result<()> {
     )?;
     let mut nft = command("nft");
     nft.arg("-f").arg(&file);
-    run(nft, START).await?;
+    run(nft, START_TIMEOUT).await?;
     Ok(())
 }
 
-/// False Downs in so many hours of targets.
+/// A number of false Downs over a number of target-hours.
 struct Rate {
     downs: usize,
     hours: f64,
@@ -120,17 +122,17 @@ struct Rate {
 
 impl Rate {
     fn new(downs: usize, targets: usize) -> Self {
-        Self { downs, hours: targets as f64 * minutes().as_secs_f64() / 3600.0 }
+        Self { downs, hours: targets as f64 * duration().as_secs_f64() / 3600.0 }
     }
 
-    fn each(&self) -> f64 {
+    fn per_hour(&self) -> f64 {
         self.downs as f64 / self.hours
     }
 
-    /// With 95 % confidence it is below this: the mean of a Poisson distribution that gives so few, or
-    /// fewer, in one of twenty cases.
-    fn below(&self) -> f64 {
-        let few = |mean: f64| {
+    /// Returns the rate's upper bound at 95 % confidence: the Poisson mean at which this count or a lower one has a
+    /// probability of 5 %.
+    fn upper_bound(&self) -> f64 {
+        let cdf = |mean: f64| {
             let mut term = (-mean).exp();
             let mut sum = term;
             for count in 1..=self.downs {
@@ -142,39 +144,39 @@ impl Rate {
         let (mut low, mut high) = (0.0, 2.0 * self.downs as f64 + 10.0);
         for _ in 0..60 {
             let middle = f64::midpoint(low, high);
-            if few(middle) > 0.05 { low = middle } else { high = middle }
+            if cdf(middle) > 0.05 { low = middle } else { high = middle }
         }
         high / self.hours
     }
 }
 
-fn show(ours: &Rate, theirs: Option<&Rate>, blind: usize, busy: f64) -> Result<()> {
-    let met = ours.each() <= AIM;
-    let told = |rate: &Rate| format!("{:.3} ({} in {:.0} h)", rate.each(), rate.downs, rate.hours);
-    let line = Line {
+fn print_results(failoverd: &Rate, haproxy: Option<&Rate>, abstentions: usize, cpu_percent: f64) -> Result<()> {
+    let met = failoverd.per_hour() <= MAX_FALSE_DOWN_RATE;
+    let format_rate = |rate: &Rate| format!("{:.3} ({} in {:.0} h)", rate.per_hour(), rate.downs, rate.hours);
+    let row = SummaryRow {
         figure: "false Down per target-hour at 5 % random loss each way, 1 Hz, 1 s timeout, fall 3".into(),
-        reference: theirs.map_or_else(|| "not installed".into(), |rate| format!("HAProxy {}", told(rate))),
-        ours: format!("{}; below {:.3} at 95 %", told(ours), ours.below()),
-        aim: format!("at most {AIM}"),
+        reference: haproxy.map_or_else(|| "not installed".into(), |rate| format!("HAProxy {}", format_rate(rate))),
+        ours: format!("{}; below {:.3} at 95 %", format_rate(failoverd), failoverd.upper_bound()),
+        aim: format!("at most {MAX_FALSE_DOWN_RATE}"),
         met: Some(met),
     };
-    // For whoever reads it outside the namespace; the table is for people.
-    println!("{}", serde_json::to_string(&line)?);
-    let mut figures = Figures::new(
+    // The JSON line is for the parent process, and the table is for the reader.
+    println!("{}", serde_json::to_string(&row)?);
+    let mut table = ResultsTable::new(
         "loss: 5 % of all packets in each direction, at random",
         &["who", "false Down", "target-hours", "for each", "95 %: below"],
     );
-    for (who, rate) in [("failoverd", Some(ours)), ("haproxy", theirs)] {
+    for (checker, rate) in [("failoverd", Some(failoverd)), ("haproxy", haproxy)] {
         let Some(rate) = rate else { continue };
-        figures.row(&[
-            who.into(),
+        table.add_row(&[
+            checker.into(),
             rate.downs.to_string(),
             format!("{:.0}", rate.hours),
-            format!("{:.3}", rate.each()),
-            format!("{:.3}", rate.below()),
+            format!("{:.3}", rate.per_hour()),
+            format!("{:.3}", rate.upper_bound()),
         ]);
     }
-    let core = format!("failoverd abstained {blind} times, and used {busy:.0} % of its core.");
-    figures.print(&[aim(met, &format!("at most {AIM} for each target-hour")), core]);
+    let core = format!("failoverd abstained {abstentions} times, and used {cpu_percent:.0} % of its core.");
+    table.print(&[format_goal(met, &format!("at most {MAX_FALSE_DOWN_RATE} for each target-hour")), core]);
     Ok(())
 }

@@ -1,29 +1,29 @@
-//! How much memory ten thousand probes take.
+//! Memory use with ten thousand probes.
 
 use anyhow::{Context, Result};
 
-use super::Line;
+use super::SummaryRow;
 use super::cores::Core;
-use super::crowd::Crowd;
+use super::crowd::CountingServer;
 use super::haproxy::Haproxy;
-use super::prober::{Many, Prober};
-use crate::figures::{Figures, aim, ratio};
+use super::prober::{ProbeSet, Prober};
+use crate::figures::{ResultsTable, format_goal, format_ratio};
 
-const MANY: Many = Many { probes: 10_000, interval: 5, more: "" };
-/// Megabytes.
-const AIM: f64 = 40.0;
+const PROBE_SET: ProbeSet = ProbeSet { probes: 10_000, interval: 5, extra_keys: "" };
+/// Maximum resident memory, in megabytes.
+const MAX_RESIDENT_MB: f64 = 40.0;
 
-/// In megabytes.
+/// Memory use, in megabytes.
 struct Memory {
     resident: f64,
     /// Heap and stacks.
     anonymous: f64,
-    /// What is shared with other processes counts by its share.
+    /// The proportional set size, which counts shared pages by this process's share.
     proportional: f64,
 }
 
 impl Memory {
-    fn of(pid: i32) -> Result<Self> {
+    fn read(pid: i32) -> Result<Self> {
         let field = |file: &str, name: &str| {
             let text = std::fs::read_to_string(format!("/proc/{pid}/{file}"))?;
             let line = text.lines().find_map(|line| line.strip_prefix(name)).with_context(|| format!("no {name}"))?;
@@ -38,41 +38,42 @@ impl Memory {
     }
 }
 
-/// Measures.
-pub async fn bench() -> Result<Vec<Line>> {
-    let mut crowd = Crowd::start().await?;
-    let ours = {
-        let prober = Prober::start(MANY, &mut crowd).await?;
-        let memory = Memory::of(prober.daemon.pid())?;
-        prober.all_up().await?;
+/// Runs the benchmark and prints its results.
+pub async fn bench() -> Result<Vec<SummaryRow>> {
+    let mut targets = CountingServer::start().await?;
+    let failoverd = {
+        let prober = Prober::start(PROBE_SET, &mut targets).await?;
+        let memory = Memory::read(prober.daemon.pid())?;
+        prober.ensure_all_up().await?;
         memory
     };
-    let haproxy = match Haproxy::start(MANY, &mut crowd, Core::Prober).await? {
-        Some(proxy) => Some(Memory::of(proxy.pid())?),
+    let haproxy = match Haproxy::start(PROBE_SET, &mut targets, Core::Prober).await? {
+        Some(proxy) => Some(Memory::read(proxy.pid())?),
         None => None,
     };
-    let mut figures = Figures::new(
+    let mut table = ResultsTable::new(
         "memory: 10,000 HTTP probes, all up, after three rounds",
         &["who", "resident", "of it heap and stacks", "Pss", "to failoverd"],
     );
-    for (who, memory) in [("failoverd", Some(&ours)), ("haproxy", haproxy.as_ref())] {
+    for (checker, memory) in [("failoverd", Some(&failoverd)), ("haproxy", haproxy.as_ref())] {
         let Some(memory) = memory else { continue };
-        let cells = [memory.resident, memory.anonymous, memory.proportional].map(megabytes);
-        let to_ours = ratio(memory.resident, ours.resident);
+        let cells = [memory.resident, memory.anonymous, memory.proportional].map(format_mb);
+        let relative = format_ratio(memory.resident, failoverd.resident);
         let [resident, anonymous, proportional] = cells;
-        figures.row(&[who.to_owned(), resident, anonymous, proportional, to_ours]);
+        table.add_row(&[checker.to_owned(), resident, anonymous, proportional, relative]);
     }
-    let met = ours.resident <= AIM;
-    figures.print(&[aim(met, &format!("at most {AIM} MB"))]);
-    Ok(vec![Line {
+    let met = failoverd.resident <= MAX_RESIDENT_MB;
+    table.print(&[format_goal(met, &format!("at most {MAX_RESIDENT_MB} MB"))]);
+    Ok(vec![SummaryRow {
         figure: "RSS at 10,000 HTTP probes".into(),
-        reference: haproxy.map_or_else(|| "not installed".into(), |it| format!("HAProxy {}", megabytes(it.resident))),
-        ours: megabytes(ours.resident),
-        aim: format!("at most {AIM} MB"),
+        reference: haproxy
+            .map_or_else(|| "not installed".into(), |usage| format!("HAProxy {}", format_mb(usage.resident))),
+        ours: format_mb(failoverd.resident),
+        aim: format!("at most {MAX_RESIDENT_MB} MB"),
         met: Some(met),
     }])
 }
 
-fn megabytes(value: f64) -> String {
+fn format_mb(value: f64) -> String {
     format!("{value:.1} MB")
 }

@@ -1,5 +1,5 @@
-//! `make bench-detect`: how well outages are seen, beside what others need for the same on the same
-//! machine. Each part can be run alone by its name; all of them end in one table.
+//! `make bench-detect`: compares outage detection with other tools on the same machine. Each part can be run alone by
+//! name, and all results go into one summary table.
 
 pub mod blackbox;
 pub mod cores;
@@ -19,44 +19,44 @@ mod vantages;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::figures::{Figures, machine};
+use crate::figures::{ResultsTable, describe_machine};
 use crate::rounds;
 
 /// The parts, in the order of the table.
 pub const PARTS: [&str; 9] = ["cpu", "fresh", "memory", "kill", "hang", "quorum", "loss", "frozen", "campaign"];
 
-/// One line of the table.
+/// One row of the summary table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Line {
-    /// What was measured.
+pub struct SummaryRow {
+    /// The name of the measurement.
     pub figure: String,
-    /// What the others need.
+    /// The reference tools' result.
     pub reference: String,
-    /// What failoverd needs.
+    /// The result of failoverd.
     pub ours: String,
-    /// What it should need at most.
+    /// The goal for failoverd.
     pub aim: String,
-    /// Does it? `None` where it was not measured.
+    /// True if the goal was met, or `None` if it was not measured.
     pub met: Option<bool>,
 }
 
-impl Line {
-    /// Of a part that could not be run; why was told before.
+impl SummaryRow {
+    /// Returns the row for a part that could not be run. The error has already been printed.
     pub fn not_run(part: &str) -> Self {
         let [reference, ours, aim] = ["–", "could not be run", "–"].map(str::to_owned);
         Self { figure: part.to_owned(), reference, ours, aim, met: None }
     }
 }
 
-/// Runs one part.
-pub async fn part(name: &str) -> Result<Vec<Line>> {
-    cores::allow_files();
+/// Runs the named part and returns its rows.
+pub async fn run_part(name: &str) -> Result<Vec<SummaryRow>> {
+    cores::raise_file_limit();
     match name {
-        "cpu" => cost::kept(rounds(3)).await,
-        "fresh" => cost::fresh(rounds(3)).await,
+        "cpu" => cost::bench_reused(rounds(3)).await,
+        "fresh" => cost::bench_fresh(rounds(3)).await,
         "memory" => memory::bench().await,
-        "kill" => outage::kill(rounds(24)).await,
-        "hang" => outage::hang(rounds(24)).await,
+        "kill" => outage::bench_kill(rounds(24)).await,
+        "hang" => outage::bench_hang(rounds(24)).await,
         "quorum" => quorum::bench(rounds(20)).await,
         "loss" => loss::bench().await,
         "frozen" => frozen::bench().await,
@@ -64,18 +64,19 @@ pub async fn part(name: &str) -> Result<Vec<Line>> {
     }
 }
 
-/// The table.
-pub fn show(lines: &[Line]) {
-    let mut table = Figures::words("detection, side by side", &["figure", "reference", "failoverd", "aim", ""]);
-    for line in lines {
-        let met = match line.met {
+/// Prints the summary table.
+pub fn print_summary(rows: &[SummaryRow]) {
+    let mut table = ResultsTable::for_text("detection, side by side", &["figure", "reference", "failoverd", "aim", ""]);
+    for row in rows {
+        let met = match row.met {
             Some(true) => "met",
             Some(false) => "MISSED",
             None => "not measured",
         };
-        let [figure, reference, ours, aim] = [&line.figure, &line.reference, &line.ours, &line.aim].map(String::clone);
-        table.row(&[figure, reference, ours, aim, met.to_owned()]);
+        let [figure, reference, ours, aim] = [&row.figure, &row.reference, &row.ours, &row.aim].map(String::clone);
+        table.add_row(&[figure, reference, ours, aim, met.to_owned()]);
     }
-    let busy = format!("{}; on a machine that does something else too, compare the ratios only.", machine());
-    table.print(&[busy]);
+    let machine_note =
+        format!("{}; on a machine that does something else too, compare the ratios only.", describe_machine());
+    table.print(&[machine_note]);
 }

@@ -1,4 +1,4 @@
-//! From the death of a target, or from its last sign of life, to Down.
+//! Latency from killing or freezing a target to the Down verdict.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,24 +8,25 @@ use futures::StreamExt;
 use kernel::model::Health;
 use tokio::task::JoinHandle;
 
-use super::Line;
-use super::sights::{FILTER, Sight, sights};
-use crate::figures::{Figures, Series, aim, between, ms, random_within, ratio};
+use super::SummaryRow;
+use super::sights::{FILTER, VoteLogEntry, parse_vote_log};
+use crate::figures::{ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration};
 use crate::fleet::port;
-use crate::reference::{Reference, Timing, Told};
-use crate::rig::Rig;
+use crate::reference::{DownReports, Reference, Timing};
+use crate::rig::Harness;
 use crate::target::{Kind, Target};
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const FAST: Duration = Duration::from_millis(20);
 const TIMEOUT: Duration = Duration::from_millis(200);
-const CALM: Timing = Timing { interval: INTERVAL, fast: INTERVAL, timeout: TIMEOUT, who: "haproxy" };
-const EAGER: Timing = Timing { fast: FAST, who: "haproxy, fastinter 20 ms", ..CALM };
-const OURS: &str = "failoverd";
-const OURS_EAGER: &str = "failoverd, fast_interval 20 ms";
-/// Until a watcher of the daemon's socket has read it.
-const TOLD: &str = "the same, until a watcher was told";
-const TOLD_EAGER: &str = "the same with fast_interval 20 ms";
+const HAPROXY_DEFAULT: Timing =
+    Timing { interval: INTERVAL, fast_interval: INTERVAL, timeout: TIMEOUT, label: "haproxy" };
+const HAPROXY_FAST: Timing = Timing { fast_interval: FAST, label: "haproxy, fastinter 20 ms", ..HAPROXY_DEFAULT };
+const FAILOVERD_LABEL: &str = "failoverd";
+const FAILOVERD_FAST_LABEL: &str = "failoverd, fast_interval 20 ms";
+/// The label of the time until a watcher of the daemon's socket receives the verdict.
+const WATCHER_LABEL: &str = "the same, until a watcher was told";
+const WATCHER_FAST_LABEL: &str = "the same with fast_interval 20 ms";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outage {
@@ -33,97 +34,114 @@ enum Outage {
     Hang,
 }
 
-/// SIGKILL.
-pub async fn kill(rounds: usize) -> Result<Vec<Line>> {
-    let lines = measure(Outage::Kill, rounds).await?;
-    let (ours, theirs) = (&lines[OURS_EAGER], median_and_most(&lines, CALM.who));
-    let met = ours.median() <= 60.0 && ours.quantile(1.0) <= 100.0;
-    show("kill: from SIGKILL to Down", &lines, rounds, &[aim(met, "median at most 60 ms, never more than 100 ms")]);
-    Ok(vec![Line {
+/// Measures the latency after SIGKILL.
+pub async fn bench_kill(rounds: usize) -> Result<Vec<SummaryRow>> {
+    let results = measure(Outage::Kill, rounds).await?;
+    let (failoverd, haproxy) = (&results[FAILOVERD_FAST_LABEL], format_median_and_max(&results, HAPROXY_DEFAULT.label));
+    let met = failoverd.median() <= 60.0 && failoverd.quantile(1.0) <= 100.0;
+    print_results(
+        "kill: from SIGKILL to Down",
+        &results,
+        rounds,
+        &[format_goal(met, "median at most 60 ms, never more than 100 ms")],
+    );
+    Ok(vec![SummaryRow {
         figure: "SIGKILL of a target → Down, interval 200 ms, fall 3".into(),
-        reference: format!("HAProxy {theirs}; fastinter 20 ms: {}", median_and_most(&lines, EAGER.who)),
-        ours: format!("{} (fast_interval 20 ms)", median_and_most(&lines, OURS_EAGER)),
+        reference: format!(
+            "HAProxy {haproxy}; fastinter 20 ms: {}",
+            format_median_and_max(&results, HAPROXY_FAST.label)
+        ),
+        ours: format!("{} (fast_interval 20 ms)", format_median_and_max(&results, FAILOVERD_FAST_LABEL)),
         aim: "median 60 ms, at most 100 ms".into(),
         met: Some(met),
     }])
 }
 
-/// SIGSTOP.
-pub async fn hang(rounds: usize) -> Result<Vec<Line>> {
-    let lines = measure(Outage::Hang, rounds).await?;
-    // The rest of an interval, two whole ones, and the timeout of the last attempt; a tenth for ourselves.
-    let most = 1.1 * (INTERVAL.as_millis() as f64 * 2.5 + TIMEOUT.as_millis() as f64);
-    let met = lines[OURS].median() <= most;
-    show("hang: from SIGSTOP to Down", &lines, rounds, &[aim(met, &format!("median at most {most:.0} ms"))]);
-    Ok(vec![Line {
+/// Measures the latency after SIGSTOP.
+pub async fn bench_hang(rounds: usize) -> Result<Vec<SummaryRow>> {
+    let results = measure(Outage::Hang, rounds).await?;
+    // The rest of an interval, two whole intervals and the last attempt's timeout, plus 10 % for overhead.
+    let max_ms = 1.1 * (INTERVAL.as_millis() as f64 * 2.5 + TIMEOUT.as_millis() as f64);
+    let met = results[FAILOVERD_LABEL].median() <= max_ms;
+    print_results(
+        "hang: from SIGSTOP to Down",
+        &results,
+        rounds,
+        &[format_goal(met, &format!("median at most {max_ms:.0} ms"))],
+    );
+    Ok(vec![SummaryRow {
         figure: "SIGSTOP of a target → Down, interval 200 ms, timeout 200 ms, fall 3".into(),
         reference: format!(
             "HAProxy {}; fastinter 20 ms: {}",
-            median_and_most(&lines, CALM.who),
-            median_and_most(&lines, EAGER.who)
+            format_median_and_max(&results, HAPROXY_DEFAULT.label),
+            format_median_and_max(&results, HAPROXY_FAST.label)
         ),
         ours: format!(
             "{}; fast_interval 20 ms: {}",
-            median_and_most(&lines, OURS),
-            median_and_most(&lines, OURS_EAGER)
+            format_median_and_max(&results, FAILOVERD_LABEL),
+            format_median_and_max(&results, FAILOVERD_FAST_LABEL)
         ),
-        aim: format!("at most {most:.0} ms"),
+        aim: format!("at most {max_ms:.0} ms"),
         met: Some(met),
     }])
 }
 
-type Lines = BTreeMap<String, Series>;
+type Results = BTreeMap<String, Series>;
 
-async fn measure(outage: Outage, rounds: usize) -> Result<Lines> {
+async fn measure(outage: Outage, rounds: usize) -> Result<Results> {
     let ports = [port()?, port()?, port()?, port()?];
     let mut target = Target::start(&ports.map(|port| (Kind::Http, port))).await?;
-    let mut rig = Rig::start("alert-only", &configuration(ports[0], ports[1])).await?;
-    let told = Told::default();
-    let watcher = watch(&rig, told.clone()).await?;
-    let _calm = Reference::start(&[("calm", Kind::Http, ports[2])], CALM, &told).await?;
-    let _eager = Reference::start(&[("eager", Kind::Http, ports[3])], EAGER, &told).await?;
-    let mut lines = Lines::new();
+    let mut harness = Harness::start("alert-only", &configuration(ports[0], ports[1])).await?;
+    let reports = DownReports::default();
+    let watcher = spawn_watcher(&harness, reports.clone()).await?;
+    let _default_reference = Reference::start(&[("calm", Kind::Http, ports[2])], HAPROXY_DEFAULT, &reports).await?;
+    let _fast_reference = Reference::start(&[("eager", Kind::Http, ports[3])], HAPROXY_FAST, &reports).await?;
+    let mut results = Results::new();
     for _ in 0..rounds {
-        rig.all_up().await?;
-        told.wait(0).await?;
-        // The outage keeps step with nobody.
-        tokio::time::sleep(2 * INTERVAL + random_within(2 * INTERVAL)).await;
-        let begun = if outage == Outage::Kill { target.kill()? } else { target.hang()? };
-        for (key, at) in told.wait(4).await? {
-            let who = key.split('/').next().unwrap_or_default();
-            lines.entry(who.to_owned()).or_default().push(between(begun, at));
+        harness.wait_until_healthy().await?;
+        reports.wait_for_count(0).await?;
+        // Randomize the phase of the outage relative to every checker.
+        tokio::time::sleep(2 * INTERVAL + random_duration(2 * INTERVAL)).await;
+        let outage_start = if outage == Outage::Kill { target.kill()? } else { target.hang()? };
+        for (key, at) in reports.wait_for_count(4).await? {
+            let checker = key.split('/').next().unwrap_or_default();
+            results.entry(checker.to_owned()).or_default().push(millis_between(outage_start, at));
         }
-        for (probe, who) in [("calm", OURS), ("eager", OURS_EAGER)] {
-            let says = |sight: &Sight| sight.probe == probe && sight.verdict == Health::Down && sight.unix_us >= begun;
-            let verdict = sights(&rig.daemon.stderr()).find(says).context("it was told before it was seen")?;
-            lines.entry(who.to_owned()).or_default().push(between(begun, verdict.unix_us));
+        for (probe, checker) in [("calm", FAILOVERD_LABEL), ("eager", FAILOVERD_FAST_LABEL)] {
+            let is_down_verdict = |entry: &VoteLogEntry| {
+                entry.probe == probe && entry.verdict == Health::Down && entry.unix_us >= outage_start
+            };
+            let verdict = parse_vote_log(&harness.daemon.stderr())
+                .find(is_down_verdict)
+                .context("it was told before it was seen")?;
+            results.entry(checker.to_owned()).or_default().push(millis_between(outage_start, verdict.unix_us));
         }
-        if outage == Outage::Kill { target.restart().await? } else { target.go_on()? }
+        if outage == Outage::Kill { target.restart().await? } else { target.resume()? }
     }
     watcher.abort();
-    Ok(lines)
+    Ok(results)
 }
 
-/// Notes what the daemon pushes to its watchers: the verdict, once its incident is on disk.
-async fn watch(rig: &Rig, told: Told) -> Result<JoinHandle<()>> {
-    let mut views = Box::pin(rig.client.watch().await?);
+/// Records the verdicts that the daemon pushes to its watchers, which happens once the incident is on disk.
+async fn spawn_watcher(harness: &Harness, reports: DownReports) -> Result<JoinHandle<()>> {
+    let mut views = Box::pin(harness.client.watch().await?);
     Ok(tokio::spawn(async move {
         while let Some(Ok(view)) = views.next().await {
             for scenario in &view.scenarios {
-                let who = if scenario.name.as_str() == "eager" { TOLD_EAGER } else { TOLD };
-                told.note(who, scenario.name.as_str(), scenario.incident.is_some());
+                let checker = if scenario.name.as_str() == "eager" { WATCHER_FAST_LABEL } else { WATCHER_LABEL };
+                reports.record(checker, scenario.name.as_str(), scenario.incident.is_some());
             }
         }
     }))
 }
 
-fn configuration(calm: u16, eager: u16) -> String {
+fn configuration(default_port: u16, fast_port: u16) -> String {
     let [interval, fast, timeout] = [INTERVAL, FAST, TIMEOUT].map(|time| time.as_millis());
     let mut text = format!(
         "[log]\nformat = \"json\"\nfilter = \"{FILTER}\"\n\
          [defaults.probe]\ninterval = \"{interval}ms\"\ntimeout = \"{timeout}ms\"\nfall = 3\nrise = 1\n\
-         [probes.calm]\nhttp = {{ url = \"http://127.0.0.1:{calm}/health\" }}\n\
-         [probes.eager]\nfast_interval = \"{fast}ms\"\nhttp = {{ url = \"http://127.0.0.1:{eager}/health\" }}\n"
+         [probes.calm]\nhttp = {{ url = \"http://127.0.0.1:{default_port}/health\" }}\n\
+         [probes.eager]\nfast_interval = \"{fast}ms\"\nhttp = {{ url = \"http://127.0.0.1:{fast_port}/health\" }}\n"
     );
     for probe in ["calm", "eager"] {
         text.push_str(&format!(
@@ -133,20 +151,20 @@ fn configuration(calm: u16, eager: u16) -> String {
     text
 }
 
-fn show(title: &str, lines: &Lines, rounds: usize, notes: &[String]) {
+fn print_results(title: &str, results: &Results, rounds: usize, notes: &[String]) {
     let title = format!("{title}; interval 200 ms, timeout 200 ms, fall 3, {rounds} rounds");
-    let mut figures = Figures::new(&title, &["who", "median", "p90", "most", "to failoverd"]);
-    let ours = lines[OURS_EAGER].median();
-    for (who, series) in lines {
-        let [median, p90, most] = [series.median(), series.quantile(0.9), series.quantile(1.0)].map(ms);
-        figures.row(&[who.clone(), median, p90, most, ratio(series.median(), ours)]);
+    let mut table = ResultsTable::new(&title, &["who", "median", "p90", "most", "to failoverd"]);
+    let failoverd = results[FAILOVERD_FAST_LABEL].median();
+    for (checker, series) in results {
+        let [median, p90, max] = [series.median(), series.quantile(0.9), series.quantile(1.0)].map(format_ms);
+        table.add_row(&[checker.clone(), median, p90, max, format_ratio(series.median(), failoverd)]);
     }
-    let told = "until the log says so, HAProxy's or ours; a watcher is told once the incident is on disk.";
-    figures.print(&[notes, &[told.to_owned()]].concat());
+    let note = "until the log says so, HAProxy's or ours; a watcher is told once the incident is on disk.";
+    table.print(&[notes, &[note.to_owned()]].concat());
 }
 
-fn median_and_most(lines: &Lines, who: &str) -> String {
-    lines.get(who).map_or_else(
+fn format_median_and_max(results: &Results, checker: &str) -> String {
+    results.get(checker).map_or_else(
         || "not installed".to_owned(),
         |series| format!("{:.0} ms (most {:.0})", series.median(), series.quantile(1.0)),
     )

@@ -1,85 +1,87 @@
-//! failoverd with thousands of HTTP probes on a crowd's target, on a core of its own.
+//! failoverd on its own core, with thousands of HTTP probes on the counting server.
 
 use anyhow::{Result, ensure};
 use failoverd::control::client::Client;
 use kernel::model::Health;
 use tempfile::TempDir;
 
-use super::cores::{Core, TASKSET, place};
-use super::crowd::Crowd;
-use super::sights::{SIGHT_LOG, sights};
-use crate::fleet::process::{Failoverd, Running};
+use super::cores::{Core, TASKSET, taskset_args};
+use super::crowd::CountingServer;
+use super::sights::{VOTE_LOG_ENV, parse_vote_log};
+use crate::fleet::process::{Failoverd, RunningProcess};
 use crate::fleet::scratch_dir;
 use crate::rig;
 
-/// What is probed how.
+/// The number and settings of the probes.
 #[derive(Clone, Copy, Debug)]
-pub struct Many {
-    /// So many probes.
+pub struct ProbeSet {
+    /// Number of probes.
     pub probes: usize,
-    /// Seconds from start to start; the timeout is a second, `fall` three.
+    /// The probe interval, in seconds. The timeout is one second and `fall` is three.
     pub interval: u64,
-    /// More keys of each `http` table, with a comma before them.
-    pub more: &'static str,
+    /// Additional keys for each `http` table, with a leading comma.
+    pub extra_keys: &'static str,
 }
 
-/// A daemon that runs.
+/// A running daemon.
 pub struct Prober {
-    /// The process.
-    pub daemon: Running,
-    many: Many,
+    /// The daemon's process.
+    pub daemon: RunningProcess,
+    probe_set: ProbeSet,
     dir: TempDir,
 }
 
 impl Prober {
-    /// Starts it, and waits until every probe has asked a few times: by the target's count, since a question
-    /// to the daemon would cost what is to be measured.
-    pub async fn start(many: Many, crowd: &mut Crowd) -> Result<Self> {
-        let this = Self::begin(many, crowd)?;
-        crowd.asked(3 * many.probes as u64).await?;
+    /// Starts the daemon and waits for a few rounds of every probe. It uses the target's count, because querying the
+    /// daemon would distort the measurement.
+    pub async fn start(probe_set: ProbeSet, targets: &mut CountingServer) -> Result<Self> {
+        let this = Self::spawn(probe_set, targets)?;
+        targets.wait_for_requests(3 * probe_set.probes as u64).await?;
         Ok(this)
     }
 
-    /// Starts it.
-    pub fn begin(many: Many, crowd: &Crowd) -> Result<Self> {
+    /// Starts the daemon without waiting for its probes.
+    pub fn spawn(probe_set: ProbeSet, targets: &CountingServer) -> Result<Self> {
         let dir = scratch_dir("many")?;
         let config = dir.path().join("failoverd.toml");
-        std::fs::write(&config, rig::head(dir.path(), "alert-only", "") + &configuration(many, crowd))?;
+        std::fs::write(&config, rig::common_config(dir.path(), "alert-only", "") + &configuration(probe_set, targets))?;
         let daemon = Failoverd::new(TASKSET)
-            .args(place(Core::Prober))
+            .args(taskset_args(Core::Prober))
             .arg(rig::binary())
             .args(["run", "--config"])
             .arg(&config)
-            .env(SIGHT_LOG.0, SIGHT_LOG.1)
+            .env(VOTE_LOG_ENV.0, VOTE_LOG_ENV.1)
             .start()?;
-        Ok(Self { daemon, many, dir })
+        Ok(Self { daemon, probe_set, dir })
     }
 
-    /// Fails unless each probe is up.
-    pub async fn all_up(&self) -> Result<()> {
+    /// Returns an error unless every probe is up.
+    pub async fn ensure_all_up(&self) -> Result<()> {
         let status = Client::new(&self.dir.path().join("failoverd.sock"))?.status().await?;
-        ensure!(status.probes.len() == self.many.probes, "{} probes", status.probes.len());
+        ensure!(status.probes.len() == self.probe_set.probes, "{} probes", status.probes.len());
         let down = status.probes.iter().find(|probe| probe.health != Health::Up);
         ensure!(down.is_none(), "{down:?}");
         Ok(())
     }
 
-    /// How often a vote has become this, so far.
-    pub fn votes(&self, health: Health) -> usize {
-        sights(&self.daemon.stderr()).filter(|sight| sight.vote == health).count()
+    /// Returns the number of logged changes with the given vote.
+    pub fn vote_count(&self, health: Health) -> usize {
+        parse_vote_log(&self.daemon.stderr()).filter(|entry| entry.vote == health).count()
     }
 }
 
-fn configuration(many: Many, crowd: &Crowd) -> String {
-    let Many { probes, interval, more } = many;
+fn configuration(probe_set: ProbeSet, targets: &CountingServer) -> String {
+    let ProbeSet { probes, interval, extra_keys } = probe_set;
     let mut text = format!(
         "[log]\nformat = \"json\"\n\
          [defaults.probe]\ninterval = \"{interval}s\"\ntimeout = \"1s\"\nfall = 3\nrise = 1\n\
          [scenarios.first]\nseverity = \"P1\"\nwhen = \"p0\"\nconfirm_for = \"0s\"\nrto = \"1h\"\n"
     );
     for number in 0..probes {
-        let port = crowd.port(number);
-        text.push_str(&format!("[probes.p{number}]\nhttp = {{ url = \"http://127.0.0.1:{port}/health\"{more} }}\n"));
+        let port = targets.port(number);
+        text.push_str(&format!(
+            "[probes.p{number}]\nhttp = {{ url = \"http://127.0.0.1:{port}/health\"{extra_keys} }}\n"
+        ));
     }
     text
 }

@@ -1,106 +1,109 @@
-//! What a quorum costs: from the second of three votes, which makes it, to the verdict.
+//! The cost of a quorum: the latency from the deciding vote, the second of three, to the verdict.
 
 use anyhow::Result;
 
-use super::Line;
+use super::SummaryRow;
 use super::sentinel::Sentinels;
 use super::vantages::Vantages;
-use crate::figures::{Figures, Series, aim, between, ms, random_within};
+use crate::figures::{ResultsTable, Series, format_goal, format_ms, millis_between, random_duration};
 use crate::fleet::port;
 use crate::target::{Kind, Target};
 use std::time::Duration;
 
-/// More than the slowest needed vote.
-const AIM: f64 = 1.05;
+/// Maximum ratio of the verdict's latency to that of the deciding vote.
+const MAX_RATIO: f64 = 1.05;
 
-/// From the kill, in milliseconds.
+/// Latencies from the kill, in milliseconds.
 #[derive(Default)]
-struct Quorum {
-    /// To the vote that was still needed.
+struct QuorumLatency {
+    /// Time to the deciding vote.
     vote: Series,
-    /// To the verdict.
+    /// Time to the verdict.
     verdict: Series,
-    /// The verdict after the vote.
-    after: Series,
-    /// The verdict by the vote.
+    /// Time from the deciding vote to the verdict.
+    vote_to_verdict: Series,
+    /// The ratio of the verdict's latency to the vote's.
     ratio: Series,
 }
 
-impl Quorum {
-    fn push(&mut self, killed: i64, mut votes: Vec<i64>, verdict: i64) {
+impl QuorumLatency {
+    fn push(&mut self, killed_at: i64, mut votes: Vec<i64>, verdict: i64) {
         votes.sort_unstable();
-        let (vote, verdict) = (between(killed, votes[1]), between(killed, verdict));
+        let (vote, verdict) = (millis_between(killed_at, votes[1]), millis_between(killed_at, verdict));
         self.vote.push(vote);
         self.verdict.push(verdict);
-        self.after.push(verdict - vote);
+        self.vote_to_verdict.push(verdict - vote);
         self.ratio.push(verdict / vote);
     }
 }
 
-/// Measures.
-pub async fn bench(rounds: usize) -> Result<Vec<Line>> {
-    let ours = ours(rounds).await?;
-    let sentinel = sentinel(rounds.div_ceil(2)).await?;
-    let mut figures = Figures::new(
+/// Runs the benchmark and prints its results.
+pub async fn bench(rounds: usize) -> Result<Vec<SummaryRow>> {
+    let failoverd = measure_failoverd(rounds).await?;
+    let sentinel = measure_sentinel(rounds.div_ceil(2)).await?;
+    let mut table = ResultsTable::new(
         &format!("quorum: 2 of 3 vantages after SIGKILL, {rounds} rounds, medians"),
         &["who", "kill → needed vote", "kill → verdict", "verdict after vote", "most", "verdict / vote"],
     );
-    for (who, quorum) in [("failoverd", Some(&ours)), ("redis-sentinel", sentinel.as_ref())] {
+    for (checker, quorum) in [("failoverd", Some(&failoverd)), ("redis-sentinel", sentinel.as_ref())] {
         let Some(quorum) = quorum else { continue };
-        figures.row(&[
-            who.into(),
-            ms(quorum.vote.median()),
-            ms(quorum.verdict.median()),
-            ms(quorum.after.median()),
-            ms(quorum.after.quantile(1.0)),
+        table.add_row(&[
+            checker.into(),
+            format_ms(quorum.vote.median()),
+            format_ms(quorum.verdict.median()),
+            format_ms(quorum.vote_to_verdict.median()),
+            format_ms(quorum.vote_to_verdict.quantile(1.0)),
             format!("{:.3}", quorum.ratio.median()),
         ]);
     }
-    let met = ours.ratio.median() <= AIM;
-    figures.print(&[
-        aim(met, &format!("at most {AIM} times the needed vote")),
+    let met = failoverd.ratio.median() <= MAX_RATIO;
+    table.print(&[
+        format_goal(met, &format!("at most {MAX_RATIO} times the needed vote")),
         "needed vote: the second of three, by each process's own log (+sdown of a sentinel).".into(),
         "verdict: the daemon's own, before it is written down (the first +odown).".into(),
     ]);
-    let by = |quorum: &Quorum| format!("{:.3} × ({} after the vote)", quorum.ratio.median(), ms(quorum.after.median()));
-    Ok(vec![Line {
+    let format_latency = |quorum: &QuorumLatency| {
+        format!("{:.3} × ({} after the vote)", quorum.ratio.median(), format_ms(quorum.vote_to_verdict.median()))
+    };
+    Ok(vec![SummaryRow {
         figure: "quorum of 2 of 3 vantages, by the slowest needed vote".into(),
-        reference: sentinel.map_or_else(|| "not installed".into(), |it| format!("Sentinel +odown {}", by(&it))),
-        ours: by(&ours),
-        aim: format!("at most {AIM} ×"),
+        reference: sentinel
+            .map_or_else(|| "not installed".into(), |latency| format!("Sentinel +odown {}", format_latency(&latency))),
+        ours: format_latency(&failoverd),
+        aim: format!("at most {MAX_RATIO} ×"),
         met: Some(met),
     }])
 }
 
-async fn ours(rounds: usize) -> Result<Quorum> {
+async fn measure_failoverd(rounds: usize) -> Result<QuorumLatency> {
     let port = port()?;
     let mut target = Target::start(&[(Kind::Http, port)]).await?;
     let vantages = Vantages::start(port).await?;
-    let mut quorum = Quorum::default();
+    let mut quorum = QuorumLatency::default();
     for _ in 0..rounds {
-        vantages.all_up().await?;
-        apart().await;
-        let killed = target.kill()?;
-        let (votes, verdict) = vantages.down_after(killed).await?;
-        quorum.push(killed, votes, verdict);
+        vantages.wait_until_healthy().await?;
+        random_delay().await;
+        let killed_at = target.kill()?;
+        let (votes, verdict) = vantages.wait_for_down(killed_at).await?;
+        quorum.push(killed_at, votes, verdict);
         target.restart().await?;
     }
     Ok(quorum)
 }
 
-async fn sentinel(rounds: usize) -> Result<Option<Quorum>> {
+async fn measure_sentinel(rounds: usize) -> Result<Option<QuorumLatency>> {
     let Some(mut sentinels) = Sentinels::start().await? else { return Ok(None) };
-    let mut quorum = Quorum::default();
+    let mut quorum = QuorumLatency::default();
     for _ in 0..rounds {
-        sentinels.all_up().await?;
-        apart().await;
-        let (killed, votes, verdict) = sentinels.kill().await?;
-        quorum.push(killed, votes, verdict);
+        sentinels.wait_until_healthy().await?;
+        random_delay().await;
+        let (killed_at, votes, verdict) = sentinels.kill().await?;
+        quorum.push(killed_at, votes, verdict);
     }
     Ok(Some(quorum))
 }
 
-/// The kill keeps step with nobody's interval.
-async fn apart() {
-    tokio::time::sleep(Duration::from_millis(500) + random_within(Duration::from_millis(1000))).await;
+/// Waits a random time, so that the kill is not in phase with any probe interval.
+async fn random_delay() {
+    tokio::time::sleep(Duration::from_millis(500) + random_duration(Duration::from_millis(1000))).await;
 }

@@ -1,27 +1,27 @@
-//! What a vantage thought when, as its log tells at the level debug.
+//! Parses a vantage's votes and verdicts from its debug log.
 
 use kernel::model::Health;
 use serde::Deserialize;
 
-/// The variable that has it told, and nothing else below a warning.
-pub const SIGHT_LOG: (&str, &str) = ("FAILOVERD_LOG", FILTER);
-/// The same for `log.filter`.
+/// The environment variable that enables the vote log and suppresses all other messages below warnings.
+pub const VOTE_LOG_ENV: (&str, &str) = ("FAILOVERD_LOG", FILTER);
+/// The same filter, for the `log.filter` key.
 pub const FILTER: &str = "failoverd::daemon::sight_log=debug,warn";
 
-/// One line of the log: something has changed.
+/// One log line, written when a vote or a verdict changes.
 #[derive(Debug, Deserialize)]
-pub struct Sight {
-    /// The probe.
+pub struct VoteLogEntry {
+    /// The probe's name.
     pub probe: String,
     /// The vantage's own vote.
     pub vote: Health,
-    /// What the quorum says.
+    /// The quorum's verdict.
     pub verdict: Health,
-    /// When, in microseconds.
+    /// The time of the change, in microseconds since the Unix epoch.
     pub unix_us: i64,
 }
 
-/// All of them, in their order.
-pub fn sights(log: &str) -> impl Iterator<Item = Sight> {
+/// Returns all entries of a log, in order.
+pub fn parse_vote_log(log: &str) -> impl Iterator<Item = VoteLogEntry> {
     log.lines().filter_map(|line| serde_json::from_str(line).ok())
 }

@@ -1,13 +1,12 @@
-//! `failoverd backtest`: what the detection would have done with history that was recorded.
+//! `failoverd backtest`: shows what failure detection would have done with recorded history.
 //!
-//! The recorded looks of each probe say what its target was like at each instant. The very brain that
-//! the daemon runs is driven through them in virtual time, with the configuration as it is and with
-//! variants of it, and what it would have done is held against the outages that a person labelled.
+//! The recorded samples of each probe give the state of its target at each instant. The daemon's own engine is driven
+//! through them in virtual time, with the current configuration and with variants of it, and its decisions are compared
+//! with the outages that an operator labelled.
 //!
-//! Lives here: recorded history and where it comes from (`csv`, `source_csv`, `source_own`, `source_prometheus`),
-//! playing it ([`replay`]), the variants ([`sweep`]), what they are worth ([`score`]), the page
-//! ([`page`]). Does not live here: anything that decides. Imports `model`, `core`, `config` and
-//! `clients`.
+//! This module holds the history and its sources (`csv`, `source_csv`, `source_daemon`, `source_prometheus`), the
+//! replay ([`run`]), the variants ([`sweep`]), the scoring ([`score`]) and the HTML report ([`page`]). It contains no
+//! decision logic. It imports `model`, `core`, `config` and `clients`.
 
 mod csv;
 pub mod history;
@@ -22,25 +21,25 @@ pub mod source_prometheus;
 pub mod sweep;
 mod timeline;
 
-pub use csv::time as moment;
+pub use csv::parse_timestamp as moment;
 pub use history::{History, Point, Series};
 pub use labels::Outage;
 pub use report::Report;
 
-/// Why there is nothing to show. In one line; holds no secret.
+/// A backtest error. The message is one line and contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Wrong {
-    /// What was given is wrong: a file, a flag.
+pub enum BacktestError {
+    /// The input, such as a file or flag, is invalid.
     #[error("{0}")]
     Given(String),
-    /// What was asked did not answer, or not well.
+    /// A data source did not respond or returned an error.
     #[error("{0}")]
     Failed(String),
 }
 
-impl Wrong {
-    /// What was given is wrong.
-    pub fn given(what: impl Into<String>) -> Self {
-        Self::Given(what.into())
+impl BacktestError {
+    /// Creates an invalid-input error.
+    pub fn invalid_input(message: impl Into<String>) -> Self {
+        Self::Given(message.into())
     }
 }

@@ -1,18 +1,18 @@
-//! The report as one page of HTML that needs nothing else: no script, no other file, no network.
+//! Renders the report as a self-contained HTML page, without scripts, other files or network access.
 
 use std::fmt::Write as _;
 
 use super::history::History;
-use super::report::{Advice, Report, Tried};
+use super::report::{Advice, Report, VariantResult};
 use super::score::{Score, Spread};
 use super::timeline::{Marks, Span, draw};
 use crate::outside::markup::html as escape;
-/// So many moments are drawn near.
-const MOST_CLOSE_UPS: usize = 24;
-/// So many variants are in the table; the JSON has all.
-const MOST_ROWS: usize = 500;
-/// What is shown before and after a moment that is drawn near, at least, in milliseconds.
-const AROUND: i64 = 60_000;
+/// Maximum number of close-up timelines.
+const MAX_CLOSE_UPS: usize = 24;
+/// Maximum number of variants in the table. The JSON output has all of them.
+const MAX_ROWS: usize = 500;
+/// Minimum margin before and after a close-up, in milliseconds.
+const MIN_MARGIN_MS: i64 = 60_000;
 
 const STYLE: &str = "\
 :root{color-scheme:light dark;--ink:#1b1f24;--dim:#667;--page:#fff;--line:#d8dce2;--up:#1f7a45;--down:#b3261e;--unknown:#b9bec7;--label:#e0a100}
@@ -28,24 +28,24 @@ svg{width:100%;height:auto;margin:.3em 0 1em}svg text{font-size:11px;fill:var(--
 .right{fill:var(--up)}.wrong{fill:var(--down)}.trip{fill:var(--label)}circle{stroke:var(--page);stroke-width:1.5}
 ";
 
-/// The page.
+/// Renders the page.
 pub fn render(report: &Report, history: &History) -> String {
     let mut page = String::from("<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n");
     page.push_str("<meta name=\"viewport\" content=\"width=device-width\">\n<title>failoverd backtest</title>\n");
     let _ = writeln!(page, "<style>\n{STYLE}</style>\n<h1>failoverd backtest</h1>");
     let _ = writeln!(page, "<p>What was recorded from {} to {}.</p>", report.from, report.to);
-    advice(&mut page, report);
-    let outages = spans(report);
-    let lanes = lanes(report);
+    write_advice(&mut page, report);
+    let outages = outage_spans(report);
+    let lanes = failover_lanes(report);
     page.push_str("<h2>The whole time</h2>\n");
     page.push_str(&draw(history, (history.from, history.to), &outages, &marks(&lanes)));
     page.push_str(
         "<p class=\"dim\">Green: up. Red: down. Grey: nobody could tell. Yellow: labelled outages. Dots: failovers \
          (green: of a labelled outage; red: false).</p>\n",
     );
-    settings(&mut page, report);
-    close_ups(&mut page, history, &outages, &lanes);
-    recorded(&mut page, report);
+    write_variants(&mut page, report);
+    write_close_ups(&mut page, history, &outages, &lanes);
+    write_probe_summary(&mut page, report);
     if !report.notes.is_empty() {
         page.push_str("<h2>Taken for granted</h2>\n<ul>\n");
         report.notes.iter().for_each(|note| {
@@ -56,7 +56,7 @@ pub fn render(report: &Report, history: &History) -> String {
     page
 }
 
-fn advice(page: &mut String, report: &Report) {
+fn write_advice(page: &mut String, report: &Report) {
     match (&report.advice, report.best()) {
         (Advice::Take(_), Some(best)) if best.toml.is_empty() => {
             page.push_str("<p class=\"good\">The configuration as it is meets the RTO with no false failover.</p>\n");
@@ -69,45 +69,50 @@ fn advice(page: &mut String, report: &Report) {
                 escape(&best.toml)
             );
         }
-        (Advice::None(why), _) => {
-            let _ = writeln!(page, "<p class=\"bad\">No setting is recommended: {}.</p>", escape(why));
+        (Advice::None(reason), _) => {
+            let _ = writeln!(page, "<p class=\"bad\">No setting is recommended: {}.</p>", escape(reason));
         }
         (Advice::Take(_), None) => {}
     }
 }
 
-fn spans(report: &Report) -> Vec<Span> {
-    let all = report.outages.iter().flatten();
-    all.map(|outage| Span {
-        from: outage.from.0,
-        to: outage.to.0,
-        words: format!("{} {} to {} {}", outage.scenario, outage.from, outage.to, outage.note),
-    })
-    .collect()
+fn outage_spans(report: &Report) -> Vec<Span> {
+    let outages = report.outages.iter().flatten();
+    outages
+        .map(|outage| Span {
+            from: outage.from.0,
+            to: outage.to.0,
+            label: format!("{} {} to {} {}", outage.scenario, outage.from, outage.to, outage.note),
+        })
+        .collect()
 }
 
 type Lane = (String, Vec<(i64, Option<bool>, String)>);
 
-/// The failovers of the configuration as it is, and of the setting that is recommended.
-fn lanes(report: &Report) -> Vec<Lane> {
+/// Returns the failovers of the current configuration and of the recommended variant.
+fn failover_lanes(report: &Report) -> Vec<Lane> {
     let current = report.tried.first();
     let best = report.best().filter(|best| !best.toml.is_empty());
-    let lane = |name: &str, tried: &Tried| {
-        let listed = tried.score.iter().flat_map(|score| &score.listed);
-        let words = |right| match right {
+    let lane = |name: &str, variant: &VariantResult| {
+        let listed = variant.score.iter().flat_map(|score| &score.listed);
+        let label = |genuine| match genuine {
             Some(true) => "failover",
             Some(false) => "FALSE failover",
             None => "failover (nobody labelled)",
         };
-        let at = listed.map(|trip| {
-            (trip.at.0, trip.genuine, format!("{} of {} at {}", words(trip.genuine), trip.scenario, trip.at))
+        let at = listed.map(|failover| {
+            (
+                failover.at.0,
+                failover.genuine,
+                format!("{} of {} at {}", label(failover.genuine), failover.scenario, failover.at),
+            )
         });
         (name.to_owned(), at.collect())
     };
     current
-        .map(|tried| lane("as configured", tried))
+        .map(|variant| lane("as configured", variant))
         .into_iter()
-        .chain(best.map(|tried| lane("recommended", tried)))
+        .chain(best.map(|variant| lane("recommended", variant)))
         .collect()
 }
 
@@ -115,9 +120,9 @@ fn marks(lanes: &[Lane]) -> Vec<Marks<'_>> {
     lanes.iter().map(|(name, at)| Marks { name, at: at.clone() }).collect()
 }
 
-fn settings(page: &mut String, report: &Report) {
+fn write_variants(page: &mut String, report: &Report) {
     page.push_str("<h2>Settings</h2>\n<table tabindex=0>\n<tr>");
-    let heads = [
+    let headers = [
         "Setting",
         "Probes/min",
         "Failovers",
@@ -129,18 +134,18 @@ fn settings(page: &mut String, report: &Report) {
         "Act (median, p99)",
         "RTO",
     ];
-    heads.iter().for_each(|head| {
-        let _ = write!(page, "<th>{head}</th>");
+    headers.iter().for_each(|header| {
+        let _ = write!(page, "<th>{header}</th>");
     });
     page.push_str("</tr>\n");
-    for (place, tried) in report.tried.iter().enumerate().take(MOST_ROWS + 1) {
-        let class = if report.advice == Advice::Take(place) { " class=\"best\"" } else { "" };
-        let _ = write!(page, "<tr{class}><td>{}</td>", escape(&tried.name));
-        match (&tried.score, &tried.refused) {
-            (Some(score), _) => row(page, score),
-            (None, why) => {
-                let why = why.as_deref().unwrap_or_default();
-                let _ = write!(page, "<td colspan=\"9\" class=\"dim\">refused by check: {}</td>", escape(why));
+    for (index, variant) in report.tried.iter().enumerate().take(MAX_ROWS + 1) {
+        let class = if report.advice == Advice::Take(index) { " class=\"best\"" } else { "" };
+        let _ = write!(page, "<tr{class}><td>{}</td>", escape(&variant.name));
+        match (&variant.score, &variant.refused) {
+            (Some(score), _) => write_score_row(page, score),
+            (None, reason) => {
+                let reason = reason.as_deref().unwrap_or_default();
+                let _ = write!(page, "<td colspan=\"9\" class=\"dim\">refused by check: {}</td>", escape(reason));
             }
         }
         page.push_str("</tr>\n");
@@ -148,11 +153,12 @@ fn settings(page: &mut String, report: &Report) {
     page.push_str("</table>\n");
 }
 
-fn row(page: &mut String, score: &Score) {
+fn write_score_row(page: &mut String, score: &Score) {
     let finer = if score.finer_than_recorded { " ~" } else { "" };
     let count = |count: Option<usize>| count.map_or("–".to_owned(), |count| count.to_string());
-    let bad = |number: Option<usize>| if number.unwrap_or(0) > 0 { " class=\"bad\"" } else { "" };
-    let spread = |of: Option<Spread>| of.map_or("–".to_owned(), |of| format!("{}, {}", of.median, of.p99));
+    let alert_class = |number: Option<usize>| if number.unwrap_or(0) > 0 { " class=\"bad\"" } else { "" };
+    let spread =
+        |spread: Option<Spread>| spread.map_or("–".to_owned(), |spread| format!("{}, {}", spread.median, spread.p99));
     let (class, rto) = match score.meets_rto {
         Some(true) => (" class=\"good\"", "met"),
         Some(false) => (" class=\"bad\"", "missed"),
@@ -164,9 +170,9 @@ fn row(page: &mut String, score: &Score) {
         score.probes_per_minute,
         score.trips,
         count(score.genuine),
-        bad(score.false_trips),
+        alert_class(score.false_trips),
         count(score.false_trips),
-        bad(score.missed),
+        alert_class(score.missed),
         count(score.missed),
         score.called_off,
         spread(score.detect),
@@ -174,30 +180,31 @@ fn row(page: &mut String, score: &Score) {
     );
 }
 
-/// Each labelled outage, and each false failover of the configuration as it is, drawn near.
-fn close_ups(page: &mut String, history: &History, outages: &[Span], lanes: &[Lane]) {
-    let around = |from: i64, to: i64| {
-        let margin = ((to - from) / 2).clamp(AROUND, 30 * AROUND);
+/// Draws a close-up of each labelled outage and of each false failover of the current configuration.
+fn write_close_ups(page: &mut String, history: &History, outages: &[Span], lanes: &[Lane]) {
+    let with_margin = |from: i64, to: i64| {
+        let margin = ((to - from) / 2).clamp(MIN_MARGIN_MS, 30 * MIN_MARGIN_MS);
         ((from - margin).max(history.from), (to + margin).min(history.to))
     };
-    let labelled = outages.iter().map(|outage| (outage.words.clone(), around(outage.from, outage.to)));
-    let wrong = lanes.iter().take(1).flat_map(|(_, at)| at).filter(|(_, right, _)| *right != Some(true));
-    let wrong = wrong.map(|(at, _, words)| (format!("as configured: {words}"), around(at - AROUND, *at)));
-    let moments: Vec<(String, (i64, i64))> = labelled.chain(wrong).collect();
-    if moments.is_empty() {
+    let labelled = outages.iter().map(|outage| (outage.label.clone(), with_margin(outage.from, outage.to)));
+    let false_failovers = lanes.iter().take(1).flat_map(|(_, at)| at).filter(|(_, genuine, _)| *genuine != Some(true));
+    let false_failovers =
+        false_failovers.map(|(at, _, label)| (format!("as configured: {label}"), with_margin(at - MIN_MARGIN_MS, *at)));
+    let close_ups: Vec<(String, (i64, i64))> = labelled.chain(false_failovers).collect();
+    if close_ups.is_empty() {
         return;
     }
     page.push_str("<h2>Close up</h2>\n");
-    for (words, time) in moments.iter().take(MOST_CLOSE_UPS) {
-        let _ = writeln!(page, "<p>{}</p>", escape(words));
-        page.push_str(&draw(history, *time, outages, &marks(lanes)));
+    for (label, range) in close_ups.iter().take(MAX_CLOSE_UPS) {
+        let _ = writeln!(page, "<p>{}</p>", escape(label));
+        page.push_str(&draw(history, *range, outages, &marks(lanes)));
     }
-    if moments.len() > MOST_CLOSE_UPS {
-        let _ = writeln!(page, "<p class=\"dim\">… and {} more.</p>", moments.len() - MOST_CLOSE_UPS);
+    if close_ups.len() > MAX_CLOSE_UPS {
+        let _ = writeln!(page, "<p class=\"dim\">… and {} more.</p>", close_ups.len() - MAX_CLOSE_UPS);
     }
 }
 
-fn recorded(page: &mut String, report: &Report) {
+fn write_probe_summary(page: &mut String, report: &Report) {
     page.push_str("<h2>Recorded</h2>\n<table tabindex=0>\n<tr><th>Probe</th><th>Looks</th><th>Every</th><th>Up</th><th>Down</th><th>Unknown</th></tr>\n");
     for probe in &report.probes {
         let _ = writeln!(
@@ -212,22 +219,22 @@ fn recorded(page: &mut String, report: &Report) {
         );
     }
     page.push_str("</table>\n");
-    // When it was made is no part of it, so that equal histories make equal pages.
+    // Omit the generation time, so that equal histories produce identical pages.
     let _ = writeln!(page, "<p class=\"dim\">Made by failoverd {}.</p>", env!("CARGO_PKG_VERSION"));
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::labels::Outage;
-    use super::super::replay::tests::{recorded, settings};
+    use super::super::replay::tests::{recorded_series, settings};
     use super::super::report::{Job, run};
     use super::*;
     use crate::config::LoadOptions;
     use kernel::model::WallTime;
 
     #[test]
-    fn the_page_is_whole_and_what_came_from_outside_is_text() {
-        let history = History::new([recorded("api", 7200, &[(1000, 1030), (3000, 3600)])]).expect("some");
+    fn page_is_self_contained_and_escapes_input() {
+        let history = History::new([recorded_series("api", 7200, &[(1000, 1030), (3000, 3600)])]).expect("some");
         let outage = Outage {
             from: WallTime(2_990_000),
             to: WallTime(3_600_000),
@@ -254,7 +261,7 @@ mod tests {
             page.contains("No setting is recommended: of 1 settings 1 fail over where there was no outage"),
             "{page}"
         );
-        // One of the whole time, one of the outage, one of the false failover.
+        // One timeline each for the whole period, the outage and the false failover.
         assert_eq!(page.matches("<svg").count(), 3);
         assert_eq!(page.matches("<svg").count(), page.matches("</svg>").count());
     }

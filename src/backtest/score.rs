@@ -1,4 +1,4 @@
-//! What a setting is worth: its failovers held against the outages that there really were.
+//! Scores a variant by comparing its failovers with the labelled outages.
 
 use std::time::Duration;
 
@@ -6,94 +6,95 @@ use serde::Serialize;
 
 use super::history::History;
 use super::labels::Outage;
-use super::replay::{Opened, Played, Trip, stage};
+use super::replay::{Failover, ReplayResult, SimulatedIncident, stage};
 use kernel::model::{HumanDuration, ScenarioName, ScenarioSettings, Settings, WallTime};
 use kernel::plan::recovery_budget;
 
-/// So many failovers of one setting are listed; all are counted.
-const MOST_LISTED: usize = 200;
+/// Maximum number of failovers listed for one variant. All are counted.
+const MAX_LISTED: usize = 200;
 
-/// The middle and the end of several times.
+/// The median and tail of a set of durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Spread {
-    /// Half of them were no longer.
+    /// The 50th percentile.
     pub median: HumanDuration,
-    /// 99 of a hundred were no longer (by nearest rank: of a few, the longest).
+    /// The 99th percentile by nearest rank, which is the maximum of a small set.
     pub p99: HumanDuration,
 }
 
 impl Spread {
-    fn of(mut times: Vec<Duration>) -> Option<Self> {
+    fn from_durations(mut times: Vec<Duration>) -> Option<Self> {
         times.sort_unstable();
         let rank = |percent: usize| (times.len() * percent).div_ceil(100).checked_sub(1);
-        let at = |percent| rank(percent).and_then(|rank| times.get(rank)).copied().map(HumanDuration);
-        Some(Self { median: at(50)?, p99: at(99)? })
+        let percentile = |percent| rank(percent).and_then(|rank| times.get(rank)).copied().map(HumanDuration);
+        Some(Self { median: percentile(50)?, p99: percentile(99)? })
     }
 }
 
-/// One failover.
+/// A simulated failover, as listed in the report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TripView {
-    /// When the first change would have been made.
+pub struct FailoverView {
+    /// The time of the first change.
     pub at: WallTime,
-    /// For which scenario.
+    /// The scenario that failed over.
     pub scenario: ScenarioName,
-    /// Does it belong to a labelled outage? `None` where there are no labels.
+    /// True if the failover belongs to a labelled outage. `None` without labels.
     pub genuine: Option<bool>,
-    /// For how long the target had been bad.
+    /// The time from the first failed check to the first change.
     pub after: HumanDuration,
 }
 
-/// A labelled outage, and what the setting made of it.
+/// A variant's response to one labelled outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Judged {
-    /// Its place in the list of labels.
+pub struct OutageResult {
+    /// The outage's index in the list of labels.
     pub outage: usize,
-    /// Its first bad look.
+    /// The time of the first failed sample.
     pub first_bad: WallTime,
-    /// From there to the verdict.
+    /// The time from the first failed sample to the verdict.
     pub detect: Option<HumanDuration>,
-    /// From there to the first change.
+    /// The time from the first failed sample to the first change.
     pub act: Option<HumanDuration>,
-    /// With the plan's critical path after that, is it within the RTO?
+    /// True if the RTO is met once the plan's critical path is added.
     pub in_time: bool,
-    /// Why nothing was done.
+    /// The reason that there was no failover, if there was none.
     pub missed: Option<String>,
 }
 
-/// What a setting is worth.
+/// The score of one variant.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Score {
-    /// How many attempts a minute its probes make in quiet times.
+    /// Probe attempts per minute while all targets are healthy.
     pub probes_per_minute: f64,
-    /// It looks more often than was recorded, so that one recorded look stands for several.
+    /// True if the variant probes more often than the history was recorded, so that one sample stands for several
+    /// attempts.
     pub finer_than_recorded: bool,
-    /// How often it would have failed over.
+    /// The number of failovers.
     pub trips: usize,
-    /// How many of these belong to a labelled outage; `None` where there are no labels.
+    /// The number of failovers that belong to a labelled outage. `None` without labels.
     pub genuine: Option<usize>,
-    /// How many do not.
+    /// The number of failovers that belong to no labelled outage.
     pub false_trips: Option<usize>,
-    /// How many labelled outages it would not have acted upon.
+    /// The number of labelled outages without a failover.
     pub missed: Option<usize>,
-    /// How many runs the last look would have called off before anything was changed.
+    /// The number of runs that the precheck cancelled before any change.
     pub called_off: usize,
-    /// From the first bad look of a labelled outage to the verdict.
+    /// The time from the first failed sample of a labelled outage to the verdict.
     pub detect: Option<Spread>,
-    /// From the first bad look of a labelled outage to the first change.
+    /// The time from the first failed sample of a labelled outage to the first change.
     pub act: Option<Spread>,
-    /// Would each labelled outage have been over within the RTO?
+    /// True if every labelled outage would have ended within the RTO.
     pub meets_rto: Option<bool>,
-    /// The failovers; the first two hundred.
-    pub listed: Vec<TripView>,
-    /// The labelled outages.
-    pub outages: Vec<Judged>,
-    /// Why the replay ended before the history.
+    /// The first 200 failovers.
+    pub listed: Vec<FailoverView>,
+    /// The result for each labelled outage.
+    pub outages: Vec<OutageResult>,
+    /// The reason that the replay stopped before the end of the history, if it did.
     pub cut_short: Option<String>,
 }
 
 impl Score {
-    /// No false failover, no outage missed, and each within the RTO.
+    /// Returns true if there is no false failover, no outage is missed, and each is within the RTO.
     pub fn is_good(&self) -> bool {
         self.false_trips == Some(0)
             && self.missed == Some(0)
@@ -101,8 +102,8 @@ impl Score {
             && self.cut_short.is_none()
     }
 
-    /// Is it worse: more false failovers, more outages missed, too late, or later? Without labels: more
-    /// failovers.
+    /// Returns true if this score is worse, comparing in order: an early stop, false failovers, missed outages, a
+    /// missed RTO, the number of failovers, and the time to act.
     pub fn is_worse_than(&self, other: &Self) -> bool {
         let rank = |score: &Self| {
             let slowest = score.act.map(|spread| spread.p99);
@@ -113,80 +114,80 @@ impl Score {
     }
 }
 
-/// Judges a replay. `outages` is `None` where nobody labelled any.
-pub fn judge(settings: &Settings, history: &History, outages: Option<&[Outage]>, played: &Played) -> Score {
-    let acted: Vec<(&Trip, WallTime)> =
-        played.trips.iter().filter_map(|trip| trip.acted.map(|acted| (trip, acted))).collect();
-    let genuine = |trip: &Trip, at: WallTime| {
-        outages.map(|all| all.iter().any(|outage| outage.scenario == trip.scenario && outage.holds_at(at)))
+/// Scores a replay. `outages` is `None` if no labels were given.
+pub fn evaluate(settings: &Settings, history: &History, outages: Option<&[Outage]>, replay: &ReplayResult) -> Score {
+    let acted: Vec<(&Failover, WallTime)> =
+        replay.trips.iter().filter_map(|failover| failover.acted.map(|acted| (failover, acted))).collect();
+    let genuine = |failover: &Failover, at: WallTime| {
+        outages.map(|labels| labels.iter().any(|outage| outage.scenario == failover.scenario && outage.contains(at)))
     };
-    let judged: Vec<Judged> = outages
+    let results: Vec<OutageResult> = outages
         .unwrap_or_default()
         .iter()
         .enumerate()
-        .filter_map(|(place, outage)| {
-            Some(one(place, outage, settings.scenario(&outage.scenario)?, settings, history, played))
+        .filter_map(|(index, outage)| {
+            Some(evaluate_outage(index, outage, settings.scenario(&outage.scenario)?, settings, history, replay))
         })
         .collect();
-    let count = |wanted: bool| acted.iter().filter(|(trip, at)| genuine(trip, *at) == Some(wanted)).count();
-    let times = |pick: fn(&Judged) -> Option<HumanDuration>| {
-        Spread::of(judged.iter().filter_map(pick).map(HumanDuration::get).collect())
+    let count = |expected: bool| acted.iter().filter(|(failover, at)| genuine(failover, *at) == Some(expected)).count();
+    let times = |pick: fn(&OutageResult) -> Option<HumanDuration>| {
+        Spread::from_durations(results.iter().filter_map(pick).map(HumanDuration::get).collect())
     };
     Score {
         probes_per_minute: stage::attempts_per_minute(settings),
-        finer_than_recorded: is_finer(settings, history),
+        finer_than_recorded: is_finer_than_recorded(settings, history),
         trips: acted.len(),
         genuine: outages.map(|_| count(true)),
         false_trips: outages.map(|_| count(false)),
-        missed: outages.map(|_| judged.iter().filter(|one| one.act.is_none()).count()),
-        called_off: played.trips.len() - acted.len(),
-        detect: times(|one| one.detect),
-        act: times(|one| one.act),
-        meets_rto: outages.filter(|all| !all.is_empty()).map(|_| judged.iter().all(|one| one.in_time)),
+        missed: outages.map(|_| results.iter().filter(|result| result.act.is_none()).count()),
+        called_off: replay.trips.len() - acted.len(),
+        detect: times(|result| result.detect),
+        act: times(|result| result.act),
+        meets_rto: outages.filter(|labels| !labels.is_empty()).map(|_| results.iter().all(|result| result.in_time)),
         listed: acted
             .iter()
-            .take(MOST_LISTED)
-            .map(|(trip, at)| TripView {
+            .take(MAX_LISTED)
+            .map(|(failover, at)| FailoverView {
                 at: *at,
-                scenario: trip.scenario.clone(),
-                genuine: genuine(trip, *at),
-                after: HumanDuration(at.since(trip.outage_start)),
+                scenario: failover.scenario.clone(),
+                genuine: genuine(failover, *at),
+                after: HumanDuration(at.since(failover.outage_start)),
             })
             .collect(),
-        outages: judged,
-        cut_short: played.cut_short.clone(),
+        outages: results,
+        cut_short: replay.cut_short.clone(),
     }
 }
 
-fn one(
-    place: usize,
+fn evaluate_outage(
+    index: usize,
     outage: &Outage,
     scenario: &ScenarioSettings,
     settings: &Settings,
     history: &History,
-    played: &Played,
-) -> Judged {
-    let probes = scenario.when.wanted_down();
+    replay: &ReplayResult,
+) -> OutageResult {
+    let probes = scenario.when.down_probes();
     let series = probes.iter().filter_map(|probe| history.series.get(probe));
     let first = series.filter_map(|series| series.first_down(outage.from.0, outage.to.0)).min();
     let first_bad = WallTime(first.unwrap_or(outage.from.0));
-    let trips = played.trips.iter().filter(|trip| trip.scenario == outage.scenario);
-    let acted = trips.clone().filter_map(|trip| trip.acted).find(|at| outage.holds_at(*at));
-    let mut during = played.incidents.iter().filter(|incident| {
+    let failovers = replay.trips.iter().filter(|failover| failover.scenario == outage.scenario);
+    let acted = failovers.clone().filter_map(|failover| failover.acted).find(|at| outage.contains(*at));
+    let mut overlapping = replay.incidents.iter().filter(|incident| {
         incident.scenario == outage.scenario
             && incident.at <= outage.to
             && incident.closed.is_none_or(|closed| closed >= outage.from)
     });
-    let last = during.clone().next_back();
-    // The incident that it was acted upon for; else the first one.
+    let last = overlapping.clone().next_back();
+    // Use the incident that led to the failover, or else the first one.
     let opened = match acted {
-        Some(acted) => during.rfind(|incident| incident.at <= acted),
-        None => during.next(),
+        Some(acted) => overlapping.rfind(|incident| incident.at <= acted),
+        None => overlapping.next(),
     };
     let act = acted.map(|acted| HumanDuration(acted.since(first_bad)));
     let plan = recovery_budget(settings, scenario).map(|budget| budget.plan_with_safety);
-    Judged {
-        outage: place,
+    OutageResult {
+        outage: index,
         first_bad,
         detect: opened.map(|incident| HumanDuration(incident.at.since(first_bad))),
         act,
@@ -194,21 +195,23 @@ fn one(
             (Some(act), Some(plan)) => act.get().saturating_add(plan) <= scenario.rto.get(),
             _ => false,
         },
-        missed: act.is_none().then(|| why_missed(last, trips.clone().any(|trip| outage.holds_at(trip.decided)))),
+        missed: act
+            .is_none()
+            .then(|| miss_reason(last, failovers.clone().any(|failover| outage.contains(failover.decided)))),
     }
 }
 
-fn why_missed(incident: Option<&Opened>, called_off: bool) -> String {
+fn miss_reason(incident: Option<&SimulatedIncident>, called_off: bool) -> String {
     match incident {
         _ if called_off => "the last look did not find it down".into(),
         None => "its condition never held".into(),
-        Some(Opened { held: Some(held), .. }) => held.clone(),
-        Some(Opened { held: None, .. }) => "the history ended before".into(),
+        Some(SimulatedIncident { held: Some(held), .. }) => held.clone(),
+        Some(SimulatedIncident { held: None, .. }) => "the history ended before".into(),
     }
 }
 
-/// Does a probe look more often than was recorded? A tenth is for the jitter of the recording.
-fn is_finer(settings: &Settings, history: &History) -> bool {
+/// Returns true if a probe runs more often than it was recorded, allowing 10 % for jitter in the recording.
+fn is_finer_than_recorded(settings: &Settings, history: &History) -> bool {
     settings.probes.iter().any(|probe| {
         let recorded = history.series.get(&probe.name).map(|series| series.interval * 9 / 10);
         recorded.is_some_and(|recorded| probe.interval.min(probe.fast_interval).get() < recorded)
@@ -218,7 +221,7 @@ fn is_finer(settings: &Settings, history: &History) -> bool {
 #[cfg(test)]
 mod tests {
     use super::super::replay::play;
-    use super::super::replay::tests::{recorded, settings};
+    use super::super::replay::tests::{recorded_series, settings};
     use super::*;
 
     fn outage(from: i64, to: i64) -> Outage {
@@ -230,72 +233,79 @@ mod tests {
         }
     }
 
-    fn judged(settings: &Settings, down: &[(i64, i64)], outages: Option<&[Outage]>) -> Score {
-        let history = History::new([recorded("api", 7200, down)]).expect("some");
-        judge(settings, &history, outages, &play(&history, settings))
+    fn score_of(settings: &Settings, down: &[(i64, i64)], outages: Option<&[Outage]>) -> Score {
+        let history = History::new([recorded_series("api", 7200, down)]).expect("some");
+        evaluate(settings, &history, outages, &play(&history, settings))
     }
 
     #[test]
-    fn true_and_false_failovers_are_told_apart_by_the_labels() {
+    fn labels_distinguish_true_and_false_failovers() {
         let down = [(1000, 1030), (3000, 3600)];
-        let score = judged(&settings(), &down, Some(&[outage(2990, 3600)]));
+        let score = score_of(&settings(), &down, Some(&[outage(2990, 3600)]));
         assert_eq!((score.trips, score.genuine, score.false_trips, score.missed), (2, Some(1), Some(1), Some(0)));
-        assert_eq!(score.listed.iter().map(|trip| trip.genuine).collect::<Vec<_>>(), [Some(false), Some(true)]);
+        assert_eq!(score.listed.iter().map(|failover| failover.genuine).collect::<Vec<_>>(), [Some(false), Some(true)]);
         assert!(!score.is_good());
-        let judged_one = &score.outages[0];
-        assert_eq!(judged_one.first_bad, WallTime(3_000_000), "the first bad look, not the label");
-        let (detect, act) = (judged_one.detect.expect("seen").get(), judged_one.act.expect("acted").get());
+        let result = &score.outages[0];
+        assert_eq!(result.first_bad, WallTime(3_000_000), "the first bad look, not the label");
+        let (detect, act) = (result.detect.expect("seen").get(), result.act.expect("acted").get());
         assert!((4.0..6.0).contains(&detect.as_secs_f64()) && (14.0..16.1).contains(&act.as_secs_f64()));
         assert_eq!(score.detect.map(|spread| spread.median.get()), Some(detect));
-        // 60 s of the plan, times 1.2, and 16 s: within five minutes.
+        // 60 s of plan × 1.2, plus 16 s, is within five minutes.
         assert_eq!(score.meets_rto, Some(true));
-        let nobody = judged(&settings(), &down, None);
-        assert_eq!((nobody.trips, nobody.false_trips, nobody.meets_rto), (2, None, None));
-        assert!(!nobody.is_good());
+        let unlabelled = score_of(&settings(), &down, None);
+        assert_eq!((unlabelled.trips, unlabelled.false_trips, unlabelled.meets_rto), (2, None, None));
+        assert!(!unlabelled.is_good());
     }
 
     #[test]
-    fn a_missed_outage_says_why() {
+    fn missed_outage_has_a_reason() {
         let mut patient = settings();
         patient.scenarios[0].confirm_for = HumanDuration::secs(60);
-        let why = |settings: &Settings, down: &[(i64, i64)], label: Outage| {
-            let score = judged(settings, down, Some(&[label]));
+        let miss_reason_of = |settings: &Settings, down: &[(i64, i64)], label: Outage| {
+            let score = score_of(settings, down, Some(&[label]));
             assert_eq!((score.missed, score.meets_rto), (Some(1), Some(false)));
             score.outages[0].missed.clone().expect("why")
         };
-        assert!(why(&patient, &[(1000, 1040)], outage(1000, 1040)).starts_with("confirming"));
-        assert_eq!(why(&patient, &[], outage(1000, 1040)), "its condition never held");
+        assert!(miss_reason_of(&patient, &[(1000, 1040)], outage(1000, 1040)).starts_with("confirming"));
+        assert_eq!(miss_reason_of(&patient, &[], outage(1000, 1040)), "its condition never held");
     }
 
     #[test]
-    fn an_act_that_leaves_too_little_for_the_plan_misses_the_rto() {
+    fn late_failover_misses_rto() {
         let mut tight = settings();
         tight.scenarios[0].rto = HumanDuration::secs(80);
-        let score = judged(&tight, &[(3000, 3600)], Some(&[outage(3000, 3600)]));
+        let score = score_of(&tight, &[(3000, 3600)], Some(&[outage(3000, 3600)]));
         assert_eq!((score.missed, score.meets_rto), (Some(0), Some(false)));
     }
 
     #[test]
-    fn a_failover_of_another_scenario_does_not_belong_to_the_outage() {
+    fn failover_of_another_scenario_is_false() {
         let mut label = outage(3000, 3600);
         label.scenario = "another".into();
-        let score = judged(&settings(), &[(3000, 3600)], Some(&[label]));
+        let score = score_of(&settings(), &[(3000, 3600)], Some(&[label]));
         assert_eq!((score.genuine, score.false_trips), (Some(0), Some(1)));
     }
 
-    /// What is near a limit is the luck of one start.
+    /// A result close to a threshold depends on the start offset.
     #[test]
-    fn of_several_starts_the_worst_is_told_from_the_others() {
-        use super::super::replay::{Start, play_at};
-        let mut near = settings();
-        near.scenarios[0].confirm_for = HumanDuration::ZERO;
-        let api = &mut near.probes[0];
+    fn worst_start_offset_ranks_worst() {
+        use super::super::replay::{PhaseOffset, play_with_offset};
+        let mut borderline = settings();
+        borderline.scenarios[0].confirm_for = HumanDuration::ZERO;
+        let api = &mut borderline.probes[0];
         (api.interval, api.fast_interval, api.fall) = (HumanDuration::secs(10), HumanDuration::secs(10), 2);
         api.max_age = HumanDuration::secs(31);
-        // Two looks, ten seconds apart, fall into fifteen seconds from half of all starts.
-        let history = History::new([recorded("api", 3600, &[(1000, 1015)])]).expect("some");
+        // Two attempts ten seconds apart both fall within the fifteen seconds for half of all offsets.
+        let history = History::new([recorded_series("api", 3600, &[(1000, 1015)])]).expect("some");
         let scores: Vec<Score> = (0..10)
-            .map(|number| judge(&near, &history, Some(&[]), &play_at(&history, &near, Start { number, of: 10 })))
+            .map(|number| {
+                evaluate(
+                    &borderline,
+                    &history,
+                    Some(&[]),
+                    &play_with_offset(&history, &borderline, PhaseOffset { number, of: 10 }),
+                )
+            })
             .collect();
         let tripped = scores.iter().filter(|score| score.false_trips == Some(1)).count();
         assert!((4..=6).contains(&tripped), "{tripped} of 10");
@@ -306,8 +316,9 @@ mod tests {
 
     #[test]
     fn spreads_are_by_nearest_rank() {
-        let seconds = |of: std::ops::RangeInclusive<u64>| Spread::of(of.map(Duration::from_secs).collect());
-        assert_eq!(Spread::of(Vec::new()), None);
+        let seconds =
+            |range: std::ops::RangeInclusive<u64>| Spread::from_durations(range.map(Duration::from_secs).collect());
+        assert_eq!(Spread::from_durations(Vec::new()), None);
         let spread = seconds(1..=3).expect("three");
         assert_eq!((spread.median, spread.p99), (HumanDuration::secs(2), HumanDuration::secs(3)));
         let spread = seconds(1..=200).expect("many");
@@ -315,10 +326,10 @@ mod tests {
     }
 
     #[test]
-    fn looking_more_often_than_was_recorded_is_said() {
+    fn flags_probing_faster_than_recorded() {
         let mut quick = settings();
-        assert!(!judged(&quick, &[], None).finer_than_recorded);
+        assert!(!score_of(&quick, &[], None).finer_than_recorded);
         quick.probes[0].fast_interval = HumanDuration::millis(500);
-        assert!(judged(&quick, &[], None).finer_than_recorded);
+        assert!(score_of(&quick, &[], None).finer_than_recorded);
     }
 }

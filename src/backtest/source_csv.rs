@@ -1,4 +1,4 @@
-//! Recorded looks from a CSV file: `time,probe,health[,latency_ms][,cause]`.
+//! Reads recorded samples from a CSV file: `time,probe,health[,latency_ms][,cause]`.
 
 use std::collections::HashMap;
 use std::io::{BufRead, Read};
@@ -8,8 +8,8 @@ use serde::Deserialize;
 use serde::de::IntoDeserializer;
 
 use super::csv::{Reader, Row};
-use super::history::{History, MOST_POINTS, Point, Series};
-use super::{Wrong, labels};
+use super::history::{History, MAX_POINTS, Point, Series};
+use super::{BacktestError, labels};
 use crate::settings::suggest;
 use kernel::model::{CauseKind, Health, ProbeName, Settings};
 
@@ -19,109 +19,118 @@ const HEALTH: usize = 2;
 const LATENCY: usize = 3;
 const CAUSE: usize = 4;
 
-/// The looks that count: from here until there, in milliseconds since 1970.
+/// The optional start and end of the period to use, in milliseconds since 1970.
 pub type Window = (Option<i64>, Option<i64>);
 
-/// Reads the file.
+/// Reads the history from a file.
 ///
 /// # Errors
-/// [`Wrong`] with file, line and column.
-pub fn open(path: &Path, settings: &Settings, window: Window) -> Result<History, Wrong> {
+/// Returns a [`BacktestError`] that names the file, line and column.
+pub fn open(path: &Path, settings: &Settings, window: Window) -> Result<History, BacktestError> {
     let name = path.display().to_string();
     read(labels::open(path)?, &name, settings, window)
 }
 
-/// Reads the text of a file that is called `name`.
+/// Reads the history from `source`, which errors refer to as `name`.
 ///
 /// # Errors
-/// [`Wrong`] with file, line and column.
-pub fn read(source: impl Read, name: &str, settings: &Settings, window: Window) -> Result<History, Wrong> {
+/// Returns a [`BacktestError`] that names the file, line and column.
+pub fn read(source: impl Read, name: &str, settings: &Settings, window: Window) -> Result<History, BacktestError> {
     let source = std::io::BufReader::with_capacity(1 << 16, source);
-    let points = rows(source, name, settings, window)?;
+    let points = read_rows(source, name, settings, window)?;
     let series = points.into_iter().enumerate().map(|(probe, points)| {
         let probe = &settings.probes[probe];
         Series::new(probe.name.clone(), points, probe.interval.get())
     });
     History::new(series).ok_or_else(|| match window {
-        (None, None) => Wrong::Given(format!("{name}: nothing was recorded: there is no row below the first line")),
-        _ => Wrong::Given(format!("{name}: nothing was recorded between --from and --to")),
+        (None, None) => {
+            BacktestError::Given(format!("{name}: nothing was recorded: there is no row below the first line"))
+        }
+        _ => BacktestError::Given(format!("{name}: nothing was recorded between --from and --to")),
     })
 }
 
-fn rows(source: impl BufRead, name: &str, settings: &Settings, window: Window) -> Result<Vec<Vec<Point>>, Wrong> {
+fn read_rows(
+    source: impl BufRead,
+    name: &str,
+    settings: &Settings,
+    window: Window,
+) -> Result<Vec<Vec<Point>>, BacktestError> {
     let mut reader = Reader::new(source, name, &["time", "probe", "health"], &["latency_ms", "cause"])?;
     let probes: HashMap<&str, usize> =
-        settings.probes.iter().enumerate().map(|(place, probe)| (probe.name.as_str(), place)).collect();
+        settings.probes.iter().enumerate().map(|(index, probe)| (probe.name.as_str(), index)).collect();
     let mut points: Vec<Vec<Point>> = vec![Vec::new(); settings.probes.len()];
     let mut fields = Vec::new();
-    let mut read = 0_usize;
-    while let Some(row) = reader.next(&mut fields)? {
-        read += 1;
-        if read > MOST_POINTS {
-            let more = format!("there are more than {MOST_POINTS} rows; split the file, or record less often");
-            return Err(row.wrong(TIME, more));
+    let mut row_count = 0_usize;
+    while let Some(row) = reader.next_row(&mut fields)? {
+        row_count += 1;
+        if row_count > MAX_POINTS {
+            let message = format!("there are more than {MAX_POINTS} rows; split the file, or record less often");
+            return Err(row.error_at(TIME, message));
         }
         let probe = row.text(PROBE);
-        let Some(place) = probes.get(probe) else {
-            return Err(row.wrong(PROBE, unknown_probe(probe, settings)));
+        let Some(index) = probes.get(probe) else {
+            return Err(row.error_at(PROBE, unknown_probe(probe, settings)));
         };
-        if settings.probes[*place].window.is_some() {
-            let what = format!("`{probe}` is computed from what other probes saw: leave its rows out");
-            return Err(row.wrong(PROBE, what));
+        if settings.probes[*index].window.is_some() {
+            let message = format!("`{probe}` is computed from what other probes saw: leave its rows out");
+            return Err(row.error_at(PROBE, message));
         }
-        let point = point(&row)?;
+        let point = parse_point(&row)?;
         if window.0.is_none_or(|from| from <= point.at) && window.1.is_none_or(|to| point.at <= to) {
-            points[*place].push(point);
+            points[*index].push(point);
         }
     }
     Ok(points)
 }
 
-/// There is no probe of this name.
+/// Returns the error message for an unknown probe name, with a suggestion.
 pub fn unknown_probe(name: &str, settings: &Settings) -> String {
-    let known: Vec<&str> = settings.probes.iter().map(|probe| ProbeName::as_str(&probe.name)).collect();
-    let fix = match known.len() {
-        0..=12 => suggest::fix(name, "probe", known),
-        _ => suggest::nearest(name, known).map(|near| format!("did you mean `{near}`?")).unwrap_or_default(),
+    let probe_names: Vec<&str> = settings.probes.iter().map(|probe| ProbeName::as_str(&probe.name)).collect();
+    let fix = match probe_names.len() {
+        0..=12 => suggest::fix(name, "probe", probe_names),
+        _ => {
+            suggest::nearest(name, probe_names).map(|nearest| format!("did you mean `{nearest}`?")).unwrap_or_default()
+        }
     };
-    let what = format!("the configuration has no probe `{name}`");
-    if fix.is_empty() { what } else { format!("{what}: {fix}") }
+    let message = format!("the configuration has no probe `{name}`");
+    if fix.is_empty() { message } else { format!("{message}: {fix}") }
 }
 
-fn point(row: &Row<'_>) -> Result<Point, Wrong> {
+fn parse_point(row: &Row<'_>) -> Result<Point, BacktestError> {
     let latency = match row.text(LATENCY) {
         "" => None,
         text => match row.number(LATENCY) {
             Some(latency) if (0.0..=86_400_000.0).contains(&latency) => Some(latency.ceil() as u32),
-            _ => return Err(row.wrong(LATENCY, format!("`{text}` is no latency in milliseconds"))),
+            _ => return Err(row.error_at(LATENCY, format!("`{text}` is no latency in milliseconds"))),
         },
     };
     let cause = match row.text(CAUSE) {
         "" => None,
-        text => Some(cause(text).ok_or_else(|| {
-            row.wrong(
+        text => Some(parse_cause(text).ok_or_else(|| {
+            row.error_at(
                 CAUSE,
                 format!("`{text}` is no cause that we know; leave it empty, or write one such as `timeout`"),
             )
         })?),
     };
-    Ok(Point { at: row.time(TIME)?, health: health(row)?, latency, cause })
+    Ok(Point { at: row.time(TIME)?, health: parse_health(row)?, latency, cause })
 }
 
-fn health(row: &Row<'_>) -> Result<Health, Wrong> {
+fn parse_health(row: &Row<'_>) -> Result<Health, BacktestError> {
     let text = row.text(HEALTH);
-    let is = |word: &str| text.eq_ignore_ascii_case(word);
+    let equals = |word: &str| text.eq_ignore_ascii_case(word);
     match text {
         "1" => Ok(Health::Up),
         "0" => Ok(Health::Down),
-        _ if is("up") => Ok(Health::Up),
-        _ if is("down") => Ok(Health::Down),
-        _ if is("unknown") => Ok(Health::Unknown),
-        _ => Err(row.wrong(HEALTH, format!("`{text}` is no health: write up, down or unknown, or 1 or 0"))),
+        _ if equals("up") => Ok(Health::Up),
+        _ if equals("down") => Ok(Health::Down),
+        _ if equals("unknown") => Ok(Health::Unknown),
+        _ => Err(row.error_at(HEALTH, format!("`{text}` is no health: write up, down or unknown, or 1 or 0"))),
     }
 }
 
-fn cause(text: &str) -> Option<CauseKind> {
+fn parse_cause(text: &str) -> Option<CauseKind> {
     let text: serde::de::value::StrDeserializer<'_, serde::de::value::Error> = text.into_deserializer();
     CauseKind::deserialize(text).ok()
 }
@@ -131,11 +140,11 @@ mod tests {
     use super::super::replay::tests::settings;
     use super::*;
 
-    fn parse(text: &str) -> Result<History, Wrong> {
+    fn parse(text: &str) -> Result<History, BacktestError> {
         read(text.as_bytes(), "h.csv", &settings(), (None, None))
     }
 
-    fn wrong(text: &str) -> String {
+    fn error_of(text: &str) -> String {
         parse(text).expect_err("wrong").to_string()
     }
 
@@ -152,27 +161,27 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_place() {
+    fn errors_include_location() {
         assert_eq!(
-            wrong("time,probe,health\n1785381164,apo,up\n"),
+            error_of("time,probe,health\n1785381164,apo,up\n"),
             "h.csv:2:12: the configuration has no probe `apo`: did you mean `api`?"
         );
         assert_eq!(
-            wrong("time,probe,health\n1785381164,api,upp\n"),
+            error_of("time,probe,health\n1785381164,api,upp\n"),
             "h.csv:2:16: `upp` is no health: write up, down or unknown, or 1 or 0"
         );
-        assert!(wrong("time,probe,health\nsoon,api,up\n").starts_with("h.csv:2:1: `soon` is not a time"));
+        assert!(error_of("time,probe,health\nsoon,api,up\n").starts_with("h.csv:2:1: `soon` is not a time"));
         assert!(
-            wrong("time,probe,health,cause\n1,api,down,tiemout\n").starts_with("h.csv:2:12: `tiemout` is no cause")
+            error_of("time,probe,health,cause\n1,api,down,tiemout\n").starts_with("h.csv:2:12: `tiemout` is no cause")
         );
-        assert!(wrong("time,probe,health,latency_ms\n1,api,up,-3\n").starts_with("h.csv:2:10: `-3` is no latency"));
-        assert!(wrong("time,prob,health\n").contains("did you mean `probe`?"));
-        assert!(wrong("time,probe,health\n").contains("nothing was recorded"));
-        assert!(wrong("").contains("this is empty"));
+        assert!(error_of("time,probe,health,latency_ms\n1,api,up,-3\n").starts_with("h.csv:2:10: `-3` is no latency"));
+        assert!(error_of("time,prob,health\n").contains("did you mean `probe`?"));
+        assert!(error_of("time,probe,health\n").contains("nothing was recorded"));
+        assert!(error_of("").contains("this is empty"));
     }
 
     #[test]
-    fn only_what_lies_in_the_window_counts() {
+    fn samples_outside_window_are_dropped() {
         let text = "time,probe,health\n10,api,1\n20,api,0\n30,api,1\n";
         let read = |window| read(text.as_bytes(), "h.csv", &settings(), window);
         let history = read((Some(15_000), Some(30_000))).expect("two rows");

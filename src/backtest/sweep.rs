@@ -1,18 +1,18 @@
-//! The variants of the configuration that are tried: `fall=2..6,interval=1s..10s,confirm_for=10s|30s`.
+//! Parses a sweep into configuration variants: `fall=2..6,interval=1s..10s,confirm_for=10s|30s`.
 
 use std::fmt;
 
-use super::Wrong;
+use super::BacktestError;
 use crate::config::shape::{File, Probe};
 use crate::settings::path::{Path, Segment};
 use crate::settings::suggest;
 use kernel::model::HumanDuration;
 
-/// More variants than that are not tried.
-pub const MOST_VARIANTS: usize = 500;
+/// Maximum number of variants in a sweep.
+pub const MAX_VARIANTS: usize = 500;
 
-/// What people find sensible between two durations, in milliseconds.
-const LADDER: [u64; 27] = [
+/// The round values that a duration range expands to, in milliseconds.
+const DURATION_STEPS_MS: [u64; 27] = [
     10, 20, 50, 100, 200, 500, 1_000, 2_000, 3_000, 5_000, 10_000, 15_000, 20_000, 30_000, 45_000, 60_000, 90_000,
     120_000, 180_000, 300_000, 600_000, 900_000, 1_200_000, 1_800_000, 3_600_000, 7_200_000, 14_400_000,
 ];
@@ -22,9 +22,9 @@ const KEYS: [&str; 7] = ["interval", "fast_interval", "timeout", "fall", "rise",
 /// One value of a parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// `fall`, `rise`.
+    /// A count, for `fall` and `rise`.
     Count(u32),
-    /// All others.
+    /// A duration, for all other parameters.
     Time(HumanDuration),
 }
 
@@ -37,62 +37,66 @@ impl fmt::Display for Value {
     }
 }
 
-/// One parameter and what is tried of it.
+/// A parameter and the values to try.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Parameter {
-    /// Of this probe or scenario only.
-    of: Option<String>,
+    /// The probe or scenario that the parameter is limited to, if any.
+    scope: Option<String>,
     key: &'static str,
     values: Vec<Value>,
 }
 
-/// A sweep: each value of each parameter with each of the others.
+/// A sweep: the Cartesian product of its parameters' values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sweep(Vec<Parameter>);
 
-/// One setting that is tried.
+/// One variant of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Variant {
-    /// For people: `fall 3, interval 2s`.
+    /// The display name, such as `fall 3, interval 2s`.
     pub name: String,
-    /// What is set, above all that is written.
+    /// The values that override the configuration.
     pub overrides: Vec<(Path, Value)>,
 }
 
 impl Sweep {
-    /// Reads what was typed, for this configuration.
+    /// Parses a `--sweep` argument and validates its names against `file`.
     ///
     /// # Errors
-    /// [`Wrong`] with the part that is wrong.
-    pub fn parse(text: &str, file: &File) -> Result<Self, Wrong> {
-        let wrong = |what: String| Wrong::Given(format!("--sweep: {what}"));
+    /// Returns a [`BacktestError`] that names the invalid part.
+    pub fn parse(text: &str, file: &File) -> Result<Self, BacktestError> {
+        let invalid = |message: String| BacktestError::Given(format!("--sweep: {message}"));
         let mut parameters: Vec<Parameter> = Vec::new();
         for part in text.split(',').map(str::trim) {
-            let parameter = parameter(part, file).map_err(wrong)?;
-            if parameters.iter().any(|known| (&known.of, known.key) == (&parameter.of, parameter.key)) {
+            let parameter = parse_parameter(part, file).map_err(invalid)?;
+            if parameters.iter().any(|existing| (&existing.scope, existing.key) == (&parameter.scope, parameter.key)) {
                 let name = part.split('=').next().unwrap_or_default();
-                return Err(wrong(format!("`{name}` is there twice; write its values as `{name}=A|B`")));
+                return Err(invalid(format!("`{name}` is there twice; write its values as `{name}=A|B`")));
             }
             parameters.push(parameter);
         }
-        // What holds for one is set after what holds for all.
-        parameters.sort_by_key(|parameter| parameter.of.is_some());
+        // Apply scoped parameters after global ones, so that they win.
+        parameters.sort_by_key(|parameter| parameter.scope.is_some());
         let sweep = Self(parameters);
         match sweep.size() {
-            size if size > MOST_VARIANTS => Err(wrong(format!(
-                "these are {size} variants ({}), at most {MOST_VARIANTS} are tried: leave some values out",
-                sweep.0.iter().map(|one| one.values.len().to_string()).collect::<Vec<_>>().join(" × ")
+            size if size > MAX_VARIANTS => Err(invalid(format!(
+                "these are {size} variants ({}), at most {MAX_VARIANTS} are tried: leave some values out",
+                sweep.0.iter().map(|parameter| parameter.values.len().to_string()).collect::<Vec<_>>().join(" × ")
             ))),
             _ => Ok(sweep),
         }
     }
 
-    /// How many variants it has.
+    /// Returns the number of variants.
     fn size(&self) -> usize {
-        if self.0.is_empty() { 0 } else { self.0.iter().fold(1, |size, one| size.saturating_mul(one.values.len())) }
+        if self.0.is_empty() {
+            0
+        } else {
+            self.0.iter().fold(1, |size, parameter| size.saturating_mul(parameter.values.len()))
+        }
     }
 
-    /// All variants, in the order typed, the last parameter changing first.
+    /// Returns all variants in argument order, with the last parameter varying fastest.
     pub fn variants(&self, file: &File) -> Vec<Variant> {
         (0..self.size()).map(|number| self.variant(number, file)).collect()
     }
@@ -106,39 +110,39 @@ impl Sweep {
         chosen.reverse();
         let mut overrides: Vec<(Path, Value)> = Vec::new();
         for (parameter, value) in &chosen {
-            for path in paths(parameter, file) {
-                match overrides.iter_mut().find(|(known, _)| *known == path) {
-                    Some(known) => known.1 = *value,
+            for path in override_paths(parameter, file) {
+                match overrides.iter_mut().find(|(existing, _)| *existing == path) {
+                    Some(existing) => existing.1 = *value,
                     None => overrides.push((path, *value)),
                 }
             }
         }
-        let words = chosen.iter().map(|(parameter, value)| match &parameter.of {
-            Some(of) => format!("{of}.{} {value}", parameter.key),
+        let labels = chosen.iter().map(|(parameter, value)| match &parameter.scope {
+            Some(scope) => format!("{scope}.{} {value}", parameter.key),
             None => format!("{} {value}", parameter.key),
         });
-        Variant { name: words.collect::<Vec<_>>().join(", "), overrides }
+        Variant { name: labels.collect::<Vec<_>>().join(", "), overrides }
     }
 }
 
-/// Where a parameter is written, so that it holds for all that it is meant for: a probe's own value
+/// Returns the paths to override for a parameter. These include each probe that sets the key itself, because its value
 /// would win over the default.
-fn paths(parameter: &Parameter, file: &File) -> Vec<Path> {
+fn override_paths(parameter: &Parameter, file: &File) -> Vec<Path> {
     let key = parameter.key;
-    let below = |table: &str, name: &str| Path::of(&[table, name, key]);
-    match (&parameter.of, key) {
-        (Some(of), "confirm_for") => vec![below("scenarios", of)],
-        (Some(of), _) => vec![below("probes", of)],
-        (None, "confirm_for") => file.scenarios.keys().map(|name| below("scenarios", name)).collect(),
+    let path_in = |table: &str, name: &str| Path::from_keys(&[table, name, key]);
+    match (&parameter.scope, key) {
+        (Some(scope), "confirm_for") => vec![path_in("scenarios", scope)],
+        (Some(scope), _) => vec![path_in("probes", scope)],
+        (None, "confirm_for") => file.scenarios.keys().map(|name| path_in("scenarios", name)).collect(),
         (None, _) => {
-            let own = file.probes.iter().filter(|(_, probe)| has_own(probe, key));
-            let own = own.map(|(name, _)| below("probes", name));
-            std::iter::once(below("defaults", "probe")).chain(own).collect()
+            let explicit = file.probes.iter().filter(|(_, probe)| sets_key(probe, key));
+            let explicit = explicit.map(|(name, _)| path_in("probes", name));
+            std::iter::once(path_in("defaults", "probe")).chain(explicit).collect()
         }
     }
 }
 
-fn has_own(probe: &Probe, key: &str) -> bool {
+fn sets_key(probe: &Probe, key: &str) -> bool {
     match key {
         "interval" => probe.interval.is_some(),
         "fast_interval" => probe.fast_interval.is_some(),
@@ -150,62 +154,63 @@ fn has_own(probe: &Probe, key: &str) -> bool {
     }
 }
 
-fn parameter(part: &str, file: &File) -> Result<Parameter, String> {
+fn parse_parameter(part: &str, file: &File) -> Result<Parameter, String> {
     let Some((name, values)) = part.split_once('=') else {
         return Err(format!("`{part}` has no values; write it like `fall=2..6` or `confirm_for=10s|30s`"));
     };
-    let (of, key) = match name.trim().rsplit_once('.') {
-        Some((of, key)) => (Some(of), key),
+    let (scope, key) = match name.trim().rsplit_once('.') {
+        Some((scope, key)) => (Some(scope), key),
         None => (None, name.trim()),
     };
-    let Some(key) = KEYS.into_iter().find(|known| *known == key) else {
+    let Some(key) = KEYS.into_iter().find(|candidate| *candidate == key) else {
         return Err(format!("there is no parameter `{key}`: {}", suggest::fix(key, "parameter", KEYS)));
     };
-    if let Some(of) = of {
-        let (what, known): (_, Vec<&str>) = match key {
+    if let Some(scope) = scope {
+        let (kind, names): (_, Vec<&str>) = match key {
             "confirm_for" => ("scenario", file.scenarios.keys().map(String::as_str).collect()),
             _ => ("probe", file.probes.keys().map(String::as_str).collect()),
         };
-        if !known.contains(&of) {
-            return Err(format!("the configuration has no {what} `{of}`: {}", suggest::fix(of, what, known)));
+        if !names.contains(&scope) {
+            return Err(format!("the configuration has no {kind} `{scope}`: {}", suggest::fix(scope, kind, names)));
         }
     }
-    let mut all = Vec::new();
+    let mut unique = Vec::new();
     for text in values.split('|').map(str::trim) {
-        let found = if matches!(key, "fall" | "rise") { counts(text) } else { times(text) };
-        for value in found.map_err(|what| format!("{name}: {what}"))? {
-            if !all.contains(&value) {
-                all.push(value);
+        let parsed = if matches!(key, "fall" | "rise") { parse_counts(text) } else { parse_durations(text) };
+        for value in parsed.map_err(|message| format!("{name}: {message}"))? {
+            if !unique.contains(&value) {
+                unique.push(value);
             }
         }
     }
-    Ok(Parameter { of: of.map(str::to_owned), key, values: all })
+    Ok(Parameter { scope: scope.map(str::to_owned), key, values: unique })
 }
 
-fn counts(text: &str) -> Result<Vec<Value>, String> {
-    let read = |text: &str| match text.trim().parse::<u32>() {
+fn parse_counts(text: &str) -> Result<Vec<Value>, String> {
+    let parse = |text: &str| match text.trim().parse::<u32>() {
         Ok(count @ 1..=1000) => Ok(count),
         _ => Err(format!("`{text}` is no whole number from 1 to 1000")),
     };
     match text.split_once("..") {
-        None => Ok(vec![Value::Count(read(text)?)]),
-        Some((from, to)) => match (read(from)?, read(to)?) {
+        None => Ok(vec![Value::Count(parse(text)?)]),
+        Some((from, to)) => match (parse(from)?, parse(to)?) {
             (from, to) if from <= to => Ok((from..=to).map(Value::Count).collect()),
             (from, to) => Err(format!("{from} is more than {to}")),
         },
     }
 }
 
-fn times(text: &str) -> Result<Vec<Value>, String> {
-    let read = |text: &str| text.trim().parse::<HumanDuration>().map_err(|error| error.to_string());
+fn parse_durations(text: &str) -> Result<Vec<Value>, String> {
+    let parse = |text: &str| text.trim().parse::<HumanDuration>().map_err(|error| error.to_string());
     match text.split_once("..") {
-        None => Ok(vec![Value::Time(read(text)?)]),
-        Some((from, to)) => match (read(from)?, read(to)?) {
+        None => Ok(vec![Value::Time(parse(text)?)]),
+        Some((from, to)) => match (parse(from)?, parse(to)?) {
             (from, to) if from <= to => {
-                let between = LADDER.into_iter().map(HumanDuration::millis).filter(|step| from < *step && *step < to);
-                let mut all: Vec<HumanDuration> = std::iter::once(from).chain(between).chain([to]).collect();
-                all.dedup();
-                Ok(all.into_iter().map(Value::Time).collect())
+                let between =
+                    DURATION_STEPS_MS.into_iter().map(HumanDuration::millis).filter(|step| from < *step && *step < to);
+                let mut unique: Vec<HumanDuration> = std::iter::once(from).chain(between).chain([to]).collect();
+                unique.dedup();
+                Ok(unique.into_iter().map(Value::Time).collect())
             }
             (from, to) => Err(format!("{from} is more than {to}")),
         },
@@ -213,23 +218,23 @@ fn times(text: &str) -> Result<Vec<Value>, String> {
 }
 
 impl Variant {
-    /// The overrides as the configuration takes them.
-    pub fn texts(&self) -> Vec<(Path, String)> {
+    /// Returns the overrides in the form that the loader accepts.
+    pub fn override_strings(&self) -> Vec<(Path, String)> {
         self.overrides.iter().map(|(path, value)| (path.clone(), value.to_string())).collect()
     }
 
-    /// What somebody would write to have it, table by table.
+    /// Returns the TOML that applies this variant, grouped by table.
     pub fn toml(&self) -> String {
         let mut tables: Vec<(String, Vec<String>)> = Vec::new();
         for (path, value) in &self.overrides {
-            let keys: Vec<String> = path.0.iter().filter_map(bare).collect();
+            let keys: Vec<String> = path.0.iter().filter_map(toml_key).collect();
             let Some((key, table)) = keys.split_last() else { continue };
             let line = match value {
                 Value::Count(count) => format!("{key} = {count}"),
                 Value::Time(time) => format!("{key} = \"{time}\""),
             };
             let table = table.join(".");
-            match tables.iter_mut().find(|(known, _)| *known == table) {
+            match tables.iter_mut().find(|(existing, _)| *existing == table) {
                 Some((_, lines)) => lines.push(line),
                 None => tables.push((table, vec![line])),
             }
@@ -239,10 +244,10 @@ impl Variant {
     }
 }
 
-fn bare(segment: &Segment) -> Option<String> {
+fn toml_key(segment: &Segment) -> Option<String> {
     let Segment::Key(key) = segment else { return None };
     let plain = !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'));
-    // Names are checked to be plain; a dot is all that has to be quoted.
+    // Names have been validated as plain, so only a dot can require quoting.
     Some(if plain { key.clone() } else { format!("{key:?}") })
 }
 
@@ -278,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_set_wherever_it_would_be_overruled() {
+    fn override_is_applied_wherever_it_would_be_shadowed() {
         let variant = |text: &str| Sweep::parse(text, &file()).expect("good").variants(&file()).remove(0);
         assert_eq!(variant("fall=2").toml(), "[defaults.probe]\nfall = 2\n\n[probes.api]\nfall = 2\n");
         let both = variant("db.main.fall=5,fall=2,interval=3s,outage.confirm_for=1m");
@@ -290,18 +295,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told() {
-        let wrong = |text: &str| Sweep::parse(text, &file()).expect_err("wrong").to_string();
-        assert_eq!(wrong("fal=2"), "--sweep: there is no parameter `fal`: did you mean `fall`?");
-        assert_eq!(wrong("apo.fall=2"), "--sweep: the configuration has no probe `apo`: did you mean `api`?");
-        assert!(wrong("outge.confirm_for=2s").ends_with("no scenario `outge`: did you mean `outage`?"));
-        assert_eq!(wrong("fall=6..2"), "--sweep: fall: 6 is more than 2");
-        assert!(wrong("fall=0").contains("no whole number from 1"));
-        assert!(wrong("interval=5").contains("is not a duration"), "{}", wrong("interval=5"));
-        assert!(wrong("fall").contains("has no values"));
-        assert!(wrong("fall=2,fall=3").contains("`fall` is there twice"));
+    fn invalid_sweeps_are_reported() {
+        let error_of = |text: &str| Sweep::parse(text, &file()).expect_err("wrong").to_string();
+        assert_eq!(error_of("fal=2"), "--sweep: there is no parameter `fal`: did you mean `fall`?");
+        assert_eq!(error_of("apo.fall=2"), "--sweep: the configuration has no probe `apo`: did you mean `api`?");
+        assert!(error_of("outge.confirm_for=2s").ends_with("no scenario `outge`: did you mean `outage`?"));
+        assert_eq!(error_of("fall=6..2"), "--sweep: fall: 6 is more than 2");
+        assert!(error_of("fall=0").contains("no whole number from 1"));
+        assert!(error_of("interval=5").contains("is not a duration"), "{}", error_of("interval=5"));
+        assert!(error_of("fall").contains("has no values"));
+        assert!(error_of("fall=2,fall=3").contains("`fall` is there twice"));
         assert_eq!(
-            wrong("fall=1..30,rise=1..20"),
+            error_of("fall=1..30,rise=1..20"),
             "--sweep: these are 600 variants (30 × 20), at most 500 are tried: leave some values out"
         );
     }

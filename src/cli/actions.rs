@@ -1,4 +1,4 @@
-//! `failoverd actions`: what a step can do, from the code that does it.
+//! `failoverd actions`: the reference of all actions, generated from their code.
 
 use std::fmt::Write as _;
 
@@ -6,31 +6,33 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::exit::{Failure, print, print_json};
-use super::pages::{Field, Rows, Section, fields, followed, list_of, parameter_table, parameters, prose, table_of};
-use super::show::unknown;
+use super::pages::{
+    Field, Rows, Section, fields, new_table, parameter_rows, parameter_table, resolve_ref, summary_list,
+    unwrap_paragraphs,
+};
+use super::show::not_found;
 use crate::config::shape::Step;
-use crate::services::registry::actions::{KINDS, kind_of};
+use crate::services::registry::actions::{KINDS, find_kind};
 use crate::services::{ActionConfig, Kind, Output};
 
-/// What one action takes and does.
+/// The reference page of one action.
 #[derive(Debug, Serialize)]
 struct Page {
-    /// `family.verb`.
+    /// The action's name, as `family.verb`.
     name: &'static str,
-    /// In one line.
+    /// A one-line summary.
     about: String,
-    /// All that there is to say.
+    /// The full description.
     text: String,
-    /// What it needs; `None` where that depends on what it is told to do.
+    /// The required permissions. `None` if they depend on the parameters.
     needs: Option<String>,
-    /// What it takes.
     parameters: Vec<Field>,
-    /// What later steps can use.
+    /// The outputs that later steps can use.
     outputs: &'static [Output],
 }
 
-/// What a step does without an outside call.
-const OWN: [(&str, &str); 5] = [
+/// The built-in actions, which make no external call, with their summaries.
+const BUILTIN_ACTIONS: [(&str, &str); 5] = [
     ("verify.probe", "A named probe must be Up."),
     ("approval", "A person must say yes."),
     ("task", "A job for a person, with a deadline and reminders."),
@@ -38,51 +40,52 @@ const OWN: [(&str, &str); 5] = [
     ("run_plan", "The steps of another plan."),
 ];
 
-/// `failoverd actions [NAME]`.
+/// Runs `failoverd actions [NAME]`.
 ///
 /// # Errors
-/// [`Failure`], where there is no such action.
-pub fn actions(json: bool, name: Option<&str>) -> Result<(), Failure> {
+/// Returns a [`Failure`] if there is no such action.
+pub fn run(json: bool, name: Option<&str>) -> Result<(), Failure> {
     let schema = schemars::schema_for!(ActionConfig).to_value();
     match name {
-        None if json => print_json(&KINDS.iter().map(|kind| page(&schema, kind)).collect::<Vec<_>>()),
-        None => print(&list()),
+        None if json => print_json(&KINDS.iter().map(|kind| action_page(&schema, kind)).collect::<Vec<_>>()),
+        None => print(&format_list()),
         Some(name) => {
-            let own = OWN.iter().find(|(kind, _)| *kind == name).map(|(kind, about)| own_page(kind, about));
-            let page = own.or_else(|| kind_of(name).map(|kind| page(&schema, kind)));
-            let all = KINDS.iter().map(|kind| kind.name).chain(OWN.iter().map(|(kind, _)| *kind));
-            let page = page.ok_or_else(|| unknown("action", name, all))?;
-            if json { print_json(&page) } else { print(&shown(&page)) }
+            let builtin =
+                BUILTIN_ACTIONS.iter().find(|(kind, _)| *kind == name).map(|(kind, about)| builtin_page(kind, about));
+            let page = builtin.or_else(|| find_kind(name).map(|kind| action_page(&schema, kind)));
+            let names = KINDS.iter().map(|kind| kind.name).chain(BUILTIN_ACTIONS.iter().map(|(kind, _)| *kind));
+            let page = page.ok_or_else(|| not_found("action", name, names))?;
+            if json { print_json(&page) } else { print(&format_page(&page)) }
         }
     }
 }
 
-/// `failoverd actions --permissions`.
+/// Runs `failoverd actions --permissions`.
 ///
 /// # Errors
-/// [`Failure`], where it cannot be printed.
-pub fn permissions(json: bool) -> Result<(), Failure> {
+/// Returns a [`Failure`] if the output cannot be written.
+pub fn print_permissions(json: bool) -> Result<(), Failure> {
     let schema = schemars::schema_for!(ActionConfig).to_value();
-    let pages: Vec<Page> = KINDS.iter().map(|kind| page(&schema, kind)).collect();
+    let pages: Vec<Page> = KINDS.iter().map(|kind| action_page(&schema, kind)).collect();
     if json {
-        let of = pages.iter().map(|page| (page.name.to_owned(), page.needs.clone().into()));
-        return print_json(&of.collect::<serde_json::Map<String, Value>>());
+        let entries = pages.iter().map(|page| (page.name.to_owned(), page.needs.clone().into()));
+        return print_json(&entries.collect::<serde_json::Map<String, Value>>());
     }
-    let mut table = table_of(&["action", "needs"]);
+    let mut table = new_table(&["action", "needs"]);
     for page in &pages {
         table.add_row([page.name, page.needs.as_deref().unwrap_or("see its page")]);
     }
     print(&format!("{table}\n"))
 }
 
-fn list() -> String {
-    let table = list_of(KINDS.iter().map(|kind| (kind.name, kind.about)).chain(OWN));
+fn format_list() -> String {
+    let table = summary_list(KINDS.iter().map(|kind| (kind.name, kind.about)).chain(BUILTIN_ACTIONS));
     format!("{table}\n\n`failoverd actions NAME` tells what it takes, when it counts as done, and what it needs.\n")
 }
 
-fn page(schema: &Value, kind: &Kind) -> Page {
-    let parameters = parameters_of(schema, kind.name).unwrap_or(&Value::Null);
-    let mut text = prose(parameters["description"].as_str().unwrap_or_default());
+fn action_page(schema: &Value, kind: &Kind) -> Page {
+    let parameters = parameter_schema(schema, kind.name).unwrap_or(&Value::Null);
+    let mut text = unwrap_paragraphs(parameters["description"].as_str().unwrap_or_default());
     let (needs, outputs) = ((kind.needs)(), kind.outputs);
     if let Some(needs) = &needs {
         let _ = write!(text, "\n\nIt needs {needs}.");
@@ -90,59 +93,61 @@ fn page(schema: &Value, kind: &Kind) -> Page {
     Page { name: kind.name, about: kind.about.to_owned(), text, needs, parameters: fields(schema, parameters), outputs }
 }
 
-/// The same of what a step does by itself.
-fn own_page(kind: &'static str, about: &str) -> Page {
+/// Builds the page of a built-in action.
+fn builtin_page(kind: &'static str, about: &str) -> Page {
     let schema = schemars::schema_for!(Step).to_value();
-    let (key, below) = kind.split_once('.').map_or((kind, None), |(key, below)| (key, Some(below)));
+    let (key, variant) = kind.split_once('.').map_or((kind, None), |(key, variant)| (key, Some(variant)));
     let property = &schema["properties"][key];
-    // One that may be left out is this or nothing.
-    let either = property["anyOf"].as_array().and_then(|of| of.first()).unwrap_or(property);
-    let shape = followed(&schema, either);
-    let verb = below.and_then(|below| shape["oneOf"].as_array()?.iter().find_map(|one| one["properties"].get(below)));
-    let shape = verb.map_or(shape, |verb| followed(&schema, verb));
+    // An optional property is `anyOf` its type and null.
+    let non_null = property["anyOf"].as_array().and_then(|alternatives| alternatives.first()).unwrap_or(property);
+    let shape = resolve_ref(&schema, non_null);
+    let verb = variant.and_then(|variant| {
+        shape["oneOf"].as_array()?.iter().find_map(|alternative| alternative["properties"].get(variant))
+    });
+    let shape = verb.map_or(shape, |verb| resolve_ref(&schema, verb));
     let parameters = fields(&schema, shape);
     let described = if parameters.is_empty() { property } else { shape };
-    let text = prose(described["description"].as_str().unwrap_or_default());
+    let text = unwrap_paragraphs(described["description"].as_str().unwrap_or_default());
     Page { name: kind, about: about.to_owned(), text, needs: None, parameters, outputs: &[] }
 }
 
-/// The schema of an action's parameters: family, then verb.
-fn parameters_of<'a>(schema: &'a Value, kind: &str) -> Option<&'a Value> {
-    let mut at = schema;
+/// Returns the schema of an action's parameters, found by family and then verb.
+fn parameter_schema<'a>(schema: &'a Value, kind: &str) -> Option<&'a Value> {
+    let mut current = schema;
     for part in kind.split('.') {
-        let of = at["oneOf"].as_array()?;
-        let found = of.iter().find_map(|one| one["properties"].get(part))?;
-        at = followed(schema, found);
+        let alternatives = current["oneOf"].as_array()?;
+        let property = alternatives.iter().find_map(|alternative| alternative["properties"].get(part))?;
+        current = resolve_ref(schema, property);
     }
-    Some(at)
+    Some(current)
 }
 
-/// Every action, for the manual.
+/// Returns the manual's sections for all actions.
 pub(super) fn sections() -> Vec<Section> {
     let schema = schemars::schema_for!(ActionConfig).to_value();
-    let own = OWN.iter().map(|(name, about)| vec![format!("`{name}`"), (*about).to_owned()]);
-    let all = KINDS.iter().map(|kind| vec![format!("`{}`", kind.name), kind.about.to_owned()]);
-    let rows = all.chain(own).collect();
+    let builtin = BUILTIN_ACTIONS.iter().map(|(name, about)| vec![format!("`{name}`"), (*about).to_owned()]);
+    let provider_rows = KINDS.iter().map(|kind| vec![format!("`{}`", kind.name), kind.about.to_owned()]);
+    let rows = provider_rows.chain(builtin).collect();
     let mut sections =
         vec![Section::new("All actions".into(), String::new(), vec![Rows { columns: vec!["action", ""], rows }])];
     sections.extend(KINDS.iter().map(|kind| {
-        let page = page(&schema, kind);
+        let page = action_page(&schema, kind);
         let output = |output: &Output| {
             vec![format!("`{}`", output.name), output.meaning.to_owned(), format!("`{}`", output.sample)]
         };
         let outputs =
             Rows { columns: vec!["output", "meaning", "for example"], rows: page.outputs.iter().map(output).collect() };
-        Section::new(format!("`{}`", page.name), page.text, vec![parameters(&page.parameters), outputs])
+        Section::new(format!("`{}`", page.name), page.text, vec![parameter_rows(&page.parameters), outputs])
     }));
     sections
 }
 
-fn shown(page: &Page) -> String {
+fn format_page(page: &Page) -> String {
     let mut text = format!("{}\n  {}\n\n{}\n", page.name, page.about, page.text);
     if !page.parameters.is_empty() {
         let _ = writeln!(text, "\n{}", parameter_table(&page.parameters));
     }
-    text.push_str(&handed_on(page));
+    text.push_str(&format_outputs(page));
     let _ = writeln!(
         text,
         "\nAny value may be given later: {{ param = \"NAME\" }} is a parameter of the plan, {{ step = \"NAME\", output = \"NAME\" }} \
@@ -151,13 +156,13 @@ fn shown(page: &Page) -> String {
     text
 }
 
-/// What later steps can use.
-fn handed_on(page: &Page) -> String {
-    let named = page.parameters.iter().any(|field| field.name == "outputs");
+/// Formats the outputs that later steps can use.
+fn format_outputs(page: &Page) -> String {
+    let has_named_outputs = page.parameters.iter().any(|field| field.name == "outputs");
     if page.outputs.is_empty() {
-        return if named { "\nIt hands on what `outputs` names.\n".to_owned() } else { String::new() };
+        return if has_named_outputs { "\nIt hands on what `outputs` names.\n".to_owned() } else { String::new() };
     }
-    let mut table = table_of(&["output", "meaning", "for example"]);
+    let mut table = new_table(&["output", "meaning", "for example"]);
     for output in page.outputs {
         table.add_row([output.name, output.meaning, output.sample]);
     }
@@ -170,35 +175,35 @@ mod tests {
     use super::*;
 
     fn page_of(kind: &'static str) -> Page {
-        page(&schemars::schema_for!(ActionConfig).to_value(), kind_of(kind).expect("there is one"))
+        action_page(&schemars::schema_for!(ActionConfig).to_value(), find_kind(kind).expect("there is one"))
     }
 
     #[test]
-    fn a_page_tells_what_later_steps_can_use() {
-        insta::assert_snapshot!(handed_on(&page_of("rds.restore_snapshot")));
-        assert!(shown(&page_of("rds.restore_snapshot")).contains("the snapshot that it was restored from"));
+    fn page_lists_outputs() {
+        insta::assert_snapshot!(format_outputs(&page_of("rds.restore_snapshot")));
+        assert!(format_page(&page_of("rds.restore_snapshot")).contains("the snapshot that it was restored from"));
         let json = serde_json::to_value(page_of("eks.wait_cluster")).expect("it is plain data");
         assert_eq!(json["outputs"][0]["name"], "endpoint");
         assert_eq!(json["outputs"][0]["sample"], "https://endpoint.sample.example");
-        assert_eq!(handed_on(&page_of("http.request")), "\nIt hands on what `outputs` names.\n");
-        assert_eq!(handed_on(&page_of("kubernetes.scale")), "");
-        let with = KINDS.iter().filter(|kind| !kind.outputs.is_empty()).count();
-        assert!(with >= 16, "an action that hands something on has `OUTPUTS`");
+        assert_eq!(format_outputs(&page_of("http.request")), "\nIt hands on what `outputs` names.\n");
+        assert_eq!(format_outputs(&page_of("kubernetes.scale")), "");
+        let with_outputs = KINDS.iter().filter(|kind| !kind.outputs.is_empty()).count();
+        assert!(with_outputs >= 16, "an action that hands something on has `OUTPUTS`");
     }
 
     #[test]
-    fn what_is_listed_has_a_page() {
-        for (kind, about) in OWN {
-            let page = own_page(kind, about);
+    fn builtin_actions_have_pages() {
+        for (kind, about) in BUILTIN_ACTIONS {
+            let page = builtin_page(kind, about);
             assert!(page.text.len() > 10, "{kind}: {}", page.text);
-            assert!(shown(&page).contains(about), "{kind}");
+            assert!(format_page(&page).contains(about), "{kind}");
         }
-        let names: Vec<String> = own_page("approval", "").parameters.into_iter().map(|field| field.name).collect();
+        let names: Vec<String> = builtin_page("approval", "").parameters.into_iter().map(|field| field.name).collect();
         assert!(names.iter().any(|name| name == "message"), "{names:?}");
     }
 
     #[test]
-    fn a_page_tells_what_the_action_needs() {
+    fn page_lists_required_permissions() {
         let needs = |kind| page_of(kind).needs;
         let undo = "`get` and `patch` on `deployments.apps`, and `list` on `replicasets.apps`";
         assert_eq!(needs("kubernetes.rollout_undo").as_deref(), Some(undo));
@@ -217,7 +222,7 @@ mod tests {
     fn every_action_has_a_page_with_all_its_parameters() {
         let schema = schemars::schema_for!(ActionConfig).to_value();
         for kind in KINDS.iter() {
-            let (page, kind) = (page(&schema, kind), kind.name);
+            let (page, kind) = (action_page(&schema, kind), kind.name);
             assert!(!page.about.is_empty(), "{kind}");
             assert!(page.text.contains(kind), "{kind}: its documentation does not name it: {}", page.text);
             assert!(!page.parameters.is_empty(), "{kind}");
@@ -228,22 +233,23 @@ mod tests {
     }
 
     #[test]
-    fn the_page_of_each_action_of_a_provider_says_what_it_does_not_guarantee() {
+    fn provider_action_pages_state_their_limits() {
         let is_of_provider = |kind: &Kind| {
-            (kind.calls_aws)() || ["kubernetes.", "velero.", "cloudflare."].iter().any(|of| kind.name.starts_with(of))
+            (kind.calls_aws)()
+                || ["kubernetes.", "velero.", "cloudflare."].iter().any(|prefix| kind.name.starts_with(prefix))
         };
         let schema = schemars::schema_for!(ActionConfig).to_value();
         for kind in KINDS.iter().filter(|kind| is_of_provider(kind)) {
-            let text = page(&schema, kind).text;
-            let says = ["Not guaranteed: ", "does not guarantee", "Neither guarantees"];
-            assert!(says.iter().any(|words| text.contains(words)), "{}: {text}", kind.name);
+            let text = action_page(&schema, kind).text;
+            let disclaimers = ["Not guaranteed: ", "does not guarantee", "Neither guarantees"];
+            assert!(disclaimers.iter().any(|phrase| text.contains(phrase)), "{}: {text}", kind.name);
         }
     }
 
     #[test]
-    fn a_page_tells_types_as_people_say_them() {
+    fn page_shows_readable_type_names() {
         let schema = schemars::schema_for!(ActionConfig).to_value();
-        let page = page(&schema, kind_of("http.request").expect("there is one"));
+        let page = action_page(&schema, find_kind("http.request").expect("there is one"));
         let kind = |name: &str| page.parameters.iter().find(|field| field.name == name).map(|field| field.kind.clone());
         assert_eq!(kind("status").as_deref(), Some("list of integer"));
         assert_eq!(kind("url").as_deref(), Some("text or secret"));

@@ -1,4 +1,4 @@
-//! The command line.
+//! The command-line arguments.
 
 use std::path::PathBuf;
 
@@ -6,16 +6,16 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 pub use super::args_backtest::Backtest;
 use super::args_declare::Declare;
-pub use super::args_records::{Audit, FollowUpVerb, ReplayArgs, ReportArgs};
-use super::args_region::OfRegion;
+pub use super::args_records::{Audit, FollowUpCommand, ReplayArgs, ReportArgs};
+use super::args_region::RegionArgs;
 use super::rights::{IamArgs, RbacArgs};
 use super::scorecard::{GradeArgs, ScorecardArgs};
 use kernel::model::{HumanDuration, Mode};
 
-/// Where the configuration is, unless somebody says otherwise.
+/// The default path of the configuration file.
 pub const DEFAULT_CONFIG: &str = "/etc/failoverd/failoverd.toml";
 
-const EXIT_CODES: &str = "\
+const AFTER_HELP: &str = "\
 Exit codes:
   0  the command succeeded
   1  the command failed
@@ -33,14 +33,14 @@ During an incident:
 
 /// Watches a primary region, decides by quorum and recovery objectives, and runs the disaster-recovery plan.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "failoverd", version, after_help = EXIT_CODES, max_term_width = 100, disable_help_subcommand = true)]
+#[command(name = "failoverd", version, after_help = AFTER_HELP, max_term_width = 100, disable_help_subcommand = true)]
 pub struct Cli {
     /// What every verb takes.
     #[command(flatten)]
     pub global: Global,
     /// What to do.
     #[command(subcommand)]
-    pub verb: Verb,
+    pub verb: CliCommand,
 }
 
 /// What every verb takes.
@@ -62,7 +62,7 @@ pub struct Global {
 
 /// What to do.
 #[derive(Clone, Debug, Subcommand)]
-pub enum Verb {
+pub enum CliCommand {
     /// Write a first configuration, from your answers or from what is there
     Init(super::init::InitArgs),
     /// Run the daemon
@@ -81,7 +81,7 @@ pub enum Verb {
     Certs(Certs),
     /// Create, list and revoke API tokens
     #[command(subcommand)]
-    Token(super::token::TokenVerb),
+    Token(super::token::TokenCommand),
     /// Verify or list the records of the journal
     #[command(subcommand)]
     Audit(Audit),
@@ -121,9 +121,9 @@ pub enum Verb {
         name: Option<String>,
         /// The plans of a whole region
         #[command(flatten)]
-        of: OfRegion,
+        of: RegionArgs,
         /// Value for a parameter of the plan; can be repeated
-        #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
+        #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value)]
         set: Vec<(String, String)>,
         /// Time limit for the dry run
         #[arg(long, value_name = "TIME", default_value = "15s")]
@@ -165,7 +165,7 @@ pub enum Verb {
         incident: Option<String>,
         /// Answer for a whole region
         #[command(flatten)]
-        of: OfRegion,
+        of: RegionArgs,
     },
     /// Acknowledge an incident
     Ack {
@@ -233,12 +233,12 @@ pub enum Verb {
     },
     /// List the follow-ups that incidents left for people, or mark one as done
     #[command(subcommand, alias = "duty")]
-    FollowUp(FollowUpVerb),
+    FollowUp(FollowUpCommand),
     /// List the notices that were not delivered, and why
     Notices,
     /// Set up several daemons, or check them
     #[command(subcommand)]
-    Cluster(super::cluster::ClusterVerb),
+    Cluster(super::cluster::ClusterCommand),
     /// Show which of several daemons leads, and which ones are available
     Members,
     /// Make another of several daemons the leader, before you upgrade or stop this one
@@ -248,7 +248,7 @@ pub enum Verb {
     },
     /// Retry, skip, approve or complete a step that waits for a person
     #[command(subcommand)]
-    Step(StepVerb),
+    Step(StepCommand),
     /// Replay recorded checks, to compare detection settings
     Backtest(Backtest),
     /// Print the report of an incident as Markdown, HTML or JSON
@@ -302,7 +302,7 @@ pub struct Approve {
     pub incident: Option<String>,
     /// Answer for a whole region
     #[command(flatten)]
-    pub of: OfRegion,
+    pub of: RegionArgs,
     /// Approve this step of a run instead
     #[arg(long, num_args = 2, value_names = ["RUN", "STEP"])]
     pub step: Option<Vec<String>>,
@@ -325,7 +325,7 @@ pub struct Failover {
     pub scenario: Option<String>,
     /// Fail over a whole region
     #[command(flatten)]
-    pub of: OfRegion,
+    pub of: RegionArgs,
     /// For a region that still works: run the steps that are meant for a planned failover
     #[arg(long, requires = "region")]
     pub graceful: bool,
@@ -351,7 +351,7 @@ pub struct Failback {
     pub scenario: Option<String>,
     /// Bring a whole region back
     #[command(flatten)]
-    pub of: OfRegion,
+    pub of: RegionArgs,
     /// Discard the data that only the old primary has
     #[arg(long)]
     pub discard: bool,
@@ -369,7 +369,7 @@ pub struct Execute {
     /// Plan to run
     pub plan: String,
     /// Value for a parameter of the plan; can be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value)]
     pub set: Vec<(String, String)>,
     /// Graceful run: the primary still answers, so also run the steps that drain and demote it
     #[arg(long)]
@@ -399,7 +399,7 @@ pub struct DrillArgs {
     pub plan: Option<String>,
     /// Rehearse a whole region
     #[command(flatten)]
-    pub of: OfRegion,
+    pub of: RegionArgs,
     /// Drill of the plan to run; optional if the plan has only one
     #[arg(long, value_name = "NAME", conflicts_with = "list")]
     pub target: Option<String>,
@@ -429,8 +429,8 @@ pub struct MatrixArgs {
     pub state: Option<Option<PathBuf>>,
 }
 
-/// `NAME=VALUE`.
-fn setting(text: &str) -> Result<(String, String), String> {
+/// Parses `NAME=VALUE`.
+fn parse_key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("write NAME=VALUE".into()),
@@ -439,7 +439,7 @@ fn setting(text: &str) -> Result<(String, String), String> {
 
 /// `failoverd step`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum StepVerb {
+pub enum StepCommand {
     /// Try a step again that is parked, or that waits for its target
     Retry {
         /// Which.
@@ -495,7 +495,7 @@ pub enum ModeArg {
 }
 
 impl ModeArg {
-    /// The mode; `None` is the configuration's.
+    /// Returns the mode, or `None` to use the configured one.
     pub fn mode(self) -> Option<Mode> {
         match self {
             Self::Auto => Some(Mode::Auto),
@@ -512,23 +512,25 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn reads_what_people_type() {
+    fn parses_typical_command_lines() {
         let parse = |line: &str| Cli::try_parse_from(line.split(' '));
         assert!(parse("failoverd status --json").expect("good").global.json);
         let cli = parse("failoverd approve INC-1 --allow-data-loss 30s -y").expect("good");
-        let Verb::Approve(approve) = cli.verb else { panic!("{:?}", cli.verb) };
+        let CliCommand::Approve(approve) = cli.verb else { panic!("{:?}", cli.verb) };
         assert_eq!(approve.allow_data_loss, Some(HumanDuration::secs(30)));
         let cli = parse("failoverd approve --step RUN-1 cutover").expect("good");
-        let Verb::Approve(approve) = cli.verb else { panic!("{:?}", cli.verb) };
+        let CliCommand::Approve(approve) = cli.verb else { panic!("{:?}", cli.verb) };
         assert_eq!(approve.step, Some(vec!["RUN-1".into(), "cutover".into()]));
         assert!(parse("failoverd approve INC-1 --step RUN-1 cutover").is_err());
         assert!(parse("failoverd failover x --allow-data-loss 30").is_err(), "a number without its unit");
-        let Verb::Mode { mode } = parse("failoverd mode config").expect("good").verb else { panic!("another verb") };
+        let CliCommand::Mode { mode } = parse("failoverd mode config").expect("good").verb else {
+            panic!("another verb")
+        };
         assert_eq!(mode.mode(), None);
     }
 }

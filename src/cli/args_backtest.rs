@@ -1,4 +1,4 @@
-//! The command line of `failoverd backtest`.
+//! The arguments of `failoverd backtest`.
 
 use std::path::PathBuf;
 

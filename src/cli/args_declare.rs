@@ -12,23 +12,23 @@ pub struct Declare {
     /// What has happened, in one line
     pub what: String,
     /// When it began: RFC 3339, or how long ago, for example 20m [default: now]
-    #[arg(long, value_name = "TIME", value_parser = since)]
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
     pub since: Option<Since>,
     /// Also tell customers and the status page, which read only that there is a disruption
     #[arg(long)]
     pub public: bool,
 }
 
-/// A moment, or a time before now.
+/// An absolute time, or a duration before now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Since {
-    /// Then.
+    /// An absolute time.
     At(WallTime),
-    /// So long ago.
+    /// A duration before now.
     Ago(HumanDuration),
 }
 
-fn since(text: &str) -> Result<Since, String> {
+fn parse_since(text: &str) -> Result<Since, String> {
     if let Ok(ago) = text.parse() {
         return Ok(Since::Ago(ago));
     }

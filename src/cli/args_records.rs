@@ -1,4 +1,4 @@
-//! The arguments of the verbs about what was recorded, and what people still have to do for it.
+//! The arguments of `follow-up`, `audit`, `report` and `replay`.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use kernel::detect::anchor::Anchor;
 
 /// `failoverd follow-up`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum FollowUpVerb {
+pub enum FollowUpCommand {
     /// List the open follow-ups
     List,
     /// Mark a follow-up as done

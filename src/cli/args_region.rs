@@ -1,10 +1,10 @@
-//! Which services a verb is about, where it is about a region.
+//! The arguments that select the services of a region.
 
 use clap::Args;
 
 /// The services of a region.
 #[derive(Clone, Debug, Default, Args)]
-pub struct OfRegion {
+pub struct RegionArgs {
     /// All services of this region, in the order of their dependencies
     #[arg(long, value_name = "REGION")]
     pub region: Option<String>,

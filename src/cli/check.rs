@@ -1,4 +1,4 @@
-//! `failoverd check`, and the loading of the configuration for every verb that needs it whole.
+//! `failoverd check`, and configuration loading for every subcommand that needs the full configuration.
 
 use serde_json::json;
 
@@ -11,58 +11,59 @@ use super::render::check::{objectives, render_objectives};
 use super::render::region::render_regions;
 use super::render::style::Tone;
 use crate::config::{LoadOptions, Loaded, load};
-use crate::control::{Gate, Lists};
-use crate::settings::Faults;
+use crate::control::{AccessLists, Gate};
+use crate::settings::Diagnostics;
 use kernel::plan::{recovery_budgets, region_outlooks};
 
-/// The options that the command line asks for.
+/// Returns the load options for the given command line.
 pub fn load_options(global: &Global, inspect: bool) -> LoadOptions {
-    LoadOptions { inspect, further: Some(parts::check), ..LoadOptions::new(config_path(global)) }
+    LoadOptions { inspect, further: Some(parts::validate), ..LoadOptions::new(config_path(global)) }
 }
 
-/// Loads the configuration; its faults are told as they are found, with place and fix.
+/// Loads the configuration, printing any diagnostics with their locations and fixes.
 ///
 /// # Errors
-/// [`Failure`] with exit code 2, everything told.
-pub fn load_or_tell(global: &Global, options: &LoadOptions) -> Result<Loaded, Failure> {
+/// Returns a [`Failure`] with exit code 2 after the diagnostics have been printed.
+pub fn load_or_report(global: &Global, options: &LoadOptions) -> Result<Loaded, Failure> {
     match load(options) {
         Ok(loaded) => Ok(loaded),
-        Err(faults) => {
-            tell(global, &faults)?;
-            Err(Failure::said(Exit::Usage))
+        Err(diagnostics) => {
+            print_diagnostics(global, &diagnostics)?;
+            Err(Failure::silent(Exit::Usage))
         }
     }
 }
 
-fn tell(global: &Global, faults: &Faults) -> Result<(), Failure> {
+fn print_diagnostics(global: &Global, diagnostics: &Diagnostics) -> Result<(), Failure> {
     if global.json {
-        return print_json(&json!({ "ok": false, "faults": faults.to_json() }));
+        return print_json(&json!({ "ok": false, "faults": diagnostics.to_json() }));
     }
-    print(&faults.render(Style::detect().colour))
+    print(&diagnostics.render(Style::detect().colour))
 }
 
-/// `failoverd check`.
+/// Runs `failoverd check`.
 ///
 /// # Errors
-/// [`Failure`]; exit code 2 where the configuration has errors.
+/// Returns a [`Failure`], with exit code 2 if the configuration has errors.
 pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failure> {
-    let loaded = load_or_tell(global, &load_options(global, inspect))?;
-    let strangers = if inspect { unknown_names(&loaded) } else { Vec::new() };
+    let loaded = load_or_report(global, &load_options(global, inspect))?;
+    let unknown_users = if inspect { unknown_names(&loaded) } else { Vec::new() };
     let settings = &loaded.settings;
     let budgets = recovery_budgets(settings);
     let (objectives, regions) = (objectives(settings, &budgets), region_outlooks(settings, &budgets));
-    let routes: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
-    let stories = if explain { super::render::story::stories(settings, &objectives, &routes) } else { Vec::new() };
+    let receivers: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
+    let explanations =
+        if explain { super::render::story::describe_scenarios(settings, &objectives, &receivers) } else { Vec::new() };
     if global.json {
         return print_json(&json!({
             "ok": true,
             "hash": loaded.hash,
             "sources": loaded.sources,
             "faults": loaded.warnings.to_json(),
-            "unknown_names": strangers,
+            "unknown_names": unknown_users,
             "scenarios": objectives,
             "regions": regions,
-            "explanations": stories,
+            "explanations": explanations,
         }));
     }
     let style = Style::detect();
@@ -71,18 +72,18 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
         text.push_str(&loaded.warnings.render(style.colour));
         text.push('\n');
     }
-    for stranger in &strangers {
-        text.push_str(&style.paint(Tone::Warn, &format!("warning: {stranger}\n")));
+    for warning in &unknown_users {
+        text.push_str(&style.paint(Tone::Warn, &format!("warning: {warning}\n")));
     }
-    text.push_str(&summary(&loaded, &style));
+    text.push_str(&format_summary(&loaded, &style));
     text.push_str(&render_objectives(&objectives, &style));
     text.push_str(&render_regions(&regions, &style));
-    text.extend(stories.iter().map(|story| style.wrap(&format!("\n{story}\n"))));
+    text.extend(explanations.iter().map(|explanation| style.wrap(&format!("\n{explanation}\n"))));
     print(&text)
 }
 
-fn summary(loaded: &Loaded, style: &Style) -> String {
-    let count = |count: usize, one: &str| format!("{count} {one}{}", if count == 1 { "" } else { "s" });
+fn format_summary(loaded: &Loaded, style: &Style) -> String {
+    let count = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     let sources: Vec<String> = loaded.sources.iter().map(|path| path.display().to_string()).collect();
     format!(
         "{}  {} in mode {}: {}, {}, {}, {}\n  from {}\n\n",
@@ -97,17 +98,17 @@ fn summary(loaded: &Loaded, style: &Style) -> String {
     )
 }
 
-/// The names in `[control]` that nobody has on this host.
+/// Returns the users and groups in `[control]` that do not exist on this host.
 fn unknown_names(loaded: &Loaded) -> Vec<String> {
-    Gate::for_this_process(lists(loaded)).1
+    Gate::for_this_process(access_lists(loaded)).1
 }
 
-fn lists(loaded: &Loaded) -> Lists {
+fn access_lists(loaded: &Loaded) -> AccessLists {
     let control = &loaded.file.control;
-    Lists {
+    AccessLists {
         viewers: control.viewers.clone(),
         operators: control.operators.clone(),
         approvers: control.approvers.clone(),
-        linked: loaded.file.notify.values().filter_map(|route| route.approver.clone()).collect(),
+        linked: loaded.file.notify.values().filter_map(|receiver| receiver.approver.clone()).collect(),
     }
 }

@@ -1,4 +1,4 @@
-//! What the verbs that talk to the daemon share.
+//! State and helpers shared by the subcommands that connect to the daemon.
 
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -11,24 +11,24 @@ use crate::control::Client;
 use crate::settings::text_file;
 use kernel::model::WallTime;
 
-/// Where the socket is when nobody says anything.
+/// The default path of the control socket.
 const DEFAULT_SOCKET: &str = "/run/failoverd/failoverd.sock";
 
-/// What the verbs that talk to the daemon share.
+/// The daemon client and output settings of one invocation.
 pub struct Context {
-    /// The daemon.
+    /// The client for the daemon.
     pub client: Client,
-    /// Print JSON?
+    /// True to print JSON.
     pub json: bool,
-    /// How text is dressed.
+    /// The style of text output.
     pub style: Style,
 }
 
 impl Context {
-    /// Finds the socket and makes a client for it. Nothing is connected yet.
+    /// Locates the daemon and creates a client for it, without connecting.
     ///
     /// # Errors
-    /// [`Failure`] where the client cannot be made.
+    /// Returns a [`Failure`] if the client cannot be created.
     pub fn new(global: &Global) -> Result<Self, Failure> {
         let client = match (global.remote.as_deref().filter(|url| !url.is_empty()), &global.socket) {
             (Some(_), Some(_)) => {
@@ -37,71 +37,74 @@ impl Context {
                 ));
             }
             (Some(url), None) => super::remote::client(url)?,
-            (None, _) => Client::new(&socket(global))?,
+            (None, _) => Client::new(&socket_path(global))?,
         };
         Ok(Self { client, json: global.json, style: Style::detect() })
     }
 }
 
-/// The configuration's path.
+/// Returns the path of the configuration file.
 pub fn config_path(global: &Global) -> PathBuf {
     global.config.clone().unwrap_or_else(|| DEFAULT_CONFIG.into())
 }
 
-/// Where the journal is, as the configuration says; nothing that it names is looked at.
+/// Returns the path of the journal according to the configuration. Referenced files are not inspected.
 ///
 /// # Errors
-/// [`Failure`]: the configuration is wrong.
+/// Returns a [`Failure`] if the configuration is invalid.
 pub fn state_path(options: &LoadOptions) -> Result<PathBuf, Failure> {
     let loaded =
         config::load(options).map_err(|faults| Failure::new(Exit::Usage, "configuration", faults.render(false)))?;
     Ok(loaded.file.local_state().unwrap_or_else(|| loaded.file.daemon.state.as_str().into()))
 }
 
-/// The socket: as told, or as the configuration says, or the usual one. The configuration is not
-/// checked for this, and need not even be whole: a typo in it must not keep anybody from `abort`.
-fn socket(global: &Global) -> PathBuf {
-    let told = global.socket.clone();
-    let layered = || std::env::var_os("FAILOVERD__DAEMON__SOCKET").filter(|path| !path.is_empty()).map(PathBuf::from);
-    told.or_else(layered).or_else(|| configured_socket(&config_path(global))).unwrap_or_else(|| DEFAULT_SOCKET.into())
+/// Returns the socket path from the command line, the configuration or the default. The configuration is not validated
+/// and may be malformed: a typo in it must not prevent `abort`.
+fn socket_path(global: &Global) -> PathBuf {
+    let explicit = global.socket.clone();
+    let from_env = || std::env::var_os("FAILOVERD__DAEMON__SOCKET").filter(|path| !path.is_empty()).map(PathBuf::from);
+    explicit
+        .or_else(from_env)
+        .or_else(|| configured_socket(&config_path(global)))
+        .unwrap_or_else(|| DEFAULT_SOCKET.into())
 }
 
-/// What the file, or a later one in `conf.d` beside it, says.
+/// Returns the socket set by the main file or, with precedence, by a fragment in `conf.d`.
 fn configured_socket(config: &Path) -> Option<PathBuf> {
-    let beside = config.parent().and_then(|parent| std::fs::read_dir(parent.join("conf.d")).ok());
-    let mut later: Vec<PathBuf> = beside
+    let entries = config.parent().and_then(|parent| std::fs::read_dir(parent.join("conf.d")).ok());
+    let mut fragments: Vec<PathBuf> = entries
         .into_iter()
         .flatten()
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
         .filter(|path| path.extension().is_some_and(|extension| extension == "toml"))
         .collect();
-    later.sort();
-    later.iter().rev().map(PathBuf::as_path).chain([config]).find_map(socket_in)
+    fragments.sort();
+    fragments.iter().rev().map(PathBuf::as_path).chain([config]).find_map(read_socket_setting)
 }
 
-fn socket_in(file: &Path) -> Option<PathBuf> {
+fn read_socket_setting(file: &Path) -> Option<PathBuf> {
     let text = text_file::read(file).ok()?;
-    let (table, _faults) = toml::de::DeTable::parse_recoverable(&text);
+    let (table, _errors) = toml::de::DeTable::parse_recoverable(&text);
     Some(table.get_ref().get("daemon")?.get_ref().get("socket")?.get_ref().as_str()?.into())
 }
 
-/// The wall clock.
+/// Returns the current wall-clock time.
 pub fn now() -> WallTime {
     WallTime(jiff::Timestamp::now().as_millisecond())
 }
 
-/// Asks on the terminal. The question goes to standard error, so that the output stays clean.
+/// Asks for confirmation on the terminal. The prompt goes to standard error to keep the output clean.
 ///
 /// # Errors
-/// [`Failure`] where nobody can answer: then the verb wants `--yes`.
-pub fn confirm(question: &str) -> Result<(), Failure> {
+/// Returns a [`Failure`] if the user declines, or if there is no terminal, in which case `--yes` is required.
+pub fn confirm(prompt: &str) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
         return Err(Failure::usage("there is no terminal to ask on: say --yes if it is meant"));
     }
-    let unread = |error: std::io::Error| Failure::new(Exit::Failed, "input", format!("cannot ask: {error}"));
-    write!(std::io::stderr(), "{question} [y/N] ").map_err(unread)?;
+    let io_failure = |error: std::io::Error| Failure::new(Exit::Failed, "input", format!("cannot ask: {error}"));
+    write!(std::io::stderr(), "{prompt} [y/N] ").map_err(io_failure)?;
     let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(unread)?;
+    std::io::stdin().read_line(&mut answer).map_err(io_failure)?;
     if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
         return Ok(());
     }
@@ -135,9 +138,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_goes_first() {
+    fn explicit_socket_takes_precedence() {
         let global = Global { config: None, socket: Some("/x.sock".into()), remote: None, json: false };
-        assert_eq!(socket(&global), PathBuf::from("/x.sock"));
+        assert_eq!(socket_path(&global), PathBuf::from("/x.sock"));
         assert_eq!(config_path(&global), PathBuf::from(DEFAULT_CONFIG));
     }
 }

@@ -1,15 +1,15 @@
-//! `failoverd drill` and `failoverd matrix`: rehearsals, and what they have shown.
+//! `failoverd drill` and `failoverd matrix`: drills and their results.
 
 use std::path::{Path, PathBuf};
 
 use super::args::{DrillArgs, Global, MatrixArgs};
-use super::check::{load_options, load_or_tell};
+use super::check::{load_options, load_or_report};
 use super::context::{Context, confirm, now};
 use super::exit::{Exit, Failure, print, print_json};
 use super::render::Style;
-use super::render::drill::{render_drills, render_going};
+use super::render::drill::{render_confirmation, render_drills};
 use super::render::matrix::{render_html, render_markdown, render_matrix};
-use super::show::unknown;
+use super::show::not_found;
 use super::watch::Until;
 use crate::config::LoadOptions;
 use crate::state;
@@ -17,36 +17,36 @@ use kernel::Command;
 use kernel::report::matrix::{EvidenceView, evidence};
 
 impl Context {
-    /// `failoverd drill`.
+    /// Runs `failoverd drill`.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// Returns a [`Failure`] if the plan has no drill, the user declines, or the request fails.
     pub async fn drill(&self, args: &DrillArgs) -> Result<(), Failure> {
         let Some(plan) = &args.plan else {
             let view = self.client.evidence().await?;
             return if self.json { print_json(&view.drills) } else { print(&render_drills(&view, now(), &self.style)) };
         };
         let view = self.client.evidence().await?;
-        let of_plan: Vec<_> = view.drills.iter().filter(|drill| drill.plan.as_str() == plan).collect();
-        if of_plan.is_empty() {
-            return Err(unknown("plan with a drill", plan, view.drills.iter().map(|drill| drill.plan.as_str())));
+        let plan_drills: Vec<_> = view.drills.iter().filter(|drill| drill.plan.as_str() == plan).collect();
+        if plan_drills.is_empty() {
+            return Err(not_found("plan with a drill", plan, view.drills.iter().map(|drill| drill.plan.as_str())));
         }
         if !args.yes {
-            confirm(&render_going(plan, args.target.as_deref(), &of_plan))?;
+            confirm(&render_confirmation(plan, args.target.as_deref(), &plan_drills))?;
         }
         let command = Command::Drill { plan: plan.as_str().into(), target: args.target.as_deref().map(Into::into) };
-        let answer = self.give(command).await?;
-        if args.watch { self.watch(Until::after(answer.run)).await } else { Ok(()) }
+        let response = self.send_command(command).await?;
+        if args.watch { self.watch(Until::after(response.run)).await } else { Ok(()) }
     }
 }
 
-/// `failoverd matrix`.
+/// Runs `failoverd matrix`.
 ///
 /// # Errors
-/// [`Failure`]: the daemon cannot be reached, or its state cannot be read.
+/// Returns a [`Failure`] if the daemon is unreachable or its state cannot be read.
 pub async fn matrix(global: &Global, args: &MatrixArgs) -> Result<(), Failure> {
     let view = match &args.state {
-        Some(file) => of_state(global, file.as_deref())?,
+        Some(file) => evidence_from_state(global, file.as_deref())?,
         None => Context::new(global)?.client.evidence().await?,
     };
     if args.markdown {
@@ -60,13 +60,13 @@ pub async fn matrix(global: &Global, args: &MatrixArgs) -> Result<(), Failure> {
     }
 }
 
-/// From the journal, without the daemon: by the configuration as it is now.
-fn of_state(global: &Global, file: Option<&Path>) -> Result<EvidenceView, Failure> {
+/// Builds the view from the journal and the current configuration, without the daemon.
+fn evidence_from_state(global: &Global, file: Option<&Path>) -> Result<EvidenceView, Failure> {
     let options = LoadOptions { further: None, ..load_options(global, false) };
-    let loaded = load_or_tell(global, &options)?;
+    let loaded = load_or_report(global, &options)?;
 
-    let own = || loaded.file.local_state().unwrap_or_else(|| PathBuf::from(&loaded.file.daemon.state));
-    let path = file.map_or_else(own, PathBuf::from);
+    let default_path = || loaded.file.local_state().unwrap_or_else(|| PathBuf::from(&loaded.file.daemon.state));
+    let path = file.map_or_else(default_path, PathBuf::from);
     let ledger = state::read_ledger(&path);
     let ledger = ledger.map_err(|error| Failure::new(Exit::Failed, "journal", error.to_string()))?;
     Ok(evidence(&loaded.settings, &ledger, now()))

@@ -1,4 +1,4 @@
-//! How a verb ends: the exit codes of the help text, and errors for people and for programs.
+//! Exit codes, and error output as text or JSON.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -8,19 +8,19 @@ use crate::control::ClientError;
 /// The exit codes. Documented in `--help`; scripts rely on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// It was done.
+    /// The command succeeded.
     Done = 0,
-    /// It failed.
+    /// The command failed.
     Failed = 1,
-    /// The configuration or the command line is wrong.
+    /// The configuration or the command line is invalid.
     Usage = 2,
-    /// A guard or the role does not allow it.
+    /// A guard or the caller's role does not allow the command.
     Refused = 3,
     /// The daemon cannot be reached.
     Unreachable = 4,
     /// Readiness: a plan is not ready.
     NotReady = 5,
-    /// Readiness: not everything could be looked at.
+    /// Readiness: some checks could not be made.
     Unknown = 6,
 }
 
@@ -30,34 +30,34 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Why a verb did not succeed.
+/// The error of a subcommand.
 #[derive(Debug)]
 pub struct Failure {
     /// The exit code.
     pub exit: Exit,
-    /// For programs.
+    /// A machine-readable error code.
     pub code: String,
-    /// For people; empty where everything was said already.
+    /// A human-readable message. Empty if the error has already been printed.
     pub message: String,
 }
 
 impl Failure {
-    /// A failure with its exit code.
+    /// Creates a failure.
     pub fn new(exit: Exit, code: &str, message: impl Into<String>) -> Self {
         Self { exit, code: code.to_owned(), message: message.into() }
     }
 
-    /// The command line is wrong.
+    /// Creates a usage error.
     pub fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, "usage", message)
     }
 
-    /// Everything was said already.
-    pub fn said(exit: Exit) -> Self {
+    /// Creates a failure that has already been printed.
+    pub fn silent(exit: Exit) -> Self {
         Self::new(exit, "", "")
     }
 
-    /// Tells it on standard error, for people or as JSON, and gives the exit code.
+    /// Prints the failure to standard error, as text or JSON, and returns the exit code.
     pub fn report(&self, json: bool) -> ExitCode {
         if !self.message.is_empty() {
             let text = if json {
@@ -65,7 +65,7 @@ impl Failure {
             } else {
                 format!("failoverd: {}", self.message)
             };
-            // Where even standard error is closed, the exit code is all that is left to say.
+            // If standard error is closed, only the exit code reports the failure.
             let _closed = writeln!(io::stderr(), "{text}");
         }
         self.exit.into()
@@ -91,15 +91,14 @@ impl From<ClientError> for Failure {
     }
 }
 
-/// Writes to standard output. A reader that has had enough (`failoverd status | head`) is a good
-/// end and not a failure.
+/// Writes to standard output. A closed pipe (`failoverd status | head`) ends the command successfully.
 ///
 /// # Errors
-/// [`Failure`], silent where the reader is gone.
+/// Returns a [`Failure`] if the write fails. It is silent and has exit code 0 for a closed pipe.
 pub fn print(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| match error.kind() {
-        io::ErrorKind::BrokenPipe => Failure::said(Exit::Done),
+        io::ErrorKind::BrokenPipe => Failure::silent(Exit::Done),
         _ => Failure::new(Exit::Failed, "output", format!("cannot write the output: {error}")),
     })
 }
@@ -107,7 +106,7 @@ pub fn print(text: &str) -> Result<(), Failure> {
 /// Writes a value as JSON to standard output.
 ///
 /// # Errors
-/// [`Failure`].
+/// Returns a [`Failure`] if serialization or the write fails.
 pub fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
     let text = serde_json::to_string_pretty(value)
         .map_err(|error| Failure::new(Exit::Failed, "output", format!("cannot write the output as JSON: {error}")))?;
@@ -120,7 +119,7 @@ mod tests {
     use kernel::Refusal;
 
     #[test]
-    fn refusals_and_absence_have_their_exit_codes() {
+    fn client_errors_map_to_exit_codes() {
         let refused =
             |code: &str| Failure::from(ClientError::Refused(Refusal { code: code.into(), message: "no".into() })).exit;
         assert_eq!(refused("guard"), Exit::Refused);
@@ -129,8 +128,8 @@ mod tests {
         assert_eq!(refused("not_found"), Exit::Failed);
         assert_eq!(refused("bad_request"), Exit::Usage);
         assert_eq!(refused("ending"), Exit::Unreachable);
-        let gone = ClientError::NotRunning { socket: "/x".into(), why: "there is no such socket" };
-        let failure = Failure::from(gone);
+        let not_running = ClientError::NotRunning { socket: "/x".into(), why: "there is no such socket" };
+        let failure = Failure::from(not_running);
         assert_eq!(failure.exit, Exit::Unreachable);
         assert!(failure.message.contains("systemctl status failoverd"));
     }

@@ -1,4 +1,5 @@
-//! `failoverd init`: a first configuration, from a few answers and from what is there. It only reads the outside.
+//! `failoverd init`: generates a first configuration from a few prompts and from discovered resources. It only reads
+//! from external systems.
 
 use std::io::{IsTerminal, Write as _};
 use std::path::{Path, PathBuf};
@@ -9,14 +10,14 @@ use clap::Args;
 use super::args::{DEFAULT_CONFIG, Global};
 use super::context::Context;
 use super::exit::{Exit, Failure, print, print_json};
-use super::render::style::clean;
+use super::render::style::sanitize;
 use crate::clients::{Clients, private_file};
 use crate::config::{LoadOptions, load};
-use crate::discovery::draft::{Draft, Target, quoted};
-use crate::discovery::{TIMEOUT, aws, kubernetes, servers};
+use crate::discovery::draft::{Draft, ProbeTarget, quoted};
+use crate::discovery::{SOURCE_TIMEOUT, aws, kubernetes, servers};
 use kernel::model::HumanDuration;
 
-/// What the package installs. Nobody has written it, so it may be replaced.
+/// The configuration that the package installs. An unmodified copy may be replaced.
 const STARTER: &str = include_str!("../../config/starter.toml");
 
 /// `failoverd init`.
@@ -54,11 +55,11 @@ pub struct InitArgs {
     pub force: bool,
 }
 
-pub(super) async fn init(global: &Global, args: &InitArgs) -> Result<(), Failure> {
+pub(super) async fn run(global: &Global, args: &InitArgs) -> Result<(), Failure> {
     let is_starter = |path: &Path| std::fs::read_to_string(path).is_ok_and(|text| text == STARTER);
-    let usual =
+    let default_path =
         if Path::new(DEFAULT_CONFIG).parent().is_some_and(Path::exists) { DEFAULT_CONFIG } else { "failoverd.toml" };
-    let path = global.config.clone().unwrap_or_else(|| usual.into());
+    let path = global.config.clone().unwrap_or_else(|| default_path.into());
     let was_starter = is_starter(&path);
     if path.exists() && !was_starter && !args.force {
         return Err(Failure::usage(format!(
@@ -66,30 +67,32 @@ pub(super) async fn init(global: &Global, args: &InitArgs) -> Result<(), Failure
             path.display()
         )));
     }
-    let args = complete(args.clone())?;
-    let mut draft = gather(&args).await;
-    if draft.probes == 0 {
+    let args = prompt_for_args(args.clone())?;
+    let mut draft = discover(&args).await;
+    if draft.probe_count == 0 {
         return Err(Failure::new(
             Exit::Failed,
             "nothing_found",
-            format!("nothing to watch was found. {}", clean(&draft.open.join(" "))),
+            format!("nothing to watch was found. {}", sanitize(&draft.open_questions.join(" "))),
         ));
     }
-    let head = finish(&mut draft, &args);
-    write(&path, &draft.text(&head))?;
+    let header = finish_draft(&mut draft, &args);
+    write_validated(&path, &draft.render(&header))?;
     if global.json {
-        return print_json(&serde_json::json!({ "file": path, "found": draft.found, "not_found_out": draft.open }));
+        return print_json(
+            &serde_json::json!({ "file": path, "found": draft.summaries, "not_found_out": draft.open_questions }),
+        );
     }
-    let list = |lines: &[String]| lines.iter().map(|line| format!("  - {}\n", clean(line))).collect::<String>();
-    let (file, found, open) = (path.display(), list(&draft.found), list(&draft.open));
+    let list = |lines: &[String]| lines.iter().map(|line| format!("  - {}\n", sanitize(line))).collect::<String>();
+    let (file, summary, open) = (path.display(), list(&draft.summaries), list(&draft.open_questions));
     print(&format!(
-        "Wrote {file}, in mode alert-only.\n{found}\nNot found out:\n{open}\nNext: failoverd check --explain -c {file}\n"
+        "Wrote {file}, in mode alert-only.\n{summary}\nNot found out:\n{open}\nNext: failoverd check --explain -c {file}\n"
     ))?;
-    if was_starter { show_daemon(global).await } else { Ok(()) }
+    if was_starter { show_daemon_status(global).await } else { Ok(()) }
 }
 
-/// Asks, where no flag says what to watch.
-fn complete(mut args: InitArgs) -> Result<InitArgs, Failure> {
+/// Prompts for the missing arguments if no flag says what to watch.
+fn prompt_for_args(mut args: InitArgs) -> Result<InitArgs, Failure> {
     if args.primary.is_some()
         || args.aws
         || args.kubernetes.is_some()
@@ -103,51 +106,53 @@ fn complete(mut args: InitArgs) -> Result<InitArgs, Failure> {
             "there is no terminal to ask on: give --primary URL and --backup URL, or see --help",
         ));
     }
-    let ask = |question: &str| {
+    let prompt = |question: &str| {
         let mut answer = String::new();
         write!(std::io::stderr(), "{question}: ").and_then(|()| std::io::stdin().read_line(&mut answer)).ok()?;
         Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty())
     };
-    args.primary = ask("Health URL of your service in the primary region");
-    args.backup = ask("The same in the backup region (Enter: none)");
-    while let Some(answer) = ask(&format!("Within how long must it be back (Enter: {})", args.rto)) {
+    args.primary = prompt("Health URL of your service in the primary region");
+    args.backup = prompt("The same in the backup region (Enter: none)");
+    while let Some(answer) = prompt(&format!("Within how long must it be back (Enter: {})", args.rto)) {
         match answer.parse() {
             Ok(rto) => return Ok(InitArgs { rto, ..args }),
-            Err(why) => eprintln!("{why}"),
+            Err(reason) => eprintln!("{reason}"),
         }
     }
     Ok(args)
 }
 
-/// A source that fails is named, and keeps no other from being read.
-async fn gather(args: &InitArgs) -> Draft {
+/// Discovers resources from all sources. A source that fails is reported and does not stop the others.
+async fn discover(args: &InitArgs) -> Draft {
     let (mut draft, clients) = (Draft::default(), Clients::new(&Default::default()));
     draft.rto = args.rto;
     if let Some(url) = &args.primary {
-        let primary = draft.probe("primary", &Target::http(url, args.primary_region.as_ref()));
-        let backup =
-            args.backup.as_ref().map(|url| draft.probe("backup", &Target::http(url, args.backup_region.as_ref())));
-        draft.scenario("service", &[primary], backup);
+        let primary = draft.add_probe("primary", &ProbeTarget::http(url, args.primary_region.as_ref()));
+        let backup = args
+            .backup
+            .as_ref()
+            .map(|url| draft.add_probe("backup", &ProbeTarget::http(url, args.backup_region.as_ref())));
+        draft.add_scenario("service", &[primary], backup);
     }
-    let (mut results, until) = (Vec::new(), || Instant::now() + TIMEOUT);
+    let (mut results, deadline) = (Vec::new(), || Instant::now() + SOURCE_TIMEOUT);
     if let (true, Some(primary), Some(backup)) = (args.aws, &args.primary_region, &args.backup_region) {
-        results.push(("RDS", aws::replicas(&mut draft, &clients, (primary, backup), until()).await));
-        results.push(("Route 53", aws::aliases(&mut draft, &clients, (primary, backup), until()).await));
-        results.push(("SNS", aws::topics(&mut draft, &clients, backup, until()).await));
+        results.push(("RDS", aws::discover_replicas(&mut draft, &clients, (primary, backup), deadline()).await));
+        results.push(("Route 53", aws::discover_aliases(&mut draft, &clients, (primary, backup), deadline()).await));
+        results.push(("SNS", aws::discover_topics(&mut draft, &clients, backup, deadline()).await));
     }
     if let Some(context) = &args.kubernetes {
-        results.push(("Kubernetes", kubernetes::read(&mut draft, &clients, context.clone(), until()).await));
+        results.push(("Kubernetes", kubernetes::discover(&mut draft, &clients, context.clone(), deadline()).await));
     }
     if let Some(url) = &args.prometheus {
-        results.push(("Prometheus", servers::prometheus(&mut draft, &clients, url).await));
+        results.push(("Prometheus", servers::discover_prometheus(&mut draft, &clients, url).await));
     }
     for url in &args.patroni {
-        results.push(("Patroni", servers::patroni(&mut draft, &clients, url).await));
+        results.push(("Patroni", servers::discover_patroni(&mut draft, &clients, url).await));
     }
     for (source, result) in results {
         match result {
-            Ok(found) => draft.found.push(format!("{source}: {found}")),
-            Err(failure) => draft.open.push(format!(
+            Ok(summary) => draft.summaries.push(format!("{source}: {summary}")),
+            Err(failure) => draft.open_questions.push(format!(
                 "{source} could not be read: {}. Check its address and your access, then run this again with --force.",
                 failure.reason
             )),
@@ -156,14 +161,14 @@ async fn gather(args: &InitArgs) -> Draft {
     draft
 }
 
-/// Adds what no source can tell, and gives the tables that come first.
-fn finish(draft: &mut Draft, args: &InitArgs) -> String {
-    let unknown = [
+/// Adds the open points that discovery cannot settle, and returns the tables that go at the top of the file.
+fn finish_draft(draft: &mut Draft, args: &InitArgs) -> String {
+    let open_points = [
         "Who is to be told. Until you fill in [notify], outages are only in the log and in `failoverd status`.",
         "Which steps fail over, and in which order. Write [plans.failover]; `failoverd actions` lists what a step can do.",
         "What is always reachable from here. Fill in [anchors], or a broken network here looks like an outage.",
     ];
-    draft.open.extend(unknown.map(str::to_owned));
+    draft.open_questions.extend(open_points.map(str::to_owned));
     draft.suggest(
         "notify",
         "chat",
@@ -176,36 +181,37 @@ fn finish(draft: &mut Draft, args: &InitArgs) -> String {
     regions.collect::<String>() + "\n#[anchors]\n#tcp = [\"1.1.1.1:443\", \"9.9.9.9:443\"]\n"
 }
 
-/// Only what passes `check` gets there: a daemon may be watching the file.
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
-    let failed = |error| {
+/// Writes the file only if it passes validation, because a daemon may be watching it.
+fn write_validated(path: &Path, text: &str) -> Result<(), Failure> {
+    let write_error = |error| {
         Failure::new(
             Exit::Failed,
             "output",
             format!("{}: {error}; run it as root, or name another file with --config", path.display()),
         )
     };
-    let trial = PathBuf::from(format!("{}.{}.new", path.display(), std::process::id()));
-    let mut new = std::fs::File::options();
-    std::os::unix::fs::OpenOptionsExt::mode(new.write(true).create_new(true), 0o644);
-    new.open(&trial).and_then(|mut file| file.write_all(text.as_bytes())).map_err(failed)?;
-    let written = match load(&LoadOptions { further: Some(super::parts::check), ..LoadOptions::file_only(&trial) }) {
-        Ok(_) if path.exists() => private_file::replace(path, text.as_bytes()).map_err(failed),
-        Ok(_) => std::fs::rename(&trial, path).map_err(failed),
-        Err(faults) => Err(Failure::usage(format!(
-            "nothing was written: the configuration would be wrong\n{}",
-            faults.render(false)
-        ))),
-    };
-    let _renamed = std::fs::remove_file(&trial);
-    written
+    let temp_path = PathBuf::from(format!("{}.{}.new", path.display(), std::process::id()));
+    let mut open_options = std::fs::File::options();
+    std::os::unix::fs::OpenOptionsExt::mode(open_options.write(true).create_new(true), 0o644);
+    open_options.open(&temp_path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(write_error)?;
+    let result =
+        match load(&LoadOptions { further: Some(super::parts::validate), ..LoadOptions::file_only(&temp_path) }) {
+            Ok(_) if path.exists() => private_file::replace(path, text.as_bytes()).map_err(write_error),
+            Ok(_) => std::fs::rename(&temp_path, path).map_err(write_error),
+            Err(diagnostics) => Err(Failure::usage(format!(
+                "nothing was written: the configuration would be wrong\n{}",
+                diagnostics.render(false)
+            ))),
+        };
+    let _renamed = std::fs::remove_file(&temp_path);
+    result
 }
 
-/// The daemon of the package takes the file by itself.
-async fn show_daemon(global: &Global) -> Result<(), Failure> {
-    let (context, until) = (Context::new(global)?, Instant::now() + TIMEOUT);
+/// Shows the status once the packaged daemon has reloaded the file, which it does by itself.
+async fn show_daemon_status(global: &Global) -> Result<(), Failure> {
+    let (context, deadline) = (Context::new(global)?, Instant::now() + SOURCE_TIMEOUT);
     while let Ok(status) = context.client.status().await
-        && Instant::now() < until
+        && Instant::now() < deadline
     {
         if !status.probes.is_empty() && status.probes.iter().all(|probe| probe.since.is_some()) {
             print("\nThe daemon is watching:\n")?;

@@ -1,4 +1,4 @@
-//! The verbs about several daemons: `members`, `hand-over`.
+//! The subcommands for a cluster of daemons: `members` and `hand-over`.
 
 use super::context::{Context, now};
 use super::exit::{Exit, Failure, print, print_json};
@@ -6,10 +6,10 @@ use super::render::members::render_members;
 use kernel::Command;
 
 impl Context {
-    /// `failoverd members`.
+    /// Runs `failoverd members`.
     ///
     /// # Errors
-    /// [`Failure`]; also where this daemon is alone.
+    /// Returns a [`Failure`] if the request fails or the daemon is standalone.
     pub async fn members(&self) -> Result<(), Failure> {
         let Some(view) = self.client.status().await?.members else {
             let text = "this daemon is alone: its state is a file of its own (`daemon.state = \"sqlite:…\"`)";
@@ -21,16 +21,16 @@ impl Context {
         print(&render_members(&view, now(), &self.style))
     }
 
-    /// `failoverd hand-over`.
+    /// Runs `failoverd hand-over`.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// Returns a [`Failure`] if the request fails.
     pub async fn hand_over(&self, to: Option<&str>) -> Result<(), Failure> {
-        self.give(Command::HandOver { to: to.map(Into::into) }).await.map(drop)
+        self.send_command(Command::HandOver { to: to.map(Into::into) }).await.map(drop)
     }
 
-    /// `--without-cluster`: lets the member that is asked lead, if it is needed.
-    pub(super) async fn without_cluster(&self, args: &super::args::Failover) -> Result<(), Failure> {
+    /// Handles `--without-cluster`: makes the contacted member lead without the cluster, if necessary.
+    pub(super) async fn lead_without_cluster(&self, args: &super::args::Failover) -> Result<(), Failure> {
         if !args.without_cluster {
             return Ok(());
         }
@@ -38,9 +38,9 @@ impl Context {
         if members.is_none_or(|members| members.leader.is_some() && members.trouble.is_none()) {
             return Ok(());
         }
-        let answer = self.client.command(&Command::LeadWithoutCluster).await?;
-        answer.text.lines().for_each(|line| eprintln!("{}", super::render::style::clean(line)));
-        if !args.yes && answer.text.lines().count() > 1 {
+        let response = self.client.command(&Command::LeadWithoutCluster).await?;
+        response.text.lines().for_each(|line| eprintln!("{}", super::render::style::sanitize(line)));
+        if !args.yes && response.text.lines().count() > 1 {
             super::context::confirm("Go on?")?;
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! Everything that a configuration names, built as a run builds it: what cannot be built is a fault
-//! of the configuration, and not of the night in which it is needed.
+//! Builds every probe, action and notifier of a configuration as a run would, so that construction errors surface
+//! during validation and not during an incident.
 
 use std::sync::Arc;
 
@@ -10,48 +10,53 @@ use crate::notify;
 use crate::probing::{ProbeClients, ProbeContext};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{Given, Reference, Settings};
+use kernel::model::{Arguments, Reference, Settings};
 
-/// Builds each part once and drops it again. Calls nobody, and reads the certificates that are named;
-/// so it is left out where a configuration is checked on another machine than its own.
-pub fn check(file: &File, settings: &Settings, probes: &[LoadedProbe], report: &mut Report<'_>) {
+/// Builds each component once and drops it. This makes no external calls but reads the referenced certificates, so it
+/// is skipped when the configuration is validated on another machine.
+pub fn validate(file: &File, settings: &Settings, probes: &[LoadedProbe], report: &mut Report<'_>) {
     if !report.inspects() || report.has_errors_below(&Path::default()) {
         return;
     }
     let root = Path::default();
     let clients = Arc::new(Clients::new(&file.limits));
-    let names = ProbeClients::system().through(Arc::clone(&clients));
-    for probe in probes.iter().filter(|probe| probe.kind.asks()) {
-        let context = ProbeContext::new(names.clone(), probe.settings.timeout.get());
+    let probe_clients = ProbeClients::system().with_apis(Arc::clone(&clients));
+    for probe in probes.iter().filter(|probe| probe.kind.is_active()) {
+        let context = ProbeContext::new(probe_clients.clone(), probe.settings.timeout.get());
         let at = match file.probes.contains_key(probe.name.as_str()) {
             true => root.key("probes").key(probe.name.as_str()),
             false => root.key("anchors"),
         };
-        refuse(report, &at, probe.kind.build(&context).err());
+        report_build_error(report, &at, probe.kind.build(&context).err());
     }
     for plan in &settings.plans {
         let steps = root.key("plans").key(plan.name.as_str()).key("steps");
-        // What is left open is built when it is known. Where all has a default, that is what is built.
-        let given = plan.with(&Given::new());
-        let plan = given.as_ref().unwrap_or(plan);
+        // Steps with run-time values are built during the run. If every parameter has a default, the defaults are used
+        // here.
+        let bound = plan.bind(&Arguments::new());
+        let plan = bound.as_ref().unwrap_or(plan);
         for (step, spec) in plan.steps.iter().filter_map(|step| Some((step, step.work.action()?))) {
-            if !Reference::all_in(&spec.params).is_empty() {
+            if !Reference::find_all(&spec.params).is_empty() {
                 continue;
             }
-            refuse(report, &steps.key(step.name.as_str()), crate::services::registry::build(spec, &clients).err());
+            report_build_error(
+                report,
+                &steps.key(step.name.as_str()),
+                crate::services::registry::build(spec, &clients).err(),
+            );
         }
     }
-    for (name, route) in &file.notify {
-        refuse(
+    for (name, receiver) in &file.notify {
+        report_build_error(
             report,
             &root.key("notify").key(name),
-            notify::build(route, &file.daemon.name, &file.templates, &clients).err(),
+            notify::build(receiver, &file.daemon.name, &file.templates, &clients).err(),
         );
     }
 }
 
-fn refuse(report: &mut Report<'_>, at: &Path, why: Option<impl std::fmt::Display>) {
-    if let Some(why) = why {
-        report.error_at_key("cannot_be_built", at, why.to_string(), "correct it: it would fail when it is needed");
+fn report_build_error(report: &mut Report<'_>, at: &Path, error: Option<impl std::fmt::Display>) {
+    if let Some(error) = error {
+        report.error_at_key("cannot_be_built", at, error.to_string(), "correct it: it would fail when it is needed");
     }
 }

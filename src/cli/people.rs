@@ -1,36 +1,36 @@
-//! The verbs about what people were told and have to do: `follow-up`, `notices`.
+//! The subcommands `follow-up` and `notices`.
 
-use super::args_records::FollowUpVerb;
+use super::args_records::FollowUpCommand;
 use super::context::{Context, now};
 use super::exit::{Failure, print, print_json};
-use super::render::people::{render_duties, render_notices};
+use super::render::people::{render_follow_ups, render_notices};
 use kernel::Command;
 
 impl Context {
-    /// `failoverd follow-up`.
+    /// Runs `failoverd follow-up`.
     ///
     /// # Errors
-    /// [`Failure`].
-    pub async fn follow_up(&self, verb: &FollowUpVerb) -> Result<(), Failure> {
-        match verb {
-            FollowUpVerb::Done { incident, name, note } => {
+    /// Returns a [`Failure`] if the request fails.
+    pub async fn follow_up(&self, subcommand: &FollowUpCommand) -> Result<(), Failure> {
+        match subcommand {
+            FollowUpCommand::Done { incident, name, note } => {
                 let (incident, duty) = (incident.as_str().into(), name.as_str().into());
-                self.give(Command::DutyDone { incident, duty, note: note.clone() }).await.map(drop)
+                self.send_command(Command::DutyDone { incident, duty, note: note.clone() }).await.map(drop)
             }
-            FollowUpVerb::List => {
-                let duties = self.client.status().await?.duties;
+            FollowUpCommand::List => {
+                let follow_ups = self.client.status().await?.duties;
                 if self.json {
-                    return print_json(&duties);
+                    return print_json(&follow_ups);
                 }
-                print(&render_duties(&duties, now(), &self.style))
+                print(&render_follow_ups(&follow_ups, now(), &self.style))
             }
         }
     }
 
-    /// `failoverd notices`.
+    /// Runs `failoverd notices`.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// Returns a [`Failure`] if the request fails.
     pub async fn notices(&self) -> Result<(), Failure> {
         let notices = self.client.notices().await?;
         if self.json {

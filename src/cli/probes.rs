@@ -1,4 +1,4 @@
-//! `failoverd probes`: what a probe can ask and see, from the code that does it.
+//! `failoverd probes`: the reference of all probe kinds, generated from their code.
 
 use std::collections::BTreeSet;
 
@@ -7,109 +7,113 @@ use serde_json::Value;
 
 use super::exit::{Failure, print, print_json};
 use super::pages::{
-    Field, Rows, Section, fields, followed, list_of, parameter_table, parameters, parts, prose, table_of,
+    Field, Rows, Section, fields, nested_fields, new_table, parameter_rows, parameter_table, resolve_ref, summary_list,
+    unwrap_paragraphs,
 };
-use super::show::unknown;
+use super::show::not_found;
 use crate::services::registry::probes::{KINDS, Row};
 use crate::services::{CauseRow, ProbeKind};
 
-/// What one kind takes and sees.
+/// The reference page of one probe kind.
 #[derive(Debug, Serialize)]
 struct Page {
-    /// As written in the file.
+    /// The kind's key in the configuration.
     name: String,
-    /// In one line.
+    /// A one-line summary.
     about: String,
-    /// All that there is to say.
+    /// The full description.
     text: String,
-    /// What it takes.
     parameters: Vec<Field>,
-    /// What those of them hold that are tables.
+    /// The fields of the parameters that are tables.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    parts: Vec<Part>,
-    /// What it can see besides Up, and what that means.
+    parts: Vec<NestedTable>,
+    /// The causes that the probe can report, and their meaning.
     causes: Vec<CauseRow>,
 }
 
-/// A parameter that is a table, or a list of them.
+/// A parameter that is a table or a list of tables.
 #[derive(Debug, Serialize)]
-struct Part {
-    /// The parameter.
+struct NestedTable {
+    /// The parameter's name.
     name: String,
-    /// What it holds.
+    /// The table's fields.
     parameters: Vec<Field>,
 }
 
-/// `failoverd probes [KIND]`.
+/// Runs `failoverd probes [KIND]`.
 ///
 /// # Errors
-/// [`Failure`], where there is no such kind.
-pub fn probes(json: bool, kind: Option<&str>) -> Result<(), Failure> {
-    let pages = pages();
+/// Returns a [`Failure`] if there is no such kind.
+pub fn run(json: bool, kind: Option<&str>) -> Result<(), Failure> {
+    let pages = all_pages();
     match kind {
         None if json => print_json(&pages),
         None => {
-            let table = list_of(pages.iter().map(|page| (page.name.as_str(), page.about.as_str())));
+            let table = summary_list(pages.iter().map(|page| (page.name.as_str(), page.about.as_str())));
             print(&format!(
                 "{table}\n\n`failoverd probes KIND` tells what it takes, what it can see, and what that means.\n"
             ))
         }
         Some(kind) => {
-            let known = pages.iter().find(|page| page.name == kind);
-            let page =
-                known.ok_or_else(|| unknown("kind of probe", kind, pages.iter().map(|page| page.name.as_str())))?;
-            if json { print_json(page) } else { print(&shown(page)) }
+            let matching = pages.iter().find(|page| page.name == kind);
+            let page = matching
+                .ok_or_else(|| not_found("kind of probe", kind, pages.iter().map(|page| page.name.as_str())))?;
+            if json { print_json(page) } else { print(&format_page(page)) }
         }
     }
 }
 
-/// The pages of all kinds.
-fn pages() -> Vec<Page> {
+/// Returns the pages of all kinds.
+fn all_pages() -> Vec<Page> {
     let schema = schemars::schema_for!(ProbeKind).to_value();
-    KINDS.iter().filter_map(|row| Some(page(&schema, row, parameters_of(&schema, row.name)?))).collect()
+    KINDS.iter().filter_map(|row| Some(probe_page(&schema, row, parameter_schema(&schema, row.name)?))).collect()
 }
 
-fn parameters_of<'a>(schema: &'a Value, kind: &str) -> Option<&'a Value> {
-    schema["oneOf"].as_array()?.iter().find_map(|one| one["properties"].get(kind))
+fn parameter_schema<'a>(schema: &'a Value, kind: &str) -> Option<&'a Value> {
+    schema["oneOf"].as_array()?.iter().find_map(|alternative| alternative["properties"].get(kind))
 }
 
-fn page(schema: &Value, row: &Row, of: &Value) -> Page {
-    let parameters = followed(schema, of);
+fn probe_page(schema: &Value, row: &Row, kind_schema: &Value) -> Page {
+    let parameters = resolve_ref(schema, kind_schema);
     let mut seen = BTreeSet::new();
     Page {
         name: row.name.to_owned(),
         about: row.about.to_owned(),
-        text: prose(parameters["description"].as_str().unwrap_or_default()),
+        text: unwrap_paragraphs(parameters["description"].as_str().unwrap_or_default()),
         parameters: fields(schema, parameters),
-        parts: parts(schema, parameters).into_iter().map(|(name, parameters)| Part { name, parameters }).collect(),
-        // The first row of a cause holds.
+        parts: nested_fields(schema, parameters)
+            .into_iter()
+            .map(|(name, parameters)| NestedTable { name, parameters })
+            .collect(),
+        // If a cause is listed twice, its first row applies.
         causes: row.causes.concat().into_iter().filter(|row| seen.insert(row.cause)).collect(),
     }
 }
 
-/// Every kind, for the manual.
+/// Returns the manual's sections for all kinds.
 pub(super) fn sections() -> Vec<Section> {
-    let pages = pages();
+    let pages = all_pages();
     let rows = pages.iter().map(|page| vec![format!("`{}`", page.name), page.about.clone()]).collect();
     let mut sections =
         vec![Section::new("All kinds".into(), String::new(), vec![Rows { columns: vec!["kind", ""], rows }])];
     sections.extend(pages.into_iter().map(|page| {
-        let of = |part: &Part| {
-            let mut rows = parameters(&part.parameters);
+        let nested_rows = |part: &NestedTable| {
+            let mut rows = parameter_rows(&part.parameters);
             rows.rows.iter_mut().for_each(|row| row[0] = format!("`{}.{}", part.name, row[0].trim_start_matches('`')));
             rows
         };
         let cause =
             |row: &CauseRow| vec![format!("`{}`", row.cause.as_str()), row.means.to_string(), row.when.to_owned()];
         let causes = Rows { columns: vec!["cause", "means", "when"], rows: page.causes.iter().map(cause).collect() };
-        let tables = [parameters(&page.parameters)].into_iter().chain(page.parts.iter().map(of)).chain([causes]);
+        let tables =
+            [parameter_rows(&page.parameters)].into_iter().chain(page.parts.iter().map(nested_rows)).chain([causes]);
         Section::new(format!("`{}`", page.name), page.text, tables.collect())
     }));
     sections
 }
 
-fn shown(page: &Page) -> String {
-    let mut causes = table_of(&["cause", "means", "when"]);
+fn format_page(page: &Page) -> String {
+    let mut causes = new_table(&["cause", "means", "when"]);
     for row in &page.causes {
         causes.add_row([row.cause.as_str(), &row.means.to_string(), row.when]);
     }
@@ -131,7 +135,7 @@ mod tests {
 
     #[test]
     fn every_kind_has_a_page_with_all_its_parameters_and_causes() {
-        let pages = pages();
+        let pages = all_pages();
         assert!(pages.len() >= 5, "{pages:?}");
         for page in &pages {
             assert!(!page.about.is_empty() && !page.text.is_empty() && !page.parameters.is_empty(), "{page:?}");
@@ -140,20 +144,20 @@ mod tests {
             }
             assert!(page.causes.iter().any(|row| row.cause == CauseKind::Stalled), "{} sees nothing", page.name);
             for row in &page.causes {
-                assert!(!row.cause.is_ours() || row.means == Meaning::Unknown, "{} {row:?}", page.name);
+                assert!(!row.cause.is_local() || row.means == Meaning::Unknown, "{} {row:?}", page.name);
             }
         }
     }
 
     #[test]
-    fn a_cause_is_told_once_with_the_row_that_holds() {
-        let dns = pages().into_iter().find(|page| page.name == "dns").expect("there is one");
-        let named: Vec<&CauseRow> = dns.causes.iter().filter(|row| row.cause == CauseKind::NameNotFound).collect();
-        assert_eq!(named.len(), 1);
-        assert!(named[0].when.contains("has no such record"), "{named:?}");
-        let sequence = pages().into_iter().find(|page| page.name == "http_sequence").expect("there is one");
-        assert!(shown(&sequence).contains("`steps` holds:"), "{}", shown(&sequence));
-        let text = shown(&dns);
+    fn cause_is_listed_once_with_its_effective_row() {
+        let dns = all_pages().into_iter().find(|page| page.name == "dns").expect("there is one");
+        let rows: Vec<&CauseRow> = dns.causes.iter().filter(|row| row.cause == CauseKind::NameNotFound).collect();
+        assert_eq!(rows.len(), 1);
+        assert!(rows[0].when.contains("has no such record"), "{rows:?}");
+        let sequence = all_pages().into_iter().find(|page| page.name == "http_sequence").expect("there is one");
+        assert!(format_page(&sequence).contains("`steps` holds:"), "{}", format_page(&sequence));
+        let text = format_page(&dns);
         assert!(text.contains("wrong_answer") && text.contains("one of `expect`"), "{text}");
     }
 }

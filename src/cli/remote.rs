@@ -1,15 +1,16 @@
-//! `--remote URL`: a daemon on another host. Credentials come from the environment, so that `ps` does not show them.
+//! `--remote URL`: connects to a daemon on another host. Credentials come from the environment, so that `ps` does not
+//! show them.
 
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 
 use super::exit::Failure;
-use crate::clients::http::is_private;
+use crate::clients::http::is_confidential;
 use crate::control::Client;
 use crate::settings::text_file;
 
-/// A client for the daemon at this URL.
+/// Creates a client for the daemon at `url`.
 pub(super) fn client(url: &str) -> Result<Client, Failure> {
-    let url = url::Url::parse(url).ok().filter(|url| is_private(url) && url.path() == "/");
+    let url = url::Url::parse(url).ok().filter(|url| is_confidential(url) && url.path() == "/");
     let url = url.ok_or_else(|| Failure::usage("--remote takes the console's https URL, without a path"))?;
     let mut http =
         reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).retry(reqwest::retry::never());
@@ -17,7 +18,7 @@ pub(super) fn client(url: &str) -> Result<Client, Failure> {
         http = http.no_proxy();
     }
     let token = std::env::var("FAILOVERD_TOKEN").ok().filter(|token| !token.trim().is_empty());
-    match (token, file("FAILOVERD_CERTIFICATE_FILE", reqwest::Identity::from_pem)?) {
+    match (token, read_env_file("FAILOVERD_CERTIFICATE_FILE", reqwest::Identity::from_pem)?) {
         (Some(token), _) => {
             let value = HeaderValue::from_str(&format!("Bearer {}", token.trim()));
             let mut value = value.map_err(|_| Failure::usage("FAILOVERD_TOKEN holds more than a token"))?;
@@ -32,19 +33,19 @@ pub(super) fn client(url: &str) -> Result<Client, Failure> {
             ));
         }
     }
-    if let Some(authorities) = file("FAILOVERD_CA_FILE", reqwest::Certificate::from_pem_bundle)? {
+    if let Some(authorities) = read_env_file("FAILOVERD_CA_FILE", reqwest::Certificate::from_pem_bundle)? {
         http = http.tls_certs_only(authorities);
     }
-    let http = http
-        .build()
-        .map_err(|error| Failure::usage(format!("--remote: {}", crate::clients::failure::causes(&error))))?;
+    let http = http.build().map_err(|error| {
+        Failure::usage(format!("--remote: {}", crate::clients::failure::format_error_chain(&error)))
+    })?;
     Ok(Client::remote(&url, http))
 }
 
-/// What is in the file that this variable names.
-fn file<T>(variable: &str, parse: fn(&[u8]) -> reqwest::Result<T>) -> Result<Option<T>, Failure> {
+/// Reads and parses the file that an environment variable names.
+fn read_env_file<T>(variable: &str, parse: fn(&[u8]) -> reqwest::Result<T>) -> Result<Option<T>, Failure> {
     let Some(path) = std::env::var_os(variable).filter(|path| !path.is_empty()) else { return Ok(None) };
-    let wrong = |why: String| Failure::usage(format!("{variable}: {}: {why}", path.display()));
-    let pem = text_file::read(&path).map_err(|error| wrong(error.to_string()))?;
-    parse(pem.as_bytes()).map(Some).map_err(|error| wrong(crate::clients::failure::causes(&error)))
+    let invalid = |reason: String| Failure::usage(format!("{variable}: {}: {reason}", path.display()));
+    let pem = text_file::read(&path).map_err(|error| invalid(error.to_string()))?;
+    parse(pem.as_bytes()).map(Some).map_err(|error| invalid(crate::clients::failure::format_error_chain(&error)))
 }

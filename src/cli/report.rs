@@ -1,4 +1,4 @@
-//! `failoverd report`: the report on an incident, for people to read, complete and file.
+//! `failoverd report`: generates an incident report for operators to read, complete and file.
 
 use std::path::Path;
 
@@ -6,15 +6,15 @@ use super::args::{Global, ReportArgs};
 use super::check::load_options;
 use super::context::{Context, state_path};
 use super::exit::{Exit, Failure, print, print_json};
-use super::show::{TABLE, unknown};
+use super::show::{DEFAULT_ROW_LIMIT, not_found};
 use crate::control::ClientError;
 use crate::outside::markup;
 use crate::ports::JournalError;
 use crate::reports::page;
 use crate::state;
 use kernel::model::{IncidentId, Record};
-use kernel::report::incident::{Linked, Report};
-use kernel::report::known::Known;
+use kernel::report::incident::{ChainedRecord, Report};
+use kernel::report::known::IncidentContext;
 use kernel::report::view::IncidentView;
 
 impl From<page::TemplateError> for Failure {
@@ -23,18 +23,18 @@ impl From<page::TemplateError> for Failure {
     }
 }
 
-/// `failoverd report INCIDENT`.
+/// Runs `failoverd report INCIDENT`.
 ///
 /// # Errors
-/// [`Failure`]: nobody answers, there is no such incident, the journal is not what was written, or the
-/// file cannot be written.
+/// Returns a [`Failure`] if the daemon is unreachable, the incident does not exist, the journal has been altered, or
+/// the file cannot be written.
 pub async fn report(global: &Global, args: &ReportArgs) -> Result<(), Failure> {
     if args.event {
-        return event(global, args).await;
+        return report_event(global, args).await;
     }
     let report = match &args.state {
-        Some(path) => of_state(global, path.as_deref(), &args.incident)?,
-        None => of_daemon(global, &args.incident).await?,
+        Some(path) => report_from_state(global, path.as_deref(), &args.incident)?,
+        None => report_from_daemon(global, &args.incident).await?,
     };
     let text = if args.html {
         page::html(&report)?
@@ -44,10 +44,10 @@ pub async fn report(global: &Global, args: &ReportArgs) -> Result<(), Failure> {
     } else {
         page::markdown(&report)?
     };
-    write(args, &text)
+    write_output(args, &text)
 }
 
-fn write(args: &ReportArgs, text: &str) -> Result<(), Failure> {
+fn write_output(args: &ReportArgs, text: &str) -> Result<(), Failure> {
     match &args.out {
         None => print(text),
         Some(path) => std::fs::write(path, text).map_err(|error| {
@@ -56,16 +56,17 @@ fn write(args: &ReportArgs, text: &str) -> Result<(), Failure> {
     }
 }
 
-/// One report for all that fell together: how each service fared, and then the report of each.
-async fn event(global: &Global, args: &ReportArgs) -> Result<(), Failure> {
+/// Reports on a regional event: a summary of each service, followed by each incident's report.
+async fn report_event(global: &Global, args: &ReportArgs) -> Result<(), Failure> {
     let client = Context::new(global)?.client;
-    let all = client.incidents().await?;
-    let named = all.iter().find(|incident| incident.id.as_str() == args.incident);
-    let named =
-        named.ok_or_else(|| unknown("incident", &args.incident, all.iter().take(TABLE).map(|one| one.id.as_str())))?;
-    let first = named.event.as_ref().unwrap_or(&named.id);
+    let incidents = client.incidents().await?;
+    let requested = incidents.iter().find(|incident| incident.id.as_str() == args.incident);
+    let requested = requested.ok_or_else(|| {
+        not_found("incident", &args.incident, incidents.iter().take(DEFAULT_ROW_LIMIT).map(|other| other.id.as_str()))
+    })?;
+    let first = requested.event.as_ref().unwrap_or(&requested.id);
     let mut parts: Vec<&IncidentView> =
-        all.iter().filter(|one| one.id == *first || one.event.as_ref() == Some(first)).collect();
+        incidents.iter().filter(|other| other.id == *first || other.event.as_ref() == Some(first)).collect();
     parts.reverse();
     let mut reports = Vec::with_capacity(parts.len());
     for part in &parts {
@@ -79,20 +80,20 @@ async fn event(global: &Global, args: &ReportArgs) -> Result<(), Failure> {
     for part in &parts {
         let service = part.service.as_ref().map_or_else(|| part.scenario.as_str(), |service| service.as_str());
         let run = part.run.as_ref().map_or("–".to_owned(), ToString::to_string);
-        let over = part.closed.map_or("open".to_owned(), |at| at.to_string());
-        let cells = [service, part.id.as_str(), &part.severity.0, &part.outage_start.to_string(), &over, &run];
+        let closed = part.closed.map_or("open".to_owned(), |at| at.to_string());
+        let cells = [service, part.id.as_str(), &part.severity.0, &part.outage_start.to_string(), &closed, &run];
         text.push_str(&format!("| {} |\n", cells.map(markup::markdown).join(" | ")));
     }
     for report in &reports {
         text.push_str(&format!("\n---\n\n{}", page::markdown(report)?));
     }
-    write(args, &text)
+    write_output(args, &text)
 }
 
-async fn of_daemon(global: &Global, incident: &str) -> Result<Report, Failure> {
+async fn report_from_daemon(global: &Global, incident: &str) -> Result<Report, Failure> {
     let client = Context::new(global)?.client;
-    let asked = client.report(&incident.into()).await;
-    asked.map_err(|error| match error {
+    let response = client.report(&incident.into()).await;
+    response.map_err(|error| match error {
         ClientError::NotRunning { .. } => {
             let mut failure = Failure::from(error);
             failure.message.push_str("\n  From its state?   failoverd report INCIDENT --state");
@@ -102,34 +103,36 @@ async fn of_daemon(global: &Global, incident: &str) -> Result<Report, Failure> {
     })
 }
 
-fn of_state(global: &Global, path: Option<&Path>, incident: &str) -> Result<Report, Failure> {
+fn report_from_state(global: &Global, path: Option<&Path>, incident: &str) -> Result<Report, Failure> {
     let path = match path {
         Some(path) => path.to_owned(),
         None => state_path(&load_options(global, false))?,
     };
-    let ledger = state::read_ledger(&path).map_err(unread)?;
+    let ledger = state::read_ledger(&path).map_err(journal_failure)?;
     let id = IncidentId::from(incident);
-    let Some(known) = Known::of(&ledger, &id) else {
-        let newest: Vec<_> = ledger.incidents.newest(None).take(TABLE).map(|known| known.id.clone()).collect();
-        return Err(unknown("incident", incident, newest.iter().map(|id| id.as_str())));
+    let Some(summary) = IncidentContext::from_ledger(&ledger, &id) else {
+        let newest: Vec<_> =
+            ledger.incidents.newest(None).take(DEFAULT_ROW_LIMIT).map(|summary| summary.id.clone()).collect();
+        return Err(not_found("incident", incident, newest.iter().map(|id| id.as_str())));
     };
-    let records = state::read_part(&path, known.records(), |entry| known.wants(entry)).map_err(unread)?;
-    let missing = || unknown("incident", incident, std::iter::empty());
-    Report::new(&known, &linked(records)).ok_or_else(missing)
+    let records =
+        state::read_range(&path, summary.records(), |entry| summary.is_relevant(entry)).map_err(journal_failure)?;
+    let missing = || not_found("incident", incident, std::iter::empty());
+    Report::new(&summary, &to_linked(records)).ok_or_else(missing)
 }
 
-fn unread(error: JournalError) -> Failure {
+fn journal_failure(error: JournalError) -> Failure {
     Failure::new(Exit::Failed, "journal", error.to_string())
 }
 
-fn linked(records: Vec<(Record, String)>) -> Vec<Linked> {
-    records.into_iter().map(|(record, checksum)| Linked { record, checksum }).collect()
+fn to_linked(records: Vec<(Record, String)>) -> Vec<ChainedRecord> {
+    records.into_iter().map(|(record, checksum)| ChainedRecord { record, checksum }).collect()
 }
 
-/// The journal of a state, with its checksums.
+/// Reads the journal of a state file, with its checksums.
 ///
 /// # Errors
-/// [`Failure`] where it is not what was written.
-pub fn journal(path: &Path) -> Result<Vec<Linked>, Failure> {
-    state::read_linked(path).map(linked).map_err(unread)
+/// Returns a [`Failure`] if the journal is unreadable or has been altered.
+pub fn read_journal(path: &Path) -> Result<Vec<ChainedRecord>, Failure> {
+    state::read_with_checksums(path).map(to_linked).map_err(journal_failure)
 }

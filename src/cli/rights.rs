@@ -1,4 +1,4 @@
-//! `failoverd iam` and `failoverd rbac`: what the configuration has to be permitted, and no more.
+//! `failoverd iam` and `failoverd rbac`: print the least privileges that the configuration requires.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -8,14 +8,14 @@ use clap::Args;
 use serde_json::json;
 
 use super::args::Global;
-use super::check::{load_options, load_or_tell};
+use super::check::{load_options, load_or_report};
 use super::exit::{Failure, print, print_json};
-use super::pages::table_of;
-use crate::rights::iam::{LONGEST, Policy, policies};
-use crate::rights::rbac::{ClusterRights, Whose, clusters};
-use crate::rights::{ACCOUNT, Given, Manifest, Rights};
+use super::pages::new_table;
+use crate::rights::iam::{MAX_POLICY_CHARS, Policy, policies};
+use crate::rights::rbac::{ClusterPermissions, Subject, clusters};
+use crate::rights::{ACCOUNT, Manifest, Options, Permissions};
 use crate::services::kubernetes::{KubernetesApply, manifests};
-use crate::settings::arn::{Arn, region_in};
+use crate::settings::arn::{Arn, region_from_arn};
 
 /// `failoverd iam`.
 #[derive(Clone, Debug, Args)]
@@ -24,13 +24,13 @@ pub struct IamArgs {
     #[arg(value_name = "CONFIG")]
     pub file: Option<PathBuf>,
     /// AWS account of failoverd's own credentials [default: the only one that the configuration names]
-    #[arg(long, value_name = "NUMBER", value_parser = account)]
+    #[arg(long, value_name = "NUMBER", value_parser = parse_account)]
     pub account: Option<String>,
     /// IAM role that failoverd runs as, with its path; readiness checks ask IAM about it [default: failoverd]
     #[arg(long, value_name = "NAME")]
     pub role: Option<String>,
     /// KMS key of an encrypted database, topic, bucket or secret, to be permitted too; can be repeated
-    #[arg(long = "kms-key", value_name = "ARN", value_parser = kms_key)]
+    #[arg(long = "kms-key", value_name = "ARN", value_parser = parse_kms_key)]
     pub keys: Vec<Arn>,
     /// Print only this policy, in the form that IAM accepts [default: the only one]
     #[arg(long, value_name = "NAME", require_equals = true, conflicts_with = "json")]
@@ -47,7 +47,7 @@ pub struct RbacArgs {
     #[arg(value_name = "CONFIG")]
     pub file: Option<PathBuf>,
     /// Service account that gets the permissions
-    #[arg(long, value_name = "NAMESPACE/NAME", default_value = "failoverd/failoverd", value_parser = service_account)]
+    #[arg(long, value_name = "NAMESPACE/NAME", default_value = "failoverd/failoverd", value_parser = parse_service_account)]
     pub service_account: (String, String),
     /// Group that gets the permissions instead of a service account, for an identity from outside of the cluster
     #[arg(long, value_name = "NAME")]
@@ -57,20 +57,20 @@ pub struct RbacArgs {
     pub document: Option<Option<String>>,
 }
 
-fn account(text: &str) -> Result<String, String> {
+fn parse_account(text: &str) -> Result<String, String> {
     if text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(text.to_owned());
     }
     Err("an account is a number of twelve digits".into())
 }
 
-fn kms_key(text: &str) -> Result<Arn, String> {
-    region_in(text, "kms", "key/").and_then(|_| Arn::parse(text)).ok_or_else(|| {
+fn parse_kms_key(text: &str) -> Result<Arn, String> {
+    region_from_arn(text, "kms", "key/").and_then(|_| Arn::parse(text)).ok_or_else(|| {
         "write the ARN of the key, arn:aws:kms:REGION:ACCOUNT:key/ID; a policy cannot name it by an alias".into()
     })
 }
 
-fn service_account(text: &str) -> Result<(String, String), String> {
+fn parse_service_account(text: &str) -> Result<(String, String), String> {
     match text.split_once('/') {
         Some((namespace, name)) if !namespace.is_empty() && !name.is_empty() && !name.contains('/') => {
             Ok((namespace.to_owned(), name.to_owned()))
@@ -79,121 +79,126 @@ fn service_account(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// What the manifests of an `apply` step hold, where they can be read here.
-fn manifests_of(apply: &KubernetesApply) -> Result<Vec<Manifest>, String> {
-    let read = manifests::load(&apply.path).map_err(|failure| failure.reason)?;
-    let plain = |of: manifests::Manifest| Manifest {
-        api_version: of.api_version,
-        kind: of.kind,
-        namespace: of.namespace,
-        name: of.name,
+/// Reads the objects in an `apply` step's manifests, if they are available on this machine.
+fn read_manifests(apply: &KubernetesApply) -> Result<Vec<Manifest>, String> {
+    let objects = manifests::load(&apply.path).map_err(|failure| failure.reason)?;
+    let convert = |object: manifests::Manifest| Manifest {
+        api_version: object.api_version,
+        kind: object.kind,
+        namespace: object.namespace,
+        name: object.name,
     };
-    Ok(read.into_iter().map(plain).collect())
+    Ok(objects.into_iter().map(convert).collect())
 }
 
-fn rights(
+fn load_permissions(
     global: &Global,
     file: Option<&PathBuf>,
     aws: Option<&IamArgs>,
-) -> Result<(Rights, crate::config::shape::File), Failure> {
+) -> Result<(Permissions, crate::config::shape::File), Failure> {
     let mut global = global.clone();
     if let Some(file) = file {
         global.config = Some(file.clone());
     }
-    // Rights are planned on another machine than the daemon's, too.
-    let loaded = load_or_tell(&global, &load_options(&global, false))?;
+    // Do not inspect referenced files, because permissions are often planned on another machine than the daemon's.
+    let loaded = load_or_report(&global, &load_options(&global, false))?;
     let (account, role, keys) = aws.cloned().map(|args| (args.account, args.role, args.keys)).unwrap_or_default();
-    let given = Given { account, role, keys, manifests: &manifests_of };
-    Ok((Rights::of(&loaded, &given), loaded.file))
+    let options = Options { account, role, keys, manifests: &read_manifests };
+    Ok((Permissions::from_config(&loaded, &options), loaded.file))
 }
 
-/// `failoverd iam`.
+/// Runs `failoverd iam`.
 ///
 /// # Errors
-/// [`Failure`]: the configuration has errors, or there is no such policy.
+/// Returns a [`Failure`] if the configuration has errors or there is no such policy.
 pub fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
-    let (rights, file) = rights(global, args.file.as_ref(), Some(args))?;
+    let (permissions, file) = load_permissions(global, args.file.as_ref(), Some(args))?;
     if args.cloudformation {
-        return print_json(&crate::rights::cloudformation::template(&rights, &file));
+        return print_json(&crate::rights::cloudformation::template(&permissions, &file));
     }
-    let policies = policies(&rights);
+    let policies = policies(&permissions);
     if global.json {
-        return print_json(&json!({ "account": rights.account, "policies": policies, "notes": all_notes(&rights) }));
+        return print_json(
+            &json!({ "account": permissions.account, "policies": policies, "notes": all_notes(&permissions) }),
+        );
     }
     if let Some(name) = &args.document {
         let names: Vec<&str> = policies.iter().map(|policy| policy.name.as_str()).collect();
-        let place = only(name.as_deref(), &names, "policy")?;
-        return print_json(&policies[place].document);
+        let index = select_index(name.as_deref(), &names, "policy")?;
+        return print_json(&policies[index].document);
     }
-    print(&shown_policies(&rights, &policies))
+    print(&render_policies(&permissions, &policies))
 }
 
-/// `failoverd rbac`.
+/// Runs `failoverd rbac`.
 ///
 /// # Errors
-/// [`Failure`]: the configuration has errors, or there is no such cluster.
+/// Returns a [`Failure`] if the configuration has errors or there is no such cluster.
 pub fn rbac(global: &Global, args: &RbacArgs) -> Result<(), Failure> {
-    let (rights, _) = rights(global, args.file.as_ref(), None)?;
+    let (permissions, _) = load_permissions(global, args.file.as_ref(), None)?;
     let (namespace, name) = args.service_account.clone();
-    let whose = args.group.clone().map_or(Whose::Account { namespace, name }, Whose::Group);
-    let clusters = clusters(&rights, &whose);
+    let subject = args.group.clone().map_or(Subject::Account { namespace, name }, Subject::Group);
+    let clusters = clusters(&permissions, &subject);
     if global.json {
-        return print_json(&json!({ "clusters": clusters, "notes": rights.notes }));
+        return print_json(&json!({ "clusters": clusters, "notes": permissions.notes }));
     }
     if let Some(context) = &args.document {
-        let names: Vec<String> = clusters.iter().map(name_of).collect();
+        let names: Vec<String> = clusters.iter().map(cluster_name).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let place = only(context.as_deref(), &names, "cluster")?;
-        return print(&clusters[place].yaml());
+        let index = select_index(context.as_deref(), &names, "cluster")?;
+        return print(&clusters[index].yaml());
     }
-    print(&shown_clusters(&rights, &clusters))
+    print(&render_clusters(&permissions, &clusters))
 }
 
-/// The place of the one that is meant.
-fn only(wanted: Option<&str>, names: &[&str], what: &str) -> Result<usize, Failure> {
+/// Returns the index of the requested name, or of the only one.
+fn select_index(requested: Option<&str>, names: &[&str], kind: &str) -> Result<usize, Failure> {
     let listed = names.join(", ");
-    match (wanted, names) {
-        (_, []) => Err(Failure::usage(format!("the configuration needs nothing, so that there is no {what}"))),
+    match (requested, names) {
+        (_, []) => Err(Failure::usage(format!("the configuration needs nothing, so that there is no {kind}"))),
         (None, [_]) => Ok(0),
-        (None, _) => Err(Failure::usage(format!("there is more than one {what}: --document=NAME, one of {listed}"))),
-        (Some(wanted), _) => names
+        (None, _) => Err(Failure::usage(format!("there is more than one {kind}: --document=NAME, one of {listed}"))),
+        (Some(requested), _) => names
             .iter()
-            .position(|name| *name == wanted)
-            .ok_or_else(|| Failure::usage(format!("there is no {what} {wanted}; there are {listed}"))),
+            .position(|name| *name == requested)
+            .ok_or_else(|| Failure::usage(format!("there is no {kind} {requested}; there are {listed}"))),
     }
 }
 
-fn name_of(cluster: &ClusterRights) -> String {
+fn cluster_name(cluster: &ClusterPermissions) -> String {
     let file = cluster.kubeconfig.as_ref().map(|file| format!(" of {file}")).unwrap_or_default();
     format!("{}{file}", cluster.context.as_deref().unwrap_or("current"))
 }
 
-fn lines<'a>(of: impl IntoIterator<Item = &'a String>) -> String {
-    of.into_iter().map(String::as_str).collect::<Vec<_>>().join("\n")
+fn join_lines<'a>(items: impl IntoIterator<Item = &'a String>) -> String {
+    items.into_iter().map(String::as_str).collect::<Vec<_>>().join("\n")
 }
 
-fn texts(value: &serde_json::Value) -> String {
+fn join_strings(value: &serde_json::Value) -> String {
     let list = value.as_array().into_iter().flatten().filter_map(serde_json::Value::as_str);
     list.collect::<Vec<_>>().join("\n")
 }
 
-fn shown_policies(rights: &Rights, policies: &[Policy]) -> String {
+fn render_policies(permissions: &Permissions, policies: &[Policy]) -> String {
     if policies.is_empty() {
         return "The configuration needs no right of AWS.\n".to_owned();
     }
     let mut text = String::new();
     for policy in policies {
-        let _ =
-            writeln!(text, "{} (account {}): {} of {LONGEST} characters", policy.name, policy.account, policy.length);
-        let mut table = table_of(&["right", "on", "only where", "why"]);
+        let _ = writeln!(
+            text,
+            "{} (account {}): {} of {MAX_POLICY_CHARS} characters",
+            policy.name, policy.account, policy.length
+        );
+        let mut table = new_table(&["right", "on", "only where", "why"]);
         for statement in policy.document["Statement"].as_array().into_iter().flatten() {
             let sid = statement["Sid"].as_str().unwrap_or_default();
-            let why = policy.why.get(sid).map(lines).unwrap_or_default();
+            let reason = policy.why.get(sid).map(join_lines).unwrap_or_default();
             table.add_row([
-                texts(&statement["Action"]),
-                texts(&statement["Resource"]),
-                conditions(&statement["Condition"]),
-                why,
+                join_strings(&statement["Action"]),
+                join_strings(&statement["Resource"]),
+                format_conditions(&statement["Condition"]),
+                reason,
             ]);
         }
         let _ = writeln!(text, "{table}");
@@ -202,64 +207,64 @@ fn shown_policies(rights: &Rights, policies: &[Policy]) -> String {
         }
         text.push('\n');
     }
-    if rights.account == ACCOUNT {
+    if permissions.account == ACCOUNT {
         let _ =
             writeln!(text, "ACCOUNT stands for the account, which the configuration does not name: `--account` does.");
     }
     let foreign = policies
         .iter()
-        .any(|policy| policy.role.is_none() && policy.profile.is_none() && policy.account != rights.account);
+        .any(|policy| policy.role.is_none() && policy.profile.is_none() && policy.account != permissions.account);
     if foreign {
         text.push_str(
             "What another account has, that account has to allow, too (a policy on the topic, on the key).\n",
         );
     }
-    text.push_str(&notes(&all_notes(rights)));
+    text.push_str(&format_notes(&all_notes(permissions)));
     text.push_str("`failoverd iam CONFIG --document` prints a policy as IAM takes it.\n");
     text
 }
 
-fn conditions(condition: &serde_json::Value) -> String {
-    let mut told = Vec::new();
+fn format_conditions(condition: &serde_json::Value) -> String {
+    let mut entries = Vec::new();
     for (_, keys) in condition.as_object().into_iter().flatten() {
         for (key, values) in keys.as_object().into_iter().flatten() {
-            told.push(format!("{key}: {}", texts(values).replace('\n', ", ")));
+            entries.push(format!("{key}: {}", join_strings(values).replace('\n', ", ")));
         }
     }
-    told.join("\n")
+    entries.join("\n")
 }
 
-fn shown_clusters(rights: &Rights, clusters: &[ClusterRights]) -> String {
+fn render_clusters(permissions: &Permissions, clusters: &[ClusterPermissions]) -> String {
     if clusters.is_empty() {
         return "The configuration needs no right of Kubernetes.\n".to_owned();
     }
     let mut text = String::new();
     for cluster in clusters {
-        let _ = writeln!(text, "cluster {}", name_of(cluster));
-        let mut table = table_of(&["namespace", "resource", "objects", "verbs", "why"]);
+        let _ = writeln!(text, "cluster {}", cluster_name(cluster));
+        let mut table = new_table(&["namespace", "resource", "objects", "verbs", "why"]);
         for reason in &cluster.why {
-            let names = if reason.names.is_empty() { "all".to_owned() } else { lines(&reason.names) };
+            let names = if reason.names.is_empty() { "all".to_owned() } else { join_lines(&reason.names) };
             table.add_row([
                 reason.namespace.as_deref().unwrap_or("-"),
                 &reason.resource,
                 &names,
                 &reason.verbs.join(", "),
-                &lines(&reason.needed_by),
+                &join_lines(&reason.needed_by),
             ]);
         }
         let _ = writeln!(text, "{table}\n");
     }
-    text.push_str(&notes(&rights.notes));
+    text.push_str(&format_notes(&permissions.notes));
     text.push_str("`failoverd rbac CONFIG --document | kubectl apply -f -` grants them.\n");
     text
 }
 
-/// Also those of AWS alone.
-fn all_notes(rights: &Rights) -> BTreeSet<String> {
-    rights.notes.union(&rights.aws_notes).cloned().collect()
+/// Returns the general notes together with the AWS-specific ones.
+fn all_notes(permissions: &Permissions) -> BTreeSet<String> {
+    permissions.notes.union(&permissions.aws_notes).cloned().collect()
 }
 
-fn notes(notes: &BTreeSet<String>) -> String {
+fn format_notes(notes: &BTreeSet<String>) -> String {
     notes.iter().fold(String::new(), |mut text, note| {
         let _ = writeln!(text, "note: {note}");
         text

@@ -1,4 +1,4 @@
-//! `failoverd scorecard`, `failoverd grade` and `failoverd slo`: what was done right, and what it cost.
+//! `failoverd scorecard`, `failoverd grade` and `failoverd slo`: the quality of past decisions, and the error budgets.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::context::{Context, now, state_path};
 use super::exit::{Exit, Failure, print, print_json};
 use super::render::Style;
 use super::render::scorecard::{render_markdown, render_scorecard, render_slo};
-use super::show::TABLE;
+use super::show::DEFAULT_ROW_LIMIT;
 use crate::state;
 use kernel::Command;
 use kernel::model::Grade;
@@ -56,7 +56,7 @@ pub enum GradeArg {
 }
 
 impl GradeArg {
-    /// The grade.
+    /// Converts the argument into a grade.
     pub fn grade(self) -> Grade {
         match self {
             Self::Right => Grade::Right,
@@ -66,15 +66,15 @@ impl GradeArg {
     }
 }
 
-/// `failoverd scorecard`.
+/// Runs `failoverd scorecard`.
 ///
 /// # Errors
-/// [`Failure`]: the daemon cannot be reached, or its state cannot be read.
+/// Returns a [`Failure`] if the daemon is unreachable or its state cannot be read.
 pub async fn scorecard(global: &Global, args: &ScorecardArgs) -> Result<(), Failure> {
     let is_table = !args.markdown && !global.json && std::io::stdout().is_terminal();
-    let limit = args.limit.or(is_table.then_some(TABLE));
+    let limit = args.limit.or(is_table.then_some(DEFAULT_ROW_LIMIT));
     let card = match &args.state {
-        Some(file) => of_state(global, file.as_deref(), limit)?,
+        Some(file) => scorecard_from_state(global, file.as_deref(), limit)?,
         None => Context::new(global)?.client.scorecard(limit).await?,
     };
     if args.markdown {
@@ -86,7 +86,7 @@ pub async fn scorecard(global: &Global, args: &ScorecardArgs) -> Result<(), Fail
     }
 }
 
-fn of_state(global: &Global, file: Option<&Path>, limit: Option<usize>) -> Result<Scorecard, Failure> {
+fn scorecard_from_state(global: &Global, file: Option<&Path>, limit: Option<usize>) -> Result<Scorecard, Failure> {
     let path = match file {
         Some(file) => file.to_owned(),
         None => state_path(&load_options(global, false))?,
@@ -97,19 +97,19 @@ fn of_state(global: &Global, file: Option<&Path>, limit: Option<usize>) -> Resul
 }
 
 impl Context {
-    /// `failoverd grade`.
+    /// Runs `failoverd grade`.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// Returns a [`Failure`] if the request fails.
     pub async fn grade(&self, args: &GradeArgs) -> Result<(), Failure> {
         let (incident, grade) = (args.incident.as_str().into(), args.grade.grade());
-        self.give(Command::Grade { incident, grade, note: args.note.clone() }).await.map(drop)
+        self.send_command(Command::Grade { incident, grade, note: args.note.clone() }).await.map(drop)
     }
 
-    /// `failoverd slo`.
+    /// Runs `failoverd slo`.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// Returns a [`Failure`] if the request fails.
     pub async fn slo(&self) -> Result<(), Failure> {
         let services = self.client.status().await?.services;
         if self.json { print_json(&services) } else { print(&render_slo(&services, &self.style)) }

@@ -1,4 +1,4 @@
-//! The verbs that only look: `status`, `incidents`, `explain`, `runs`.
+//! The read-only subcommands: `status`, `incidents`, `explain` and `runs`.
 
 use std::io::IsTerminal;
 
@@ -7,70 +7,78 @@ use super::exit::{Exit, Failure, print, print_json};
 use super::render::explain::render_explain;
 use super::render::incident::{render_incident, render_incidents};
 use super::render::run::{render_run, render_runs};
-use super::render::status::{render_status, render_whole_status};
+use super::render::status::{render_full_status, render_status};
 use crate::control::client::ClientError;
 use kernel::report::view::IncidentView;
 
-/// So many rows a table has at a terminal.
-pub(super) const TABLE: usize = 100;
+/// The default number of table rows at a terminal.
+pub(super) const DEFAULT_ROW_LIMIT: usize = 100;
 
 impl Context {
-    /// `failoverd status`.
+    /// Runs `failoverd status`.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// Returns a [`Failure`] if the request fails.
     pub async fn status(&self, all: bool) -> Result<(), Failure> {
         let view = self.client.status().await?;
         if self.json {
             return print_json(&view);
         }
-        let render = if all { render_whole_status } else { render_status };
+        let render = if all { render_full_status } else { render_status };
         print(&render(&view, now(), &self.style))
     }
 
-    /// `failoverd incidents [ID]`.
+    /// Runs `failoverd incidents [ID]`.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// Returns a [`Failure`] if the incident is unknown or the request fails.
     pub async fn incidents(&self, id: Option<&str>, limit: Option<usize>) -> Result<(), Failure> {
         if let Some(id) = id {
-            let one = self.named_incident(id).await?;
-            return if self.json { print_json(&one) } else { print(&render_incident(&one, now(), &self.style)) };
+            let matching = self.fetch_incident(id).await?;
+            return if self.json {
+                print_json(&matching)
+            } else {
+                print(&render_incident(&matching, now(), &self.style))
+            };
         }
-        let most = limit.unwrap_or_else(|| self.fitting());
-        let all = self.client.newest_incidents(most).await?;
+        let max_rows = limit.unwrap_or_else(|| self.default_limit());
+        let incidents = self.client.newest_incidents(max_rows).await?;
         if self.json {
-            return print_json(&all);
+            return print_json(&incidents);
         }
-        print(&format!("{}{}", render_incidents(&all, now(), &self.style), older(all.len(), most, limit)))
+        print(&format!(
+            "{}{}",
+            render_incidents(&incidents, now(), &self.style),
+            truncation_note(incidents.len(), max_rows, limit)
+        ))
     }
 
-    /// The incident of this name; where there is none, the nearest names.
-    pub(super) async fn named_incident(&self, id: &str) -> Result<IncidentView, Failure> {
+    /// Fetches an incident by ID. If it does not exist, the error suggests the nearest ID.
+    pub(super) async fn fetch_incident(&self, id: &str) -> Result<IncidentView, Failure> {
         match self.client.incident(&id.into()).await {
             Err(ClientError::Refused(refusal)) if refusal.code == "not_found" => {
-                let all = self.client.newest_incidents(TABLE).await?;
-                Err(unknown("incident", id, all.iter().map(|incident| incident.id.as_str())))
+                let incidents = self.client.newest_incidents(DEFAULT_ROW_LIMIT).await?;
+                Err(not_found("incident", id, incidents.iter().map(|incident| incident.id.as_str())))
             }
-            // A daemon of an earlier version has only the whole list.
+            // An older daemon only serves the full list.
             Err(ClientError::Refused(refusal)) if refusal.code == "no_route" => {
-                let all = self.client.incidents().await?;
-                let one = all.iter().find(|incident| incident.id.as_str() == id).cloned();
-                one.ok_or_else(|| unknown("incident", id, all.iter().map(|incident| incident.id.as_str())))
+                let incidents = self.client.incidents().await?;
+                let matching = incidents.iter().find(|incident| incident.id.as_str() == id).cloned();
+                matching.ok_or_else(|| not_found("incident", id, incidents.iter().map(|incident| incident.id.as_str())))
             }
             other => Ok(other?),
         }
     }
 
-    /// How much of a list is shown where nobody says: a person at a terminal reads the newest.
-    fn fitting(&self) -> usize {
-        if self.json || !std::io::stdout().is_terminal() { usize::MAX } else { TABLE }
+    /// Returns the default list length: the newest rows at a terminal, otherwise all.
+    fn default_limit(&self) -> usize {
+        if self.json || !std::io::stdout().is_terminal() { usize::MAX } else { DEFAULT_ROW_LIMIT }
     }
 
-    /// `failoverd explain [SCENARIO]`.
+    /// Runs `failoverd explain [SCENARIO]`.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// Returns a [`Failure`] if the request fails.
     pub async fn explain(&self, scenario: Option<&str>) -> Result<(), Failure> {
         let scenarios = self.client.explain(scenario.map(Into::into).as_ref()).await?;
         if self.json {
@@ -79,19 +87,23 @@ impl Context {
         print(&render_explain(&scenarios, now(), &self.style))
     }
 
-    /// `failoverd runs [ID]`.
+    /// Runs `failoverd runs [ID]`.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// Returns a [`Failure`] if the request fails.
     pub async fn runs(&self, id: Option<&str>, limit: Option<usize>) -> Result<(), Failure> {
         match id {
             None => {
-                let most = limit.unwrap_or_else(|| self.fitting());
-                let all = self.client.newest_runs(most).await?;
+                let max_rows = limit.unwrap_or_else(|| self.default_limit());
+                let runs = self.client.newest_runs(max_rows).await?;
                 if self.json {
-                    return print_json(&all);
+                    return print_json(&runs);
                 }
-                print(&format!("{}{}", render_runs(&all, now(), &self.style), older(all.len(), most, limit)))
+                print(&format!(
+                    "{}{}",
+                    render_runs(&runs, now(), &self.style),
+                    truncation_note(runs.len(), max_rows, limit)
+                ))
             }
             Some(id) => {
                 let run = self.client.run(&id.into()).await?;
@@ -101,23 +113,27 @@ impl Context {
     }
 }
 
-/// What is said below a table that shows the newest only.
-fn older(shown: usize, most: usize, limit: Option<usize>) -> String {
-    let is_cut = limit.is_none() && shown == most;
-    if is_cut { format!("These are the newest {most}. More: --limit N\n") } else { String::new() }
+/// Returns the note to print below a truncated table.
+fn truncation_note(shown: usize, max_rows: usize, limit: Option<usize>) -> String {
+    let is_truncated = limit.is_none() && shown == max_rows;
+    if is_truncated { format!("These are the newest {max_rows}. More: --limit N\n") } else { String::new() }
 }
 
-/// There is none of this name; the nearest one is offered.
-pub fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a str>) -> Failure {
-    let known: Vec<&str> = known.collect();
-    let near = known.iter().map(|have| (strsim::jaro_winkler(have, name), have)).filter(|(near, _)| *near > 0.8);
-    let near = near.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, have)| format!("; did you mean `{have}`?"));
-    let all = || match known.as_slice() {
+/// Returns a not-found error that suggests the nearest name.
+pub fn not_found<'a>(kind: &str, name: &str, candidates: impl Iterator<Item = &'a str>) -> Failure {
+    let candidates: Vec<&str> = candidates.collect();
+    let nearest = candidates
+        .iter()
+        .map(|candidate| (strsim::jaro_winkler(candidate, name), candidate))
+        .filter(|(nearest, _)| *nearest > 0.8);
+    let nearest =
+        nearest.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, candidate)| format!("; did you mean `{candidate}`?"));
+    let list_all = || match candidates.as_slice() {
         [] => "; there is none".into(),
-        some => format!("; there is: {}", some.iter().take(10).copied().collect::<Vec<_>>().join(", ")),
+        names => format!("; there is: {}", names.iter().take(10).copied().collect::<Vec<_>>().join(", ")),
     };
-    let end = near.unwrap_or_else(all);
-    Failure::new(Exit::Failed, "not_found", format!("there is no {what} `{name}`{end}"))
+    let hint = nearest.unwrap_or_else(list_all);
+    Failure::new(Exit::Failed, "not_found", format!("there is no {kind} `{name}`{hint}"))
 }
 
 #[cfg(test)]
@@ -126,9 +142,13 @@ mod tests {
 
     #[test]
     fn offers_the_nearest_name() {
-        let known = ["regional-outage", "database"];
-        assert!(unknown("scenario", "regional-outge", known.into_iter()).message.ends_with("mean `regional-outage`?"));
-        assert!(unknown("scenario", "zzz", known.into_iter()).message.ends_with("regional-outage, database"));
-        assert!(unknown("scenario", "zzz", std::iter::empty()).message.ends_with("there is none"));
+        let candidates = ["regional-outage", "database"];
+        assert!(
+            not_found("scenario", "regional-outge", candidates.into_iter())
+                .message
+                .ends_with("mean `regional-outage`?")
+        );
+        assert!(not_found("scenario", "zzz", candidates.into_iter()).message.ends_with("regional-outage, database"));
+        assert!(not_found("scenario", "zzz", std::iter::empty()).message.ends_with("there is none"));
     }
 }

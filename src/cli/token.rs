@@ -1,20 +1,20 @@
-//! `failoverd token`. The secret is made here and never reaches the daemon.
+//! `failoverd token`. The secret is generated here, and only its hash is sent to the daemon.
 
 use clap::{Subcommand, ValueEnum};
 
 use super::context::Context;
 use super::exit::{Exit, Failure, print, print_json};
-use super::render::style::{Tone, lines};
+use super::render::style::{Tone, render_table};
 use super::render::time::absolute;
 use crate::control::caller::{TOKEN_PREFIX, token_hash};
-use crate::vantage::wire::random;
+use crate::vantage::wire::random_id;
 use kernel::Command;
 use kernel::model::HumanDuration;
 use kernel::model::access::Role;
 
 /// What to do with tokens.
 #[derive(Clone, Debug, Subcommand)]
-pub enum TokenVerb {
+pub enum TokenCommand {
     /// Create a token and print it, once. It acts as you, with at most its own role
     Create {
         /// Name of the token [default: its role and a random suffix]
@@ -47,11 +47,13 @@ pub enum RoleArg {
 }
 
 impl Context {
-    pub(super) async fn token(&self, verb: &TokenVerb) -> Result<(), Failure> {
-        match verb {
-            TokenVerb::Create { name, role, expires } => self.create_token(name.clone(), *role, *expires).await,
-            TokenVerb::Revoke { name } => self.give(Command::TokenRevoke { name: name.clone() }).await.map(drop),
-            TokenVerb::List => self.list_tokens().await,
+    pub(super) async fn token(&self, subcommand: &TokenCommand) -> Result<(), Failure> {
+        match subcommand {
+            TokenCommand::Create { name, role, expires } => self.create_token(name.clone(), *role, *expires).await,
+            TokenCommand::Revoke { name } => {
+                self.send_command(Command::TokenRevoke { name: name.clone() }).await.map(drop)
+            }
+            TokenCommand::List => self.list_tokens().await,
         }
     }
 
@@ -62,15 +64,15 @@ impl Context {
             RoleArg::Approver => Role::Approver,
         };
         let half =
-            || random().ok_or_else(|| Failure::new(Exit::Failed, "random", "the system gives no random numbers"));
+            || random_id().ok_or_else(|| Failure::new(Exit::Failed, "random", "the system gives no random numbers"));
         let secret = format!("{TOKEN_PREFIX}{}{}", half()?, half()?);
         let hash = token_hash(&secret);
         let name = name.unwrap_or_else(|| format!("{role}-{hash:.8}"));
-        let answer = self.client.command(&Command::TokenCreate { name: name.clone(), role, expires, hash }).await?;
+        let response = self.client.command(&Command::TokenCreate { name: name.clone(), role, expires, hash }).await?;
         if self.json {
             return print_json(&serde_json::json!({ "name": name, "role": role, "token": secret }));
         }
-        eprintln!("{}. It is not shown again.", answer.text);
+        eprintln!("{}. It is not shown again.", response.text);
         print(&format!("{secret}\n"))
     }
 
@@ -87,6 +89,6 @@ impl Context {
             let cells = [token.name, token.role.to_string(), token.owner, absolute(token.expires)];
             table.add_row(cells.map(|cell| self.style.cell(Tone::Plain, cell)));
         }
-        print(&lines(&table))
+        print(&render_table(&table))
     }
 }

@@ -1,4 +1,4 @@
-//! `failoverd watch`: live on a terminal, a line for each change elsewhere.
+//! `failoverd watch`: a live display on a terminal, or one line per change elsewhere.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
@@ -13,120 +13,120 @@ use super::render::changes::{render_changes, render_run_changes};
 use super::render::run::render_run;
 use super::render::status::render_status;
 use super::render::style::Tone;
-use super::render::time::whole;
+use super::render::time::whole_seconds;
 use crate::control::ClientError;
 use kernel::model::{Epoch, RunId, RunResult};
 use kernel::report::view::{RunView, StatusView};
 
-/// A daemon that restarts is waited for; longer than this it is gone.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// Maximum time to wait for a restarting daemon.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How long somebody watches.
+/// The condition that ends watching.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// For as long as nobody stops it.
+    /// Watch until interrupted.
     Stopped,
-    /// Until the active run ends; where none is active, until the next one has begun and ended.
+    /// Watch until the active run finishes or, if there is none, until the next one does.
     NextRunEnds,
-    /// Until this run ends.
+    /// Watch until this run finishes.
     Ends(RunId),
 }
 
 impl Until {
-    /// To the end of the run that a command began; of the next one where it has not begun yet.
+    /// Returns the condition for the run that a command started, or for the next run if it has not started yet.
     pub fn after(run: Option<RunId>) -> Self {
         run.map_or(Self::NextRunEnds, Self::Ends)
     }
 }
 
 impl Context {
-    /// Follows the status, for as long as `until` says.
+    /// Follows the daemon's status until `until` is met.
     ///
     /// # Errors
-    /// [`Failure`]; where the run was aborted, with exit code 1.
+    /// Returns a [`Failure`] if the daemon cannot be reached, or with exit code 1 if the run was aborted.
     pub async fn watch(&self, until: Until) -> Result<(), Failure> {
         let mut screen = Screen::new(self.json, self.style);
         let mut wait = RunWait::new(until);
-        let mut lost: Option<Instant> = None;
+        let mut disconnected_since: Option<Instant> = None;
         let run = loop {
-            match self.follow(&mut screen, &mut wait, &mut lost).await {
+            match self.follow(&mut screen, &mut wait, &mut disconnected_since).await {
                 Ok(run) => break run,
-                Err(Broken::Fatal(failure)) => return Err(failure),
-                Err(Broken::Lost(error)) => {
-                    // Not there from the beginning, or a program reads along: that is an answer.
+                Err(FollowError::Fatal(failure)) => return Err(failure),
+                Err(FollowError::Lost(error)) => {
+                    // Do not retry if the daemon was never reachable, or if a program is reading the output.
                     if !screen.has_drawn() || self.json {
                         return Err(error.into());
                     }
-                    let since = *lost.get_or_insert_with(Instant::now);
-                    if since.elapsed() > PATIENCE {
+                    let since = *disconnected_since.get_or_insert_with(Instant::now);
+                    if since.elapsed() > RECONNECT_TIMEOUT {
                         return Err(error.into());
                     }
-                    screen.lost(since.elapsed())?;
+                    screen.show_disconnected(since.elapsed())?;
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
             }
         };
         screen.finish();
-        self.conclude(&run).await
+        self.report_result(&run).await
     }
 
-    /// Follows one connection. `Ok` with the run that was waited for, at its end.
+    /// Follows one connection, and returns the awaited run once it has finished.
     async fn follow(
         &self,
         screen: &mut Screen,
         wait: &mut RunWait,
-        lost: &mut Option<Instant>,
-    ) -> Result<RunView, Broken> {
+        disconnected_since: &mut Option<Instant>,
+    ) -> Result<RunView, FollowError> {
         let mut views = Box::pin(self.client.watch().await?);
         let mut redraw = tokio::time::interval(Duration::from_secs(1));
         loop {
             tokio::select! {
                 view = views.next() => {
-                    let view = view.unwrap_or_else(|| Err(self.ended()))?;
-                    *lost = None;
-                    self.show_ended(screen, &view).await?;
-                    let over = wait.over(&view);
+                    let view = view.unwrap_or_else(|| Err(self.stream_ended_error()))?;
+                    *disconnected_since = None;
+                    self.show_finished_runs(screen, &view).await?;
+                    let progress = wait.observe(&view);
                     if !screen.has_drawn() && wait.until == Until::NextRunEnds {
-                        screen.note("no run is active; waiting for the next one").map_err(Broken::Fatal)?;
+                        screen.note("no run is active; waiting for the next one").map_err(FollowError::Fatal)?;
                     }
-                    screen.show(view).map_err(Broken::Fatal)?;
-                    match over {
-                        Over::No => {}
-                        Over::Run(run) => return Ok(self.client.run(&run).await?),
-                        Over::Newest => return self.newest().await,
+                    screen.show(view).map_err(FollowError::Fatal)?;
+                    match progress {
+                        RunProgress::Pending => {}
+                        RunProgress::Finished(run) => return Ok(self.client.run(&run).await?),
+                        RunProgress::FinishedUnseen => return self.fetch_newest_run().await,
                     }
                 }
-                _ = redraw.tick() => screen.tick().map_err(Broken::Fatal)?,
+                _ = redraw.tick() => screen.tick().map_err(FollowError::Fatal)?,
             }
         }
     }
 
-    /// A run that is gone from the view has ended: what happened to it since the last view is asked
-    /// for, or its last steps would never be seen.
-    async fn show_ended(&self, screen: &Screen, view: &StatusView) -> Result<(), Broken> {
-        let before = screen.lines_before().map_or(&[][..], StatusView::active_runs);
+    /// Fetches each run that has left the status view and prints its last changes, which would otherwise never be
+    /// shown.
+    async fn show_finished_runs(&self, screen: &Screen, view: &StatusView) -> Result<(), FollowError> {
+        let before = screen.previous_view().map_or(&[][..], StatusView::active_runs);
         let is_gone = |before: &&RunView| view.active_runs().iter().all(|run| run.id != before.id);
         for before in before.iter().filter(is_gone) {
             let after = self.client.run(&before.id).await?;
             for line in render_run_changes(before, &after, view.at) {
-                print(&format!("{line}\n")).map_err(Broken::Fatal)?;
+                print(&format!("{line}\n")).map_err(FollowError::Fatal)?;
             }
         }
         Ok(())
     }
 
-    /// The run that began and ended between two views.
-    async fn newest(&self) -> Result<RunView, Broken> {
+    /// Fetches the newest run, which started and finished between two views.
+    async fn fetch_newest_run(&self) -> Result<RunView, FollowError> {
         let newest = self.client.newest_runs(1).await?.into_iter().next();
-        newest.ok_or_else(|| Broken::Fatal(Failure::new(Exit::Failed, "not_found", "the run is gone")))
+        newest.ok_or_else(|| FollowError::Fatal(Failure::new(Exit::Failed, "not_found", "the run is gone")))
     }
 
-    fn ended(&self) -> ClientError {
+    fn stream_ended_error(&self) -> ClientError {
         ClientError::Broken { socket: self.client.socket().into(), why: "it has stopped".into() }
     }
 
-    /// The end of a run: its report, and an exit code by its result.
-    async fn conclude(&self, run: &RunView) -> Result<(), Failure> {
+    /// Prints a finished run and converts its result into an exit code.
+    async fn report_result(&self, run: &RunView) -> Result<(), Failure> {
         if !self.json {
             print(&format!("\n{}", render_run(run, now(), &self.style)))?;
         }
@@ -139,23 +139,23 @@ impl Context {
     }
 }
 
-/// Waits for the end of a run, view by view.
+/// Detects the end of the awaited run from successive status views.
 struct RunWait {
     until: Until,
-    /// The epoch of the first view: each run takes one, so that also a run that began and ended
-    /// between two views is noticed.
+    /// The epoch of the first view. Each run takes a new epoch, which reveals a run that started and finished between
+    /// two views.
     epoch: Option<Epoch>,
 }
 
-/// What a view says of the run that is waited for.
+/// The state of the awaited run according to a view.
 #[derive(Debug, PartialEq, Eq)]
-enum Over {
-    /// It has not ended.
-    No,
-    /// This one has ended.
-    Run(RunId),
-    /// The newest one has ended, unseen.
-    Newest,
+enum RunProgress {
+    /// The run has not finished.
+    Pending,
+    /// This run has finished.
+    Finished(RunId),
+    /// The newest run finished without appearing in any view.
+    FinishedUnseen,
 }
 
 impl RunWait {
@@ -163,30 +163,32 @@ impl RunWait {
         Self { until, epoch: None }
     }
 
-    fn over(&mut self, view: &StatusView) -> Over {
+    fn observe(&mut self, view: &StatusView) -> RunProgress {
         let active = view.run.as_ref().map(|run| &run.id);
         let first = *self.epoch.get_or_insert(view.epoch);
         match (&self.until, active) {
-            (Until::Ends(run), _) if view.active_runs().iter().all(|one| one.id != *run) => Over::Run(run.clone()),
+            (Until::Ends(run), _) if view.active_runs().iter().all(|candidate| candidate.id != *run) => {
+                RunProgress::Finished(run.clone())
+            }
             (Until::NextRunEnds, Some(active)) => {
                 self.until = Until::Ends(active.clone());
-                Over::No
+                RunProgress::Pending
             }
-            (Until::NextRunEnds, None) if view.epoch > first => Over::Newest,
-            (Until::Stopped | Until::NextRunEnds | Until::Ends(_), _) => Over::No,
+            (Until::NextRunEnds, None) if view.epoch > first => RunProgress::FinishedUnseen,
+            (Until::Stopped | Until::NextRunEnds | Until::Ends(_), _) => RunProgress::Pending,
         }
     }
 }
 
-/// Why a connection is not followed any more.
-enum Broken {
-    /// It may come back.
+/// The reason that following a connection stopped.
+enum FollowError {
+    /// The connection was lost and may come back.
     Lost(ClientError),
-    /// It is no use.
+    /// An error that a retry cannot fix.
     Fatal(Failure),
 }
 
-impl From<ClientError> for Broken {
+impl From<ClientError> for FollowError {
     fn from(error: ClientError) -> Self {
         match error {
             ClientError::NotRunning { .. } | ClientError::Broken { .. } => Self::Lost(error),
@@ -197,64 +199,64 @@ impl From<ClientError> for Broken {
     }
 }
 
-/// Where it is shown.
+/// The output of `watch`.
 struct Screen {
     style: Style,
-    kind: Kind,
+    mode: OutputMode,
     last: Option<StatusView>,
 }
 
-enum Kind {
+enum OutputMode {
     /// Redrawn in place.
     Terminal(ProgressBar),
-    /// A line for each change; was the loss of the connection told?
+    /// One line per change. The flag is true once a lost connection has been reported.
     Lines(bool),
-    /// A view a line.
+    /// One JSON view per line.
     Json,
 }
 
 impl Screen {
     fn new(json: bool, style: Style) -> Self {
-        let kind = if json {
-            Kind::Json
+        let mode = if json {
+            OutputMode::Json
         } else if std::io::stdout().is_terminal() {
             let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout_with_hz(10));
             bar.set_style(ProgressStyle::with_template("{msg}").unwrap_or_else(|_| ProgressStyle::default_spinner()));
-            Kind::Terminal(bar)
+            OutputMode::Terminal(bar)
         } else {
-            Kind::Lines(false)
+            OutputMode::Lines(false)
         };
-        Self { style, kind, last: None }
+        Self { style, mode, last: None }
     }
 
     fn has_drawn(&self) -> bool {
         self.last.is_some()
     }
 
-    /// The view before, where each change is a line.
-    fn lines_before(&self) -> Option<&StatusView> {
-        self.last.as_ref().filter(|_| matches!(self.kind, Kind::Lines(_)))
+    /// Returns the previous view, in line mode only.
+    fn previous_view(&self) -> Option<&StatusView> {
+        self.last.as_ref().filter(|_| matches!(self.mode, OutputMode::Lines(_)))
     }
 
-    /// A line of its own, where there are lines.
+    /// Prints a line, in line mode only.
     fn note(&self, text: &str) -> Result<(), Failure> {
-        if matches!(self.kind, Kind::Lines(_)) { print(&format!("{text}\n")) } else { Ok(()) }
+        if matches!(self.mode, OutputMode::Lines(_)) { print(&format!("{text}\n")) } else { Ok(()) }
     }
 
     fn show(&mut self, view: StatusView) -> Result<(), Failure> {
-        match &mut self.kind {
-            Kind::Terminal(_) => {
+        match &mut self.mode {
+            OutputMode::Terminal(_) => {
                 self.last = Some(view);
                 return self.tick();
             }
-            Kind::Lines(lost) => {
-                *lost = false;
+            OutputMode::Lines(reported) => {
+                *reported = false;
                 for line in render_changes(self.last.as_ref(), &view) {
                     print(&format!("{line}\n"))?;
                 }
             }
-            Kind::Json if self.last.as_ref() == Some(&view) => {}
-            Kind::Json => {
+            OutputMode::Json if self.last.as_ref() == Some(&view) => {}
+            OutputMode::Json => {
                 let line = serde_json::to_string(&view).unwrap_or_default();
                 print(&format!("{line}\n"))?;
             }
@@ -263,43 +265,44 @@ impl Screen {
         Ok(())
     }
 
-    /// Countdowns move on although nothing else does.
+    /// Redraws the display, so that countdowns advance between views.
     fn tick(&mut self) -> Result<(), Failure> {
-        if let (Kind::Terminal(bar), Some(view)) = (&self.kind, &self.last) {
-            // The width is asked anew: people resize their terminals.
+        if let (OutputMode::Terminal(bar), Some(view)) = (&self.mode, &self.last) {
+            // Detect the width again, because the terminal may have been resized.
             self.style.width = Style::detect().width;
-            bar.set_message(in_sight(&render_status(view, now(), &self.style)));
+            bar.set_message(fit_to_terminal(&render_status(view, now(), &self.style)));
             bar.tick();
         }
         Ok(())
     }
 
-    fn lost(&mut self, since: Duration) -> Result<(), Failure> {
-        match &mut self.kind {
-            Kind::Terminal(bar) => {
+    fn show_disconnected(&mut self, since: Duration) -> Result<(), Failure> {
+        match &mut self.mode {
+            OutputMode::Terminal(bar) => {
                 let frame = self.last.as_ref().map_or(String::new(), |view| render_status(view, now(), &self.style));
-                let text = format!("! the daemon does not answer for {}; trying again", whole(since));
-                bar.set_message(in_sight(&format!("{frame}{}", self.style.paint(Tone::Bad, &text))));
+                let text = format!("! the daemon does not answer for {}; trying again", whole_seconds(since));
+                bar.set_message(fit_to_terminal(&format!("{frame}{}", self.style.paint(Tone::Bad, &text))));
                 bar.tick();
                 Ok(())
             }
-            Kind::Lines(told) if !*told => {
-                *told = true;
+            OutputMode::Lines(reported) if !*reported => {
+                *reported = true;
                 print("the daemon does not answer; trying again\n")
             }
-            Kind::Lines(_) | Kind::Json => Ok(()),
+            OutputMode::Lines(_) | OutputMode::Json => Ok(()),
         }
     }
 
     fn finish(&self) {
-        if let Kind::Terminal(bar) = &self.kind {
+        if let OutputMode::Terminal(bar) = &self.mode {
             bar.abandon();
         }
     }
 }
 
-/// The end of a frame that is taller than the terminal: the run and the question are there.
-fn in_sight(frame: &str) -> String {
+/// Returns the end of a frame that is taller than the terminal, because the run and the approval request are shown
+/// last.
+fn fit_to_terminal(frame: &str) -> String {
     let rows = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| usize::from(size.ws_row));
     let lines: Vec<&str> = frame.trim_end().lines().collect();
     lines[lines.len().saturating_sub(if rows > 1 { rows - 1 } else { 23 })..].join("\n")
@@ -310,32 +313,32 @@ mod tests {
     use super::*;
     use crate::control::sample::{failing_over, outage};
 
-    fn run() -> RunId {
+    fn run_id() -> RunId {
         failing_over().run.expect("a run").id
     }
 
     #[test]
-    fn where_no_run_is_active_the_next_one_is_waited_for() {
+    fn waits_for_next_run_if_none_is_active() {
         let mut wait = RunWait::new(Until::NextRunEnds);
-        assert_eq!(wait.over(&outage()), Over::No);
-        assert_eq!(wait.over(&failing_over()), Over::No);
-        assert_eq!(wait.over(&outage()), Over::Run(run()));
+        assert_eq!(wait.observe(&outage()), RunProgress::Pending);
+        assert_eq!(wait.observe(&failing_over()), RunProgress::Pending);
+        assert_eq!(wait.observe(&outage()), RunProgress::Finished(run_id()));
     }
 
     #[test]
-    fn a_run_that_nobody_saw_is_noticed_by_its_epoch() {
+    fn unseen_run_is_detected_by_epoch() {
         let mut wait = RunWait::new(Until::NextRunEnds);
         let mut view = outage();
-        assert_eq!(wait.over(&view), Over::No);
+        assert_eq!(wait.observe(&view), RunProgress::Pending);
         view.epoch = view.epoch.next();
-        assert_eq!(wait.over(&view), Over::Newest);
+        assert_eq!(wait.observe(&view), RunProgress::FinishedUnseen);
     }
 
     #[test]
-    fn the_run_of_a_command_may_have_ended_already() {
-        assert_eq!(RunWait::new(Until::after(Some(run()))).over(&outage()), Over::Run(run()));
-        assert_eq!(RunWait::new(Until::after(Some(run()))).over(&failing_over()), Over::No);
-        assert_eq!(RunWait::new(Until::after(None)).over(&outage()), Over::No);
-        assert_eq!(RunWait::new(Until::Stopped).over(&outage()), Over::No);
+    fn awaited_run_may_have_finished_already() {
+        assert_eq!(RunWait::new(Until::after(Some(run_id()))).observe(&outage()), RunProgress::Finished(run_id()));
+        assert_eq!(RunWait::new(Until::after(Some(run_id()))).observe(&failing_over()), RunProgress::Pending);
+        assert_eq!(RunWait::new(Until::after(None)).observe(&outage()), RunProgress::Pending);
+        assert_eq!(RunWait::new(Until::Stopped).observe(&outage()), RunProgress::Pending);
     }
 }

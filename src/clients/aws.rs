@@ -1,4 +1,4 @@
-//! AWS: clients of one region, and what an error of the SDK means.
+//! Per-region AWS clients and classification of SDK errors.
 
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, HashMap};
@@ -18,23 +18,23 @@ use aws_sdk_rds::error::{ProvideErrorMetadata, SdkError};
 use aws_types::service_config::ServiceConfigKey;
 
 use super::CONNECT_TIMEOUT;
-use super::aws_credentials::{self, Either, NotAssumed, is_denial};
+use super::aws_credentials::{self, HedgedProvider, IdentityError, is_denial};
 use super::aws_endpoint::Variant;
-use super::failure::{Failure, FailureKind, causes, find, never_sent, one_line};
+use super::failure::{Failure, FailureKind, find_cause, format_error_chain, is_connect_error, one_line};
 use super::watched_files::Fingerprint;
 use kernel::model::AwsRole;
 
-/// Changes how the AWS configuration is read, for example to another endpoint.
-pub type Adjust = dyn Fn(ConfigLoader) -> ConfigLoader + Send + Sync;
+/// A hook that customizes the AWS configuration loader, for example to use another endpoint.
+pub type ConfigHook = dyn Fn(ConfigLoader) -> ConfigLoader + Send + Sync;
 
 /// The clients of one region; they share connections and credentials.
 pub struct Region {
     config: SdkConfig,
-    /// The shared files as they were when `config` was loaded.
+    /// The fingerprint of the shared files when `config` was loaded.
     files: Fingerprint,
-    /// For what we sign ourselves, and until when they are used.
-    signing: tokio::sync::Mutex<Option<(Credentials, SystemTime)>>,
-    apis: Mutex<HashMap<TypeId, Box<dyn Any + Send + Sync>>>,
+    /// Cached credentials for requests signed without an SDK client, and the time at which to refresh them.
+    signing_credentials: tokio::sync::Mutex<Option<(Credentials, SystemTime)>>,
+    service_clients: Mutex<HashMap<TypeId, Box<dyn Any + Send + Sync>>>,
     routing_controls: Mutex<BTreeMap<String, aws_sdk_route53recoverycluster::Client>>,
 }
 
@@ -43,30 +43,30 @@ impl Region {
         Self {
             config,
             files,
-            signing: tokio::sync::Mutex::default(),
-            apis: Mutex::default(),
+            signing_credentials: tokio::sync::Mutex::default(),
+            service_clients: Mutex::default(),
             routing_controls: Mutex::default(),
         }
     }
 
-    /// The client of one service, built when it is first used: `region.api(aws_sdk_rds::Client::new)`.
+    /// Returns the client of one service, building it on first use: `region.api(aws_sdk_rds::Client::new)`.
     pub fn api<C: Clone + Send + Sync + 'static>(&self, new: fn(&SdkConfig) -> C) -> C {
-        let mut apis = self.apis.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = apis.get(&TypeId::of::<C>()).and_then(|known| known.downcast_ref::<C>()) {
-            return known.clone();
+        let mut service_clients = self.service_clients.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = service_clients.get(&TypeId::of::<C>()).and_then(|cached| cached.downcast_ref::<C>()) {
+            return cached.clone();
         }
         let client = new(&self.config);
-        apis.insert(TypeId::of::<C>(), Box::new(client.clone()));
+        service_clients.insert(TypeId::of::<C>(), Box::new(client.clone()));
         client
     }
 
-    /// Reads the environment and the shared configuration files; calls nothing. Credentials are
-    /// looked for at the first call, through STS in the regions `sts`.
+    /// Loads the environment and the shared configuration files without calling AWS. Credentials are resolved on the
+    /// first call, through STS in `sts_regions`.
     ///
-    /// The SDK's own retries are off: it would repeat a mutating call whose outcome is unknown.
+    /// The SDK's retries are disabled, because it would repeat a mutating call whose outcome is unknown.
     /// <https://docs.aws.amazon.com/sdk-for-rust/latest/dg/retries.html>
-    pub async fn load(region: &str, sts: &[&str], adjust: Option<&Adjust>, role: Option<&AwsRole>) -> Self {
-        let files = Fingerprint::of(aws_credentials::shared_files());
+    pub async fn load(region: &str, sts_regions: &[&str], adjust: Option<&ConfigHook>, role: Option<&AwsRole>) -> Self {
+        let files = Fingerprint::new(aws_credentials::shared_files());
         let loader = |region: &str| {
             let mut loader = aws_config::defaults(BehaviorVersion::latest())
                 .region(aws_config::Region::new(region.to_owned()))
@@ -80,15 +80,15 @@ impl Region {
                 None => loader,
             }
         };
-        let own = loader(region).load().await;
-        let mut ways = Vec::new();
-        for through in sts {
-            let ours = if *through == region { own.clone() } else { loader(through).load().await };
-            ways.extend(aws_credentials::of(role, ours).await);
+        let base_config = loader(region).load().await;
+        let mut providers = Vec::new();
+        for sts_region in sts_regions {
+            let sts_config = if *sts_region == region { base_config.clone() } else { loader(sts_region).load().await };
+            providers.extend(aws_credentials::provider_for(role, sts_config).await);
         }
-        let mut config = own.into_builder();
+        let mut config = base_config.into_builder();
         config.set_credentials_provider(
-            ways.into_iter().reduce(|first, second| SharedCredentialsProvider::new(Either(first, second))),
+            providers.into_iter().reduce(|first, second| SharedCredentialsProvider::new(HedgedProvider(first, second))),
         );
         Self::new(config.build(), files)
     }
@@ -102,152 +102,165 @@ impl Region {
         Variant { fips: self.config.use_fips() == Some(true), dual_stack: self.config.use_dual_stack() == Some(true) }
     }
 
-    /// Its name.
+    /// Returns the name of the region.
     pub fn name(&self) -> &str {
         self.config.region().map_or("", AsRef::as_ref)
     }
 
-    /// The endpoint that the environment or a profile gives the service with this SDK ID.
+    /// Returns the endpoint that the environment or a profile configures for the service with this SDK ID.
     /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html>
-    pub fn given_endpoint(&self, sdk_id: &str) -> Option<String> {
+    pub fn endpoint_override(&self, sdk_id: &str) -> Option<String> {
         let key = ServiceConfigKey::builder()
             .service_id(sdk_id)
             .env("AWS_ENDPOINT_URL")
             .profile("endpoint_url")
             .build()
             .ok()?;
-        let of_service = self.config.service_config().and_then(|all| all.load_config(key));
-        of_service.or_else(|| self.config.endpoint_url().map(str::to_owned))
+        let service_endpoint = self.config.service_config().and_then(|service_config| service_config.load_config(key));
+        service_endpoint.or_else(|| self.config.endpoint_url().map(str::to_owned))
     }
 
-    /// Credentials to sign with. They are renewed a quarter of an hour before their end: a token of EKS lives so long.
-    pub(super) async fn credentials(&self, what: &str, until: Instant) -> Result<Credentials, Failure> {
-        const MARGIN: Duration = Duration::from_secs(15 * 60);
-        let have = async {
-            let (mut kept, now) = (self.signing.lock().await, SystemTime::now());
-            if let Some((known, _)) = kept.as_ref().filter(|(_, renew)| now < *renew) {
-                return Ok(known.clone());
+    /// Returns credentials for signing. They are refreshed 15 minutes before they expire, which is the lifetime of an
+    /// EKS token.
+    pub(super) async fn credentials(&self, operation: &str, deadline: Instant) -> Result<Credentials, Failure> {
+        const REFRESH_MARGIN: Duration = Duration::from_secs(15 * 60);
+        let fetch = async {
+            let (mut cache, now) = (self.signing_credentials.lock().await, SystemTime::now());
+            if let Some((cached, _)) = cache.as_ref().filter(|(_, refresh_at)| now < *refresh_at) {
+                return Ok(cached.clone());
             }
             let provider = self.config.credentials_provider().ok_or_else(CredentialsError::not_loaded_no_source)?;
-            let new = provider.provide_credentials().await?;
-            *kept = Some((new.clone(), new.expiry().and_then(|end| end.checked_sub(MARGIN)).unwrap_or(now + MARGIN)));
-            Ok(new)
+            let fresh = provider.provide_credentials().await?;
+            *cache = Some((
+                fresh.clone(),
+                fresh.expiry().and_then(|expiry| expiry.checked_sub(REFRESH_MARGIN)).unwrap_or(now + REFRESH_MARGIN),
+            ));
+            Ok(fresh)
         };
-        let had = tokio::time::timeout_at(until.into(), have)
+        let result = tokio::time::timeout_at(deadline.into(), fetch)
             .await
             .unwrap_or_else(|_| Err(CredentialsError::not_loaded_no_source()));
-        had.map_err(|error| credentials(what, &error))
+        result.map_err(|error| classify_credentials_error(operation, &error))
     }
 
-    /// One endpoint of a cluster of routing controls, signed for this region.
+    /// Returns a client for one endpoint of a routing control cluster, signing for this region.
     pub fn routing_control(&self, endpoint: &str) -> aws_sdk_route53recoverycluster::Client {
-        let mut known = self.routing_controls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.routing_controls.lock().unwrap_or_else(PoisonError::into_inner);
         let build = || {
             let config =
                 aws_sdk_route53recoverycluster::config::Builder::from(&self.config).endpoint_url(endpoint).build();
             aws_sdk_route53recoverycluster::Client::from_conf(config)
         };
-        known.entry(endpoint.to_owned()).or_insert_with(build).clone()
+        cached.entry(endpoint.to_owned()).or_insert_with(build).clone()
     }
 }
 
-/// Makes a call and waits for its answer until `until`.
+/// Sends a request and waits for the response until `deadline`.
 ///
 /// # Errors
-/// [`Failure`]; [`FailureKind::Unknown`] where the time ran out, since the request may have arrived.
+/// Returns [`Failure`]. A timeout is [`FailureKind::Unknown`], since the request may have arrived.
 pub async fn call<T, E>(
-    what: &str,
-    until: Instant,
+    operation: &str,
+    deadline: Instant,
     request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> Result<T, Failure>
 where
     E: ProvideErrorMetadata + Error + Send + Sync + 'static,
 {
-    match tokio::time::timeout_at(until.into(), request).await {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(error)) => Err(classify(what, &error)),
-        Err(_) => Err(Failure::unknown(format!("{what}: no answer in time"))),
+    match tokio::time::timeout_at(deadline.into(), request).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(error)) => Err(classify(operation, &error)),
+        Err(_) => Err(Failure::unknown(format!("{operation}: no answer in time"))),
     }
 }
 
-/// What an error of the SDK says about the target.
-pub fn classify<E>(what: &str, error: &SdkError<E, HttpResponse>) -> Failure
+/// Classifies an SDK error by its possible effect on the target.
+pub fn classify<E>(operation: &str, error: &SdkError<E, HttpResponse>) -> Failure
 where
     E: ProvideErrorMetadata + Error + Send + Sync + 'static,
 {
     match error {
-        SdkError::ConstructionFailure(_) => Failure::refused(format!("{what}: not sent: {}", causes(error))),
-        SdkError::TimeoutError(_) if never_sent(error) => Failure::again(format!("{what}: cannot connect in time")),
-        SdkError::TimeoutError(_) => Failure::unknown(format!("{what}: no answer in time")),
-        SdkError::DispatchFailure(_) => match find::<CredentialsError>(error) {
-            Some(missing) => credentials(what, missing),
-            None if never_sent(error) => Failure::again(format!("{what}: cannot connect: {}", causes(error))),
-            None => Failure::unknown(format!("{what}: the connection broke: {}", causes(error))),
+        SdkError::ConstructionFailure(_) => {
+            Failure::refused(format!("{operation}: not sent: {}", format_error_chain(error)))
+        }
+        SdkError::TimeoutError(_) if is_connect_error(error) => {
+            Failure::retryable(format!("{operation}: cannot connect in time"))
+        }
+        SdkError::TimeoutError(_) => Failure::unknown(format!("{operation}: no answer in time")),
+        SdkError::DispatchFailure(_) => match find_cause::<CredentialsError>(error) {
+            Some(credentials_error) => classify_credentials_error(operation, credentials_error),
+            None if is_connect_error(error) => {
+                Failure::retryable(format!("{operation}: cannot connect: {}", format_error_chain(error)))
+            }
+            None => Failure::unknown(format!("{operation}: the connection broke: {}", format_error_chain(error))),
         },
-        SdkError::ServiceError(service) => answer(
-            what,
+        SdkError::ServiceError(service) => classify_response(
+            operation,
             service.raw().status().as_u16(),
             service.err().code(),
             service.err().message().unwrap_or_default(),
         ),
-        // Something answered, and not in the language of the API: a proxy's HTML, half a body.
-        _ => Failure::unknown(format!("{what}: the answer cannot be read: {}", causes(error))),
+        // The response is not a valid API response, for example a proxy's HTML page or a truncated body.
+        _ => Failure::unknown(format!("{operation}: the answer cannot be read: {}", format_error_chain(error))),
     }
 }
 
-/// The code of a failure to have credentials; AWS has none for it.
+/// The error code for missing credentials. AWS defines none.
 pub const NO_CREDENTIALS: &str = "NoCredentials";
 
-/// Credentials are looked for before the request is sent. The SDK says "not loaded" also where the
-/// instance's metadata service or STS did not answer, which passes; a wrong profile does not.
-fn credentials(what: &str, error: &CredentialsError) -> Failure {
+/// Classifies a credentials error, which occurs before the request is sent. The SDK also reports "not loaded" if the
+/// instance metadata service or STS did not respond, which is transient; an invalid profile is not.
+fn classify_credentials_error(operation: &str, error: &CredentialsError) -> Failure {
     let kind = match error {
         CredentialsError::InvalidConfiguration(_) => FailureKind::Denied,
         _ => FailureKind::Again,
     };
-    // The error's own text may quote what a credentials process printed.
-    let of = match find::<NotAssumed>(error) {
+    // The error's own message may quote the output of a credential process.
+    let source = match find_cause::<IdentityError>(error) {
         Some(role) => role.to_string(),
-        None if causes(error).contains("SSO") => "IAM Identity Center: run `aws sso login`".to_owned(),
+        None if format_error_chain(error).contains("SSO") => "IAM Identity Center: run `aws sso login`".to_owned(),
         None => "the environment, profile or role".to_owned(),
     };
-    Failure::new(kind, format!("{what}: not sent: no AWS credentials could be had from {of}"))
+    Failure::new(kind, format!("{operation}: not sent: no AWS credentials could be had from {source}"))
         .with_code(Some(NO_CREDENTIALS))
 }
 
-/// What an answer that is an error says about the target.
+/// Classifies an error response by its possible effect on the target.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/CommonErrors.html>
-pub fn answer(what: &str, status: u16, code: Option<&str>, message: &str) -> Failure {
+pub fn classify_response(operation: &str, status: u16, code: Option<&str>, message: &str) -> Failure {
     let Some(code) = code.or((status == 429).then_some("TooManyRequests")) else {
-        return Failure::unknown(format!("{what}: status {status} without an error code of AWS"));
+        return Failure::unknown(format!("{operation}: status {status} without an error code of AWS"));
     };
-    let plain = code.strip_suffix("Fault").unwrap_or(code);
-    let kind = if throttled(plain) || status == 429 {
+    let base_code = code.strip_suffix("Fault").unwrap_or(code);
+    let kind = if is_throttling(base_code) || status == 429 {
         FailureKind::Again
-    } else if !(400..500).contains(&status) || is_server_error(plain) {
+    } else if !(400..500).contains(&status) || is_server_error(base_code) {
         FailureKind::Unknown
-    } else if is_denial(plain) {
+    } else if is_denial(base_code) {
         FailureKind::Denied
-    } else if plain.starts_with("NoSuch") || plain.ends_with("NotFound") || plain.ends_with("NotFoundException") {
+    } else if base_code.starts_with("NoSuch")
+        || base_code.ends_with("NotFound")
+        || base_code.ends_with("NotFoundException")
+    {
         FailureKind::Missing
-    } else if passing_state(plain) {
-        // The state passes: a backup ends, a change before ours is through.
+    } else if is_transient_state(base_code) {
+        // The state is transient, such as a running backup or an earlier change in progress.
         FailureKind::Again
     } else {
         FailureKind::Refused
     };
-    // The message of a wrong signature quotes the signed headers, and the session token is one.
-    let said = match plain {
+    // A signature error quotes the signed headers, which include the session token.
+    let detail = match base_code {
         "SignatureDoesNotMatch"
         | "IncompleteSignature"
         | "InvalidSignatureException"
         | "IncompleteSignatureException" => "the signature was refused".to_owned(),
         _ => one_line(message),
     };
-    Failure::new(kind, format!("{what}: {plain} (status {status}): {said}")).with_code(Some(plain))
+    Failure::new(kind, format!("{operation}: {base_code} (status {status}): {detail}")).with_code(Some(base_code))
 }
 
-/// Errors of the service itself that some APIs send with a status of 4xx. The request may have been carried out.
+/// Returns true for server errors that some APIs send with a 4xx status. The request may have been executed.
 fn is_server_error(code: &str) -> bool {
     matches!(
         code.strip_suffix("Exception").unwrap_or(code),
@@ -262,8 +275,8 @@ fn is_server_error(code: &str) -> bool {
     )
 }
 
-/// The target is in a state in which it does not take this, and which usually passes.
-fn passing_state(code: &str) -> bool {
+/// Returns true if the target is in a usually transient state in which it rejects the request.
+fn is_transient_state(code: &str) -> bool {
     matches!(
         code,
         "InvalidDBInstanceState"
@@ -287,20 +300,21 @@ fn passing_state(code: &str) -> bool {
             | "ResourceConflictException"
             | "TransactionInProgressException"
             | "UpdateInProgressException"
-            // Capacity comes and goes while a whole region moves.
+            // Capacity fluctuates while a whole region fails over.
             | "InsufficientDBInstanceCapacity"
             | "InsufficientDBClusterCapacity"
             | "InsufficientStorageClusterCapacity"
             | "InsufficientCacheClusterCapacity"
             | "InsufficientInstanceCapacity"
-            // An earlier attempt may have created it, unseen by a stale read. The next observation shows whose it is.
+            // An earlier attempt may have created it, and a stale read missed it. The next observation shows who owns
+            // it.
             | "DBInstanceAlreadyExists"
             | "DBClusterAlreadyExists"
     )
 }
 
-/// Have we asked too often?
-pub fn throttled(code: &str) -> bool {
+/// Returns true if `code` indicates throttling.
+pub fn is_throttling(code: &str) -> bool {
     matches!(
         code,
         "Throttling"
@@ -326,16 +340,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_tells_whether_anything_was_changed() {
+    fn classifies_error_responses() {
         use FailureKind::{Again, Denied, Missing, Refused, Unknown};
-        let table = [
+        let cases = [
             (400, Some("Throttling"), Again),
             (503, Some("SlowDown"), Again),
             (400, Some("InvalidDBInstanceState"), Again),
             (400, Some("InvalidDBInstanceStateFault"), Again),
             (400, Some("InvalidGlobalClusterStateFault"), Again),
             (400, Some("ScalingActivityInProgress"), Again),
-            // Of ARC: "There was a conflict with this request. Try again."
+            // From ARC: "There was a conflict with this request. Try again."
             (409, Some("ConflictException"), Again),
             (400, Some("KMSThrottling"), Again),
             (429, None, Again),
@@ -359,13 +373,13 @@ mod tests {
             (403, None, Unknown),
             (502, None, Unknown),
         ];
-        for (status, code, kind) in table {
-            assert_eq!(answer("rds", status, code, "why").kind, kind, "{status} {code:?}");
+        for (status, code, kind) in cases {
+            assert_eq!(classify_response("rds", status, code, "why").kind, kind, "{status} {code:?}");
         }
     }
 
     #[test]
-    fn credentials_that_cannot_be_had_now_may_be_had_later() {
+    fn unavailable_credentials_are_retryable() {
         use aws_sdk_rds::config::http::HttpResponse;
         use aws_sdk_rds::error::{ConnectorError, SdkError};
         use aws_sdk_rds::operation::describe_db_instances::DescribeDBInstancesError;
@@ -382,9 +396,9 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_signature_does_not_quote_the_session_token() {
+    fn signature_error_does_not_leak_session_token() {
         let message = "The canonical string should have been x-amz-security-token:CANARY";
-        let failure = answer("rds", 403, Some("SignatureDoesNotMatch"), message);
+        let failure = classify_response("rds", 403, Some("SignatureDoesNotMatch"), message);
         assert!(!failure.reason.contains("CANARY"), "{failure}");
     }
 }

@@ -1,4 +1,4 @@
-//! Where credentials of AWS come from: ourselves, a profile or a role, through STS in more than one region.
+//! AWS credential providers for the daemon's own identity, a profile or a role, with STS fallback across regions.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,53 +12,59 @@ use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvid
 use aws_sdk_sts::error::ProvideErrorMetadata;
 use aws_sdk_sts::operation::assume_role::AssumeRoleError;
 
-use super::failure::find;
+use super::failure::find_cause;
 use kernel::model::AwsRole;
 
-/// The second region is asked too where the first has not answered by then. The SDK waits 5 s for both.
-const PATIENCE: Duration = Duration::from_millis(1500);
+/// Delay after which STS in the second region is tried as well. The SDK allows 5 s for both.
+const HEDGE_DELAY: Duration = Duration::from_millis(1500);
 
-/// The shared credentials and configuration files, where the SDK finds them. It reads them only once.
+/// Returns the paths of the SDK's shared credentials and configuration files. The SDK reads them only once.
 /// <https://docs.aws.amazon.com/sdkref/latest/guide/file-location.html>
 pub(super) fn shared_files() -> [PathBuf; 2] {
     let home = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
     [("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials"), ("AWS_CONFIG_FILE", "~/.aws/config")].map(
         |(name, default)| {
             let path = std::env::var_os(name).map_or_else(|| PathBuf::from(default), PathBuf::from);
-            path.strip_prefix("~").map_or_else(|_| path.clone(), |below| home.join(below))
+            path.strip_prefix("~").map_or_else(|_| path.clone(), |relative| home.join(relative))
         },
     )
 }
 
-/// The credentials of an identity, through STS in the region of `ours`.
-pub(super) async fn of(role: Option<&AwsRole>, mut ours: SdkConfig) -> Option<SharedCredentialsProvider> {
-    let Some(role) = role else { return ours.credentials_provider() };
+/// Returns the credentials provider for an identity, using STS in the region of `sdk_config`.
+pub(super) async fn provider_for(
+    role: Option<&AwsRole>,
+    mut sdk_config: SdkConfig,
+) -> Option<SharedCredentialsProvider> {
+    let Some(role) = role else { return sdk_config.credentials_provider() };
     if let Some(profile) = &role.profile {
-        // Not the default chain with this profile: keys in the environment would go before it.
-        let config = ProviderConfig::without_region().with_region(ours.region().cloned());
+        // Do not use the default chain with this profile: keys in the environment would take precedence.
+        let config = ProviderConfig::without_region().with_region(sdk_config.region().cloned());
         let provider = ProfileFileCredentialsProvider::builder().configure(&config).profile_name(profile).build();
-        let named =
-            Named::shared(format!("the profile {profile}"), "is it in the AWS files of failoverd's user?", provider);
-        ours = ours.into_builder().credentials_provider(named).build();
+        let named = NamedProvider::shared(
+            format!("the profile {profile}"),
+            "is it in the AWS files of failoverd's user?",
+            provider,
+        );
+        sdk_config = sdk_config.into_builder().credentials_provider(named).build();
     }
-    let Some(arn) = &role.arn else { return ours.credentials_provider() };
-    let mut builder = AssumeRoleProvider::builder(arn).session_name("failoverd").configure(&ours);
+    let Some(arn) = &role.arn else { return sdk_config.credentials_provider() };
+    let mut builder = AssumeRoleProvider::builder(arn).session_name("failoverd").configure(&sdk_config);
     if let Some(id) = &role.external_id {
         builder = builder.external_id(id);
     }
     let hint = "STS could not be asked for it: are failoverd's own credentials there, and can it be reached?";
-    Some(Named::shared(format!("the role {arn}"), hint, builder.build().await))
+    Some(NamedProvider::shared(format!("the role {arn}"), hint, builder.build().await))
 }
 
-/// Credentials that say whose they were where they cannot be had.
+/// A provider whose errors name the identity.
 #[derive(Debug)]
-struct Named {
+struct NamedProvider {
     name: String,
     hint: &'static str,
     provider: SharedCredentialsProvider,
 }
 
-impl Named {
+impl NamedProvider {
     fn shared(
         name: String,
         hint: &'static str,
@@ -68,59 +74,59 @@ impl Named {
     }
 }
 
-impl ProvideCredentials for Named {
+impl ProvideCredentials for NamedProvider {
     fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
     where
         Self: 'a,
     {
         future::ProvideCredentials::new(async {
             self.provider.provide_credentials().await.map_err(|error| {
-                let refused = find::<AssumeRoleError>(&error).and_then(|refused| refused.code());
-                let told = NotAssumed(format!("{}: {}", self.name, refused.unwrap_or(self.hint)));
-                if is_final(&error) || refused.is_some_and(is_denial) {
-                    CredentialsError::invalid_configuration(told)
+                let error_code = find_cause::<AssumeRoleError>(&error).and_then(|error_code| error_code.code());
+                let identity_error = IdentityError(format!("{}: {}", self.name, error_code.unwrap_or(self.hint)));
+                if is_permanent(&error) || error_code.is_some_and(is_denial) {
+                    CredentialsError::invalid_configuration(identity_error)
                 } else {
-                    CredentialsError::provider_error(told)
+                    CredentialsError::provider_error(identity_error)
                 }
             })
         })
     }
 }
 
-fn is_final(error: &CredentialsError) -> bool {
+fn is_permanent(error: &CredentialsError) -> bool {
     matches!(error, CredentialsError::InvalidConfiguration(_))
 }
 
-/// Which identity was not given to us, and why.
+/// Names the identity whose credentials could not be obtained, and the reason.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct NotAssumed(String);
+pub(super) struct IdentityError(String);
 
-/// The same credentials by two ways. Those of a regional STS are valid in all regions.
-/// <https://docs.aws.amazon.com/IAM/latest/UserGuide/id_credentials_temp_enable-regions.html>
+/// Fetches the same credentials through two providers. Credentials from a regional STS endpoint are valid in all
+/// regions. <https://docs.aws.amazon.com/IAM/latest/UserGuide/id_credentials_temp_enable-regions.html>
 #[derive(Debug)]
-pub(super) struct Either(pub SharedCredentialsProvider, pub SharedCredentialsProvider);
+pub(super) struct HedgedProvider(pub SharedCredentialsProvider, pub SharedCredentialsProvider);
 
-impl ProvideCredentials for Either {
+impl ProvideCredentials for HedgedProvider {
     fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
     where
         Self: 'a,
     {
         future::ProvideCredentials::new(async {
             let mut first = Box::pin(self.0.provide_credentials());
-            match tokio::time::timeout(PATIENCE, &mut first).await {
-                Ok(Err(error)) if !is_final(&error) => self.1.provide_credentials().await,
-                Ok(answer) => answer,
+            match tokio::time::timeout(HEDGE_DELAY, &mut first).await {
+                Ok(Err(error)) if !is_permanent(&error) => self.1.provide_credentials().await,
+                Ok(result) => result,
                 Err(_) => {
-                    let both = futures::future::select_ok([first, Box::pin(self.1.provide_credentials())]);
-                    both.await.map(|(credentials, _)| credentials)
+                    let race = futures::future::select_ok([first, Box::pin(self.1.provide_credentials())]);
+                    race.await.map(|(credentials, _)| credentials)
                 }
             }
         })
     }
 }
 
-/// Does this error code say that we are not let in?
+/// Returns true if `code` indicates an authentication or authorization failure.
 pub(super) fn is_denial(code: &str) -> bool {
     matches!(
         code,

@@ -18,9 +18,9 @@ const FIPS_BY_DEFAULT_IN_GOV_CLOUD: &str = "access-analyzer acm-pca appconfig ap
     networkmanager organizations outposts ram rds redshift resource-groups route53resolver serverlessrepo \
     servicequotas sns sqs ssm sso states sts swf";
 
-/// The host of a service in a region.
+/// Returns the host name of a service's endpoint in a region.
 pub(super) fn host(service: &str, region: &str, variant: Variant) -> String {
-    let partition = Partition::of(region);
+    let partition = Partition::for_region(region);
     let in_gov_cloud = partition.name == "aws-us-gov";
     let fips = if variant.fips { "-fips" } else { "" };
     let suffix = if variant.dual_stack { partition.dual_stack_suffix() } else { partition.suffix };

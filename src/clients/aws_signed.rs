@@ -1,5 +1,5 @@
-//! Requests to APIs of AWS whose SDK is not linked. Credentials, endpoints and the meaning of errors are the SDK's.
-//! <https://smithy.io/2.0/aws/protocols/>
+//! Signed requests to AWS APIs whose SDK is not linked. Credentials, endpoints and error classification match the SDK
+//! clients. <https://smithy.io/2.0/aws/protocols/>
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -12,29 +12,29 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use serde_json::{Map, Value};
 
-use super::aws::{Region, answer};
+use super::aws::{Region, classify_response};
 use super::aws_endpoint::{Variant, host};
 use super::{Clients, Failure, http};
 
-/// The longest answer, in bytes.
-const ANSWER_BYTES: usize = 4 << 20;
-/// The deepest XML; that of CloudFront has about ten levels.
-const DEPTH: usize = 64;
+/// Maximum size of a response.
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
+/// Maximum nesting depth of XML. CloudFront responses have about ten levels.
+const MAX_XML_DEPTH: usize = 64;
 /// All but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// A request that is not signed yet.
+/// An unsigned request.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
-    /// The name that the service signs with: `events`.
+    /// The service's signing name, such as `events`.
     pub service: String,
-    /// For people: `EnableRule`.
+    /// The operation name used in messages, such as `EnableRule`.
     pub operation: String,
-    /// The host, where it is not the usual one of the service.
+    /// Overrides the service's default host.
     pub host: Option<String>,
-    /// The method.
+    /// The HTTP method.
     pub method: Method,
-    /// From the first slash on, encoded.
+    /// The percent-encoded path and query, starting with a slash.
     pub path: String,
     /// The headers.
     pub headers: Vec<(&'static str, String)>,
@@ -43,7 +43,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// In the JSON protocol of this version (`1.1`); `target` is like `AWSEvents.PutEvents`.
+    /// Creates a request in the JSON protocol. `version` is like `1.1` and `target` is like `AWSEvents.PutEvents`.
     pub fn json(service: &str, version: &str, target: &str, input: &Value) -> Self {
         Self {
             service: service.to_owned(),
@@ -59,7 +59,7 @@ impl Request {
         }
     }
 
-    /// A request in the query protocol.
+    /// Creates a request in the query protocol.
     pub(crate) fn query(service: &str, version: &str, action: &str, input: &[(&str, &str)]) -> Self {
         Self {
             service: service.to_owned(),
@@ -68,21 +68,21 @@ impl Request {
             method: Method::POST,
             path: "/".to_owned(),
             headers: vec![("content-type", "application/x-www-form-urlencoded".to_owned())],
-            body: form([("Action", action), ("Version", version)].into_iter().chain(input.iter().copied())),
+            body: encode_form([("Action", action), ("Version", version)].into_iter().chain(input.iter().copied())),
         }
     }
 
-    /// Signs it; nothing is sent to the service yet.
+    /// Signs the request without sending it.
     ///
     /// # Errors
-    /// [`Failure`], never `Unknown`.
-    pub async fn sign(self, clients: &Clients, region: &Region, until: Instant) -> Result<Signed, Failure> {
-        let what = format!("{} {}", self.service, self.operation);
-        let of_service = || host(&self.service, region.name(), region.endpoint_variant());
-        let usual = || format!("https://{}", self.host.clone().unwrap_or_else(of_service));
-        let base = region.given_endpoint(&sdk_id(&self.service)).unwrap_or_else(usual);
+    /// Returns a [`Failure`] that is never `Unknown`.
+    pub async fn sign(self, clients: &Clients, region: &Region, deadline: Instant) -> Result<SignedRequest, Failure> {
+        let operation = format!("{} {}", self.service, self.operation);
+        let service_host = || host(&self.service, region.name(), region.endpoint_variant());
+        let default_base = || format!("https://{}", self.host.clone().unwrap_or_else(service_host));
+        let base = region.endpoint_override(&sdk_id(&self.service)).unwrap_or_else(default_base);
         let url = url::Url::parse(&format!("{}{}", base.trim_end_matches('/'), self.path))
-            .map_err(|error| unsigned(&what, error))?;
+            .map_err(|error| signing_failure(&operation, error))?;
         let mut settings = SigningSettings::default();
         if self.service == "s3" {
             settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
@@ -96,19 +96,20 @@ impl Request {
             headers.iter().copied(),
             SignableBody::Bytes(self.body.as_bytes()),
         );
-        let signature =
-            region.signature(&self.service, signable.map_err(|error| unsigned(&what, error))?, settings, until).await?;
+        let signature = region
+            .signature(&self.service, signable.map_err(|error| signing_failure(&operation, error))?, settings, deadline)
+            .await?;
         let request = clients.http(None)?.request(self.method, url);
         let request = headers
             .into_iter()
             .chain(signature.headers())
             .fold(request, |request, (name, value)| request.header(name, value));
-        Ok(Signed { what, request: request.body(self.body) })
+        Ok(SignedRequest { operation, request: request.body(self.body) })
     }
 }
 
-fn unsigned(what: &str, error: impl std::fmt::Display) -> Failure {
-    Failure::refused(format!("{what}: not sent: {error}"))
+fn signing_failure(operation: &str, error: impl std::fmt::Display) -> Failure {
+    Failure::refused(format!("{operation}: not sent: {error}"))
 }
 
 /// <https://docs.aws.amazon.com/sdkref/latest/guide/ss-endpoints-table.html>
@@ -122,11 +123,11 @@ fn sdk_id(service: &str) -> String {
     }
 }
 
-/// Names and values as a query or a form.
-pub fn form<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
-    let pair =
+/// Encodes pairs as a query string or form body.
+pub fn encode_form<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+    let encode_pair =
         |(name, value)| format!("{}={}", utf8_percent_encode(name, RESERVED), utf8_percent_encode(value, RESERVED));
-    pairs.into_iter().map(pair).collect::<Vec<_>>().join("&")
+    pairs.into_iter().map(encode_pair).collect::<Vec<_>>().join("&")
 }
 
 impl Region {
@@ -135,9 +136,9 @@ impl Region {
         service: &str,
         request: SignableRequest<'_>,
         settings: SigningSettings,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<SigningInstructions, Failure> {
-        let identity = self.credentials(service, until).await?.into();
+        let identity = self.credentials(service, deadline).await?.into();
         let params = SigningParams::builder()
             .identity(&identity)
             .region(self.name())
@@ -145,107 +146,117 @@ impl Region {
             .time(SystemTime::now())
             .settings(settings)
             .build();
-        let params = params.map_err(|error| unsigned(service, error))?.into();
-        Ok(sign(request, &params).map_err(|error| unsigned(service, error))?.into_parts().0)
+        let params = params.map_err(|error| signing_failure(service, error))?.into();
+        Ok(sign(request, &params).map_err(|error| signing_failure(service, error))?.into_parts().0)
     }
 
-    /// An address with which AWS makes a call in our name. It is a secret.
+    /// Returns a presigned URL that lets its holder make the call as this identity. Treat it as a secret.
     ///
     /// # Errors
-    /// [`Failure`] where there are no credentials.
+    /// Returns [`Failure`] if there are no credentials.
     pub async fn presign(
         &self,
         service: &str,
         query: &[(&str, &str)],
         headers: &[(&str, &str)],
         valid_for: Duration,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<String, Failure> {
-        let url =
-            format!("https://{}/?{}", host(service, self.name(), Variant::default()), form(query.iter().copied()));
+        let url = format!(
+            "https://{}/?{}",
+            host(service, self.name(), Variant::default()),
+            encode_form(query.iter().copied())
+        );
         let mut settings = SigningSettings::default();
         settings.signature_location = SignatureLocation::QueryParams;
         settings.expires_in = Some(valid_for);
         let request = SignableRequest::new("GET", &url, headers.iter().copied(), SignableBody::empty())
-            .map_err(|error| unsigned(service, error))?;
-        let signature = self.signature(service, request, settings, until).await?;
-        Ok(format!("{url}&{}", form(signature.params().iter().map(|(name, value)| (*name, value.as_ref())))))
+            .map_err(|error| signing_failure(service, error))?;
+        let signature = self.signature(service, request, settings, deadline).await?;
+        Ok(format!("{url}&{}", encode_form(signature.params().iter().map(|(name, value)| (*name, value.as_ref())))))
     }
 }
 
-/// A request that can be sent.
-pub struct Signed {
-    what: String,
+/// A signed request, ready to send.
+pub struct SignedRequest {
+    operation: String,
     request: reqwest::RequestBuilder,
 }
 
-/// An answer that is no error.
+/// A successful response.
 pub struct Reply {
-    /// As it came.
+    /// The raw body.
     pub text: String,
-    /// The same as values; of XML, what is inside of the root.
+    /// The parsed body. For XML, this is the content of the root element.
     pub value: Value,
-    /// The version of what was read.
+    /// The ETag of the resource.
     pub etag: Option<String>,
 }
 
-impl Signed {
+impl SignedRequest {
     /// Sends a request that needs no permit.
     ///
     /// # Errors
-    /// [`Failure`], as of the SDK's calls.
-    pub async fn read(self, until: Instant) -> Result<Reply, Failure> {
-        let (came, headers) = http::send_for(&self.what, until, self.request, ANSWER_BYTES).await?;
+    /// Returns [`Failure`], classified as for SDK calls.
+    pub async fn read(self, deadline: Instant) -> Result<Reply, Failure> {
+        let (response, headers) =
+            http::send_with_limit(&self.operation, deadline, self.request, MAX_RESPONSE_BYTES).await?;
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-        let value = values(&came.body).filter(|_| came.whole);
-        if !came.is_success() {
-            let all = value.unwrap_or_default();
-            let error = ["/Errors/Error", "/Error"].iter().find_map(|at| all.pointer(at)).unwrap_or(&all);
+        let value = parse_body(&response.body).filter(|_| response.whole);
+        if !response.is_success() {
+            let body = value.unwrap_or_default();
+            let error = ["/Errors/Error", "/Error"].iter().find_map(|pointer| body.pointer(pointer)).unwrap_or(&body);
             let text = |keys: &[&str]| keys.iter().find_map(|key| error[key].as_str());
             // `namespace#Code:address`
             let code = header("x-amzn-errortype")
                 .or_else(|| text(&["__type", "code", "Code"]))
                 .and_then(|code| code.split(':').next()?.rsplit('#').next());
-            return Err(answer(&self.what, came.status, code, text(&["message", "Message"]).unwrap_or_default()));
+            return Err(classify_response(
+                &self.operation,
+                response.status,
+                code,
+                text(&["message", "Message"]).unwrap_or_default(),
+            ));
         }
         let value = value.ok_or_else(|| {
-            Failure::unknown(format!("{}: the answer is not JSON or XML of at most 4 MiB", self.what))
+            Failure::unknown(format!("{}: the answer is not JSON or XML of at most 4 MiB", self.operation))
         })?;
-        Ok(Reply { text: came.body, value, etag: header("etag").map(str::to_owned) })
+        Ok(Reply { text: response.body, value, etag: header("etag").map(str::to_owned) })
     }
 
-    /// Sends a request that changes something: a permit stands immediately before it.
+    /// Sends a mutating request. The caller must obtain a permit immediately before.
     ///
     /// # Errors
-    /// As [`Self::read`].
-    pub async fn write(self, until: Instant) -> Result<(), Failure> {
-        self.read(until).await.map(drop)
+    /// See [`Self::read`].
+    pub async fn write(self, deadline: Instant) -> Result<(), Failure> {
+        self.read(deadline).await.map(drop)
     }
 }
 
-pub(crate) fn values(body: &str) -> Option<Value> {
+pub(crate) fn parse_body(body: &str) -> Option<Value> {
     match body.trim() {
         "" => Some(Value::Object(Map::new())),
-        xml if xml.starts_with('<') => Some(element(document(xml)?.root_element())),
+        xml if xml.starts_with('<') => Some(element_to_json(parse_xml(xml)?.root_element())),
         json => serde_json::from_str(json).ok(),
     }
 }
 
-/// The items of a list in an XML answer, where a single item is not wrapped in an array.
+/// Returns the items of a list in an XML response, where a single item is not wrapped in an array.
 pub(crate) fn items(list: &Value) -> &[Value] {
     match list {
-        Value::Array(all) => all,
+        Value::Array(elements) => elements,
         Value::Null => &[],
-        one => std::slice::from_ref(one),
+        single => std::slice::from_ref(single),
     }
 }
 
-/// Reads XML. The parser recurses, so that the depth is looked at first; a page of a proxy is no answer of AWS.
-pub fn document(xml: &str) -> Option<roxmltree::Document<'_>> {
+/// Parses XML, checking the depth first because the parser is recursive. Rejects HTML, which comes from a proxy and not
+/// from AWS.
+pub fn parse_xml(xml: &str) -> Option<roxmltree::Document<'_>> {
     let mut depth = 0_usize;
     for token in xmlparser::Tokenizer::from(xml) {
         match token.ok()? {
-            xmlparser::Token::ElementStart { .. } if depth == DEPTH => return None,
+            xmlparser::Token::ElementStart { .. } if depth == MAX_XML_DEPTH => return None,
             xmlparser::Token::ElementStart { .. } => depth += 1,
             xmlparser::Token::ElementEnd { end, .. } if end != xmlparser::ElementEnd::Open => {
                 depth = depth.saturating_sub(1)
@@ -256,14 +267,14 @@ pub fn document(xml: &str) -> Option<roxmltree::Document<'_>> {
     roxmltree::Document::parse(xml).ok().filter(|document| !document.root_element().has_tag_name("html"))
 }
 
-/// Children of one name become a list.
-fn element(node: roxmltree::Node<'_, '_>) -> Value {
+/// Converts an element to JSON. Children with the same name become an array.
+fn element_to_json(node: roxmltree::Node<'_, '_>) -> Value {
     let mut table = Map::new();
     for child in node.children().filter(roxmltree::Node::is_element) {
         match table.entry(child.tag_name().name()).or_insert(Value::Null) {
-            none @ Value::Null => *none = element(child),
-            Value::Array(all) => all.push(element(child)),
-            first => *first = Value::Array(vec![first.take(), element(child)]),
+            slot @ Value::Null => *slot = element_to_json(child),
+            Value::Array(elements) => elements.push(element_to_json(child)),
+            first => *first = Value::Array(vec![first.take(), element_to_json(child)]),
         }
     }
     if table.is_empty() { node.text().unwrap_or_default().trim().into() } else { Value::Object(table) }
@@ -280,19 +291,19 @@ mod tests {
             let keys = aws_credential_types::Credentials::new("id", "key", None, None, "test");
             loader.empty_test_environment().credentials_provider(keys).use_fips(true).use_dual_stack(true)
         }));
-        let until = Instant::now() + Duration::from_secs(60);
-        let region = clients.aws("us-west-2", until).await.unwrap();
-        let signed = Request::query("sqs", "1", "List", &[]).sign(&clients, &region, until).await.unwrap();
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let region = clients.aws("us-west-2", deadline).await.unwrap();
+        let signed = Request::query("sqs", "1", "List", &[]).sign(&clients, &region, deadline).await.unwrap();
         assert_eq!(signed.request.build().unwrap().url().as_str(), "https://sqs-fips.us-west-2.api.aws/");
     }
 
     #[test]
-    fn xml_is_read_as_values_and_what_is_no_answer_is_not() {
-        let read = values("<R><a>1</a><b><m>x &amp; y</m><m/><m>z</m></b></R>");
-        assert_eq!(read, Some(serde_json::json!({ "a": "1", "b": { "m": ["x & y", "", "z"] } })));
+    fn parses_xml_and_rejects_invalid_bodies() {
+        let parsed = parse_body("<R><a>1</a><b><m>x &amp; y</m><m/><m>z</m></b></R>");
+        assert_eq!(parsed, Some(serde_json::json!({ "a": "1", "b": { "m": ["x & y", "", "z"] } })));
         let deep = "<a>".repeat(100_000) + &"</a>".repeat(100_000);
-        for wrong in ["<html><body/></html>", "<R><a>", "{", &deep] {
-            assert_eq!(values(wrong), None);
+        for invalid in ["<html><body/></html>", "<R><a>", "{", &deep] {
+            assert_eq!(parse_body(invalid), None);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! TCP connections to a name with several addresses: all of them are tried, and the first that accepts wins.
+//! Connects over TCP to a host with several addresses by racing them.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,47 +8,46 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::net::TcpStream;
 
-/// The next address is tried when the one before has not answered for this long (RFC 8305,
-/// section 5), and after the last one the first again: Linux sends a lost SYN again only after
-/// 1 s (RFC 6298), which is the whole timeout of many a probe.
-const STAGGER: Duration = Duration::from_millis(250);
+/// Delay before the next address is tried (RFC 8305, section 5). After the last address the first is tried again,
+/// because Linux retransmits a lost SYN only after 1 s (RFC 6298), which is the whole timeout of many probes.
+const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to one of these.
+/// Connects to the first of `addresses` that accepts.
 ///
 /// # Errors
-/// Those of each address, in the order in which they came; none where there is no address.
+/// Returns the error of each address in order of occurrence. The list is empty if there are no addresses.
 pub async fn race(addresses: &[SocketAddr]) -> Result<TcpStream, Vec<(SocketAddr, io::Error)>> {
     let Some((first, others)) = addresses.split_first() else { return Err(Vec::new()) };
     let (mut errors, mut running) = (Vec::new(), FuturesUnordered::new());
-    // Nearly always the first one answers at once, and there is nothing to race: thousands of probes live from that.
-    let mut dialled = Box::pin(connect(*first));
-    match tokio::time::timeout(STAGGER, &mut dialled).await {
+    // Fast path: the first address almost always connects at once. This matters with thousands of probes.
+    let mut attempt = Box::pin(connect(*first));
+    match tokio::time::timeout(CONNECTION_ATTEMPT_DELAY, &mut attempt).await {
         Ok((_, Ok(stream))) => return Ok(stream),
         Ok((address, Err(error))) => errors.push((address, error)),
-        Err(_) => running.push(dialled),
+        Err(_) => running.push(attempt),
     }
-    let mut waiting = others.iter().chain([first]).copied().enumerate();
+    let mut candidates = others.iter().chain([first]).copied().enumerate();
     loop {
-        // A refused address is not hedged: it has answered.
-        let next = waiting.next().filter(|(index, _)| *index < others.len() || !running.is_empty());
+        // Do not hedge an address that has already refused the connection.
+        let next = candidates.next().filter(|(index, _)| *index < others.len() || !running.is_empty());
         if let Some((_, address)) = next {
             running.push(Box::pin(connect(address)));
         }
-        let more = next.is_some();
+        let has_more = next.is_some();
         loop {
-            let step = if more {
+            let outcome = if has_more {
                 tokio::select! {
                     finished = running.next() => finished,
-                    () = tokio::time::sleep(STAGGER) => break,
+                    () = tokio::time::sleep(CONNECTION_ATTEMPT_DELAY) => break,
                 }
             } else {
                 running.next().await
             };
-            match step {
+            match outcome {
                 Some((_, Ok(stream))) => return Ok(stream),
                 Some((address, Err(error))) => {
                     errors.push((address, error));
-                    if more {
+                    if has_more {
                         break;
                     }
                 }
@@ -66,18 +65,18 @@ async fn connect(address: SocketAddr) -> (SocketAddr, io::Result<TcpStream>) {
     (address, connected)
 }
 
-/// Connects to `host:port`, by the system's resolver, within a time.
+/// Connects to `host:port` within `timeout`, using the system resolver.
 ///
 /// # Errors
-/// The last address's, or that it took too long.
-pub async fn dial(host: &str, port: u16, within: Duration) -> io::Result<TcpStream> {
-    let dialled = async {
+/// Returns the error of the last address, or a timeout.
+pub async fn dial(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
+    let attempt = async {
         let addresses: Vec<SocketAddr> = tokio::net::lookup_host((host, port)).await?.collect();
         race(&addresses).await.map_err(|mut errors| match errors.pop() {
             Some((address, error)) => io::Error::new(error.kind(), format!("{address}: {error}")),
             None => io::Error::new(io::ErrorKind::NotFound, "the name has no address"),
         })
     };
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "no address of it answers in time");
-    tokio::time::timeout(within, dialled).await.map_err(late)?
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "no address of it answers in time");
+    tokio::time::timeout(timeout, attempt).await.map_err(timed_out)?
 }

@@ -1,78 +1,78 @@
-//! What a failed call to a foreign API means for a run: was nothing changed, or does nobody know?
+//! Classifies failed API calls by whether they can have changed the target.
 
 use std::error::Error;
 
 use kernel::model::{Applied, Observed, Verified};
 
-/// The longest reason that is kept, in characters: enough for one line of a terminal or a journal.
-const REASON_CHARS: usize = 300;
+/// Maximum length of a reason in characters, enough for one line of a terminal or the journal.
+const MAX_REASON_CHARS: usize = 300;
 
-/// What is known of the target after a call failed.
+/// The effect of a failed call on its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
-    /// Nothing was changed, and the same call may be accepted later (throttled, busy, not reached).
+    /// Nothing was changed, and a retry may succeed (throttled, busy or unreachable).
     Again,
-    /// Nothing was changed, and the same call will not be accepted.
+    /// Nothing was changed, and a retry will fail too.
     Refused,
-    /// Nothing was changed: our credentials lack the right, or there are none.
+    /// Nothing was changed: the credentials are missing or lack the permission.
     Denied,
     /// Nothing was changed: the target does not exist.
     Missing,
-    /// Nobody knows whether it was done. Resolved by observing, never by repeating (S8).
+    /// The call may or may not have taken effect. Resolved by observing, never by retrying (S8).
     Unknown,
 }
 
 impl FailureKind {
-    /// The same for a look that came before the call that changes anything: that call was not
-    /// made, so that nothing is open.
+    /// Adjusts the kind for a read that precedes the mutating call. That call was never made, so the outcome is not in
+    /// doubt.
     #[must_use]
     pub fn before_sending(self) -> Self {
         if self == Self::Unknown { Self::Again } else { self }
     }
 }
 
-/// A failed call, in one line without a secret.
+/// A failed call, described in one line without secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Failure {
-    /// What is known of the target.
+    /// The effect on the target.
     pub kind: FailureKind,
-    /// The API's own code for the error, where it gave one.
+    /// The API's error code, if it returned one.
     pub code: Option<String>,
-    /// One line for people.
+    /// A one-line, human-readable reason.
     pub reason: String,
 }
 
 impl Failure {
-    /// A failure without a code of the API.
+    /// Creates a failure without an API error code.
     pub fn new(kind: FailureKind, reason: impl AsRef<str>) -> Self {
         Self { kind, code: None, reason: one_line(reason.as_ref()) }
     }
 
-    /// Nothing was changed; it may be accepted later.
-    pub fn again(reason: impl AsRef<str>) -> Self {
+    /// Creates a retryable failure that changed nothing.
+    pub fn retryable(reason: impl AsRef<str>) -> Self {
         Self::new(FailureKind::Again, reason)
     }
 
-    /// Nothing was changed; it will not be accepted.
+    /// Creates a permanent failure that changed nothing.
     pub fn refused(reason: impl AsRef<str>) -> Self {
         Self::new(FailureKind::Refused, reason)
     }
 
-    /// Nobody knows.
+    /// Creates a failure whose effect is unknown.
     pub fn unknown(reason: impl AsRef<str>) -> Self {
         Self::new(FailureKind::Unknown, reason)
     }
 
-    /// The same with the API's code.
+    /// Sets the API's error code.
     #[must_use]
     pub fn with_code(mut self, code: Option<&str>) -> Self {
         self.code = code.map(one_line);
         self
     }
 
-    /// As the outcome of a call that would have changed something.
-    pub fn applied(self) -> Applied {
+    /// Converts the failure of a mutating call to its outcome.
+    pub fn into_applied(self) -> Applied {
         match self.kind {
             FailureKind::Again => Applied::Refused { reason: self.reason, again: true },
             FailureKind::Refused | FailureKind::Denied | FailureKind::Missing => {
@@ -82,13 +82,13 @@ impl Failure {
         }
     }
 
-    /// As the outcome of a change that was given up before its call was made.
-    pub fn not_sent(self) -> Applied {
-        Self { kind: self.kind.before_sending(), ..self }.applied()
+    /// Converts a failure that occurred before the mutating call was sent to its outcome.
+    pub fn into_not_sent(self) -> Applied {
+        Self { kind: self.kind.before_sending(), ..self }.into_applied()
     }
 
-    /// As the outcome of a look: waiting helps against the passing kinds only.
-    pub fn observed(self) -> Observed {
+    /// Converts the failure of a read to an observation. Only transient kinds are worth retrying.
+    pub fn into_observed(self) -> Observed {
         match self.kind {
             FailureKind::Again | FailureKind::Unknown => Observed::Unknown { reason: self.reason },
             FailureKind::Refused | FailureKind::Denied | FailureKind::Missing => {
@@ -97,14 +97,14 @@ impl Failure {
         }
     }
 
-    /// As the outcome of a verification. A look that failed never proves that the change failed.
-    pub fn verified(self) -> Verified {
+    /// Converts the failure of a read to a verification result. A failed read never proves that the change failed.
+    pub fn into_verified(self) -> Verified {
         Verified::NotYet { evidence: self.reason }
     }
 }
 
-/// Cuts a foreign text to one bounded line without control characters (they could forge log lines
-/// or move a terminal's cursor).
+/// Reduces an untrusted string to one bounded line without control characters, which could forge log lines or move a
+/// terminal's cursor.
 pub fn one_line(text: &str) -> String {
     let mut line = String::new();
     let mut chars = 0;
@@ -114,7 +114,7 @@ pub fn one_line(text: &str) -> String {
             chars += 1;
         }
         for c in word.chars() {
-            if chars >= REASON_CHARS {
+            if chars >= MAX_REASON_CHARS {
                 line.push('…');
                 return line;
             }
@@ -125,9 +125,8 @@ pub fn one_line(text: &str) -> String {
     line
 }
 
-/// An error with its causes, outermost first, on one line. Causes that repeat what was said are
-/// left out.
-pub fn causes(error: &(dyn Error + 'static)) -> String {
+/// Formats an error and its causes on one line, outermost first. Causes that repeat earlier text are omitted.
+pub fn format_error_chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {
@@ -141,27 +140,27 @@ pub fn causes(error: &(dyn Error + 'static)) -> String {
     one_line(&text)
 }
 
-/// The first error of this type among an error and its causes, also where an I/O error wraps it
-/// (rustls does so): that names the causes of what it wraps, and not that itself.
-pub fn find<'e, E: Error + 'static>(error: &'e (dyn Error + 'static)) -> Option<&'e E> {
+/// Returns the first error of type `E` in the chain. Also searches inside I/O errors (as used by rustls), whose
+/// `source` skips the wrapped error itself.
+pub fn find_cause<'e, E: Error + 'static>(error: &'e (dyn Error + 'static)) -> Option<&'e E> {
     let mut next = Some(error);
     while let Some(current) = next {
-        if let Some(found) = current.downcast_ref::<E>() {
-            return Some(found);
+        if let Some(matched) = current.downcast_ref::<E>() {
+            return Some(matched);
         }
         let wrapped = current.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
-        if let Some(found) = wrapped.and_then(|wrapped| find::<E>(wrapped)) {
-            return Some(found);
+        if let Some(matched) = wrapped.and_then(|wrapped| find_cause::<E>(wrapped)) {
+            return Some(matched);
         }
         next = current.source();
     }
     None
 }
 
-/// Did an HTTP request fail while its connection was being made, that is before one byte of it
-/// was sent? Only then is it certain that nothing was changed.
-pub fn never_sent(error: &(dyn Error + 'static)) -> bool {
-    find::<hyper_util::client::legacy::Error>(error).is_some_and(hyper_util::client::legacy::Error::is_connect)
+/// Returns true if an HTTP request failed while connecting, before any byte was sent. Only then is it certain that
+/// nothing was changed.
+pub fn is_connect_error(error: &(dyn Error + 'static)) -> bool {
+    find_cause::<hyper_util::client::legacy::Error>(error).is_some_and(hyper_util::client::legacy::Error::is_connect)
 }
 
 #[cfg(test)]
@@ -169,32 +168,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_foreign_text_becomes_one_bounded_line() {
+    fn one_line_sanitizes_and_truncates() {
         assert_eq!(one_line(" a\n\tb\u{1b}[31m  c "), "a b [31m c");
         let long = one_line(&"x".repeat(10_000));
-        assert_eq!(long.chars().count(), REASON_CHARS + 1);
+        assert_eq!(long.chars().count(), MAX_REASON_CHARS + 1);
         assert!(long.ends_with('…'));
         assert_eq!(one_line(""), "");
     }
 
     #[test]
-    fn only_an_unknown_failure_leaves_the_outcome_open() {
+    fn only_unknown_failure_leaves_outcome_in_doubt() {
         use FailureKind::{Again, Denied, Missing, Refused, Unknown};
         for kind in [Again, Refused, Denied, Missing] {
-            let refused = Failure::new(kind, "no").applied();
+            let refused = Failure::new(kind, "no").into_applied();
             assert_eq!(refused, Applied::Refused { reason: "no".into(), again: kind == Again });
         }
-        assert_eq!(Failure::unknown("?").applied(), Applied::Unknown { reason: "?".into() });
+        assert_eq!(Failure::unknown("?").into_applied(), Applied::Unknown { reason: "?".into() });
         for (kind, impossible) in [(Again, false), (Unknown, false), (Refused, true), (Denied, true), (Missing, true)] {
-            let observed = Failure::new(kind, "no").observed();
+            let observed = Failure::new(kind, "no").into_observed();
             assert_eq!(matches!(observed, Observed::Impossible { .. }), impossible, "{kind:?}");
         }
     }
 
     #[test]
-    fn causes_are_told_once() {
+    fn error_chain_omits_duplicates() {
         let inner = std::io::Error::other("connection reset");
         let outer = std::io::Error::other(inner);
-        assert_eq!(causes(&outer), "connection reset");
+        assert_eq!(format_error_chain(&outer), "connection reset");
     }
 }

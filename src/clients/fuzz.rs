@@ -1,15 +1,15 @@
-//! How the fuzzer's targets take their input apart.
+//! Helpers for decoding the input of fuzz targets.
 
-/// A parser.
+/// A parser under test.
 pub(crate) type Target = fn(&[u8]);
 
-/// The first byte chooses one of several parsers, and the rest is theirs.
-pub(crate) fn choose<'a>(data: &'a [u8], of: &[Target]) -> Option<(Target, &'a [u8])> {
+/// Selects a target with the first byte and returns it with the remaining input.
+pub(crate) fn choose<'a>(data: &'a [u8], targets: &[Target]) -> Option<(Target, &'a [u8])> {
     let (first, rest) = data.split_first()?;
-    of.get(usize::from(*first) % of.len()).map(|one| (*one, rest))
+    targets.get(usize::from(*first) % targets.len()).map(|target| (*target, rest))
 }
 
-/// As text: what a parser of texts is given never has other bytes.
-pub(crate) fn text(data: &[u8]) -> String {
+/// Converts the input lossily to UTF-8, since string parsers never receive anything else.
+pub(crate) fn lossy_text(data: &[u8]) -> String {
     String::from_utf8_lossy(data).into_owned()
 }

@@ -1,8 +1,7 @@
-//! The switches that the health checkers of a DNS provider ask: a file each, which outlives the
-//! daemon.
+//! Health switches that a DNS provider's health checkers poll. Each is stored in a file, so it survives a restart.
 //!
-//! A switch is written whole or not at all (a new file, synced, put in the place of the old one, and
-//! the directory synced), under a lock, and never by an older epoch than wrote it last.
+//! A switch is written atomically (write a new file, sync, rename, sync the directory) under a lock, and never under an
+//! older epoch than its last write.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,209 +11,207 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-/// Where the settings of the switches are, where the file says nothing else.
-pub const DIRECTORY: &str = "/var/lib/failoverd/health";
+/// The default directory for switch files.
+pub const DEFAULT_DIRECTORY: &str = "/var/lib/failoverd/health";
 
-/// The longest file that is read: ours are below 300 bytes.
-const LONGEST: u64 = 4096;
+/// Maximum number of bytes read from a switch file. Valid files are below 300 bytes.
+const MAX_FILE_BYTES: u64 = 4096;
 
-/// How a switch stands, and who set it.
+/// The stored state of a switch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Setting {
-    /// Does it answer that all is well?
+    /// True if the switch reports healthy.
     pub on: bool,
-    /// The epoch that it was set under.
+    /// The epoch under which the switch was set.
     pub epoch: u64,
-    /// The run that set it.
+    /// The run that set the switch.
     #[serde(default)]
     pub run: Option<String>,
 }
 
-/// Why a switch cannot be read or set.
+/// An error reading or setting a switch.
 #[derive(Debug, thiserror::Error)]
 pub enum SwitchError {
     /// The file cannot be read or written.
     #[error("the switch {path}: {reason}")]
     File {
-        /// Which.
+        /// The path of the file.
         path: String,
-        /// Why.
+        /// The I/O error.
         reason: String,
     },
-    /// What is in the file is not ours.
+    /// The file does not contain a valid setting.
     #[error("the switch {path} holds something else than a setting: {reason}; put it right, or delete it")]
     Corrupt {
-        /// Which.
+        /// The path of the file.
         path: String,
-        /// What is wrong.
+        /// The parse error.
         reason: String,
     },
-    /// A higher epoch has set it.
+    /// The switch was set under a higher epoch.
     #[error("fenced by epoch {theirs}: the switch was set under it, and ours is {ours}")]
     Fenced {
-        /// That epoch.
+        /// The stored epoch.
         theirs: u64,
-        /// Ours.
+        /// The caller's epoch.
         ours: u64,
     },
 }
 
-/// May a switch be called so? It becomes the name of a file and a part of an address.
-pub fn is_name(name: &str) -> bool {
-    let plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
-    plain && !name.is_empty() && name.len() <= 100 && !name.starts_with('.')
+/// Returns true if `name` is a valid switch name. It is used in a file name and in a URL.
+pub fn is_valid_name(name: &str) -> bool {
+    let valid_chars = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
+    valid_chars && !name.is_empty() && name.len() <= 100 && !name.starts_with('.')
 }
 
-fn path(directory: &Path, name: &str) -> PathBuf {
+fn switch_path(directory: &Path, name: &str) -> PathBuf {
     directory.join(format!("{name}.json"))
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> SwitchError {
+fn file_error(path: &Path, error: &std::io::Error) -> SwitchError {
     SwitchError::File { path: path.display().to_string(), reason: error.to_string() }
 }
 
-/// How a switch stands; `None` where it was never set.
+/// Reads the state of a switch. Returns `None` if it was never set.
 ///
 /// # Errors
-/// [`SwitchError`] where it was set, and it is not known how.
+/// Returns [`SwitchError`] if the file cannot be read or parsed.
 pub fn read(directory: &Path, name: &str) -> Result<Option<Setting>, SwitchError> {
     use std::io::Read;
-    let path = path(directory, name);
+    let path = switch_path(directory, name);
     let file = match File::open(&path) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(failed(&path, &error)),
+        Err(error) => return Err(file_error(&path, &error)),
     };
     let mut text = String::new();
-    file.take(LONGEST).read_to_string(&mut text).map_err(|error| failed(&path, &error))?;
+    file.take(MAX_FILE_BYTES).read_to_string(&mut text).map_err(|error| file_error(&path, &error))?;
     serde_json::from_str(&text)
         .map(Some)
         .map_err(|error| SwitchError::Corrupt { path: path.display().to_string(), reason: error.to_string() })
 }
 
-/// Sets a switch, and returns when that is on disk.
+/// Sets a switch and returns once the change is on disk.
 ///
 /// # Errors
-/// [`SwitchError`]: it stands as before; after a failed sync it may stand either way, which
-/// [`read`] tells.
+/// Returns [`SwitchError`]. The switch is unchanged, except after a failed sync, when [`read`] shows which state it
+/// has.
 pub fn set(directory: &Path, name: &str, setting: &Setting) -> Result<(), SwitchError> {
-    let path = path(directory, name);
-    let failed = |error: std::io::Error| failed(&path, &error);
+    let path = switch_path(directory, name);
+    let failed = |error: std::io::Error| file_error(&path, &error);
     std::fs::create_dir_all(directory).map_err(failed)?;
-    let folder = File::open(directory).map_err(failed)?;
-    // Held until the file is closed, also where another process sets one.
-    rustix::fs::flock(&folder, rustix::fs::FlockOperation::LockExclusive).map_err(|error| failed(error.into()))?;
-    if let Some(standing) = read(directory, name)?.filter(|standing| standing.epoch > setting.epoch) {
-        return Err(SwitchError::Fenced { theirs: standing.epoch, ours: setting.epoch });
+    let switch_dir = File::open(directory).map_err(failed)?;
+    // The lock excludes other processes too, and is held until the directory is closed.
+    rustix::fs::flock(&switch_dir, rustix::fs::FlockOperation::LockExclusive).map_err(|error| failed(error.into()))?;
+    if let Some(current) = read(directory, name)?.filter(|current| current.epoch > setting.epoch) {
+        return Err(SwitchError::Fenced { theirs: current.epoch, ours: setting.epoch });
     }
-    let new = directory.join(format!(".{name}.new"));
+    let temp_path = directory.join(format!(".{name}.new"));
     let text = serde_json::to_vec(setting).map_err(|error| failed(error.into()))?;
-    let mut file = File::create(&new).map_err(failed)?;
+    let mut file = File::create(&temp_path).map_err(failed)?;
     file.write_all(&text).map_err(failed)?;
     file.sync_all().map_err(failed)?;
-    std::fs::rename(&new, &path).map_err(failed)?;
-    folder.sync_all().map_err(failed)
+    std::fs::rename(&temp_path, &path).map_err(failed)?;
+    switch_dir.sync_all().map_err(failed)
 }
 
-/// The switches that are served. They answer from memory, so that a disk that hangs keeps no health
-/// checker waiting; [`Switches::refresh`] reads them again.
+/// The switches that are served. They are served from memory, so that a hung disk cannot block a health checker;
+/// [`Switches::refresh`] reloads them.
 pub struct Switches {
     directory: PathBuf,
-    served: Mutex<BTreeMap<String, Served>>,
+    cache: Mutex<BTreeMap<String, CachedSwitch>>,
 }
 
-/// What is known of one switch.
+/// The cached state of one switch.
 #[derive(Default)]
-struct Served {
-    initially: bool,
-    /// What it answers; `None` while nobody knows.
+struct CachedSwitch {
+    initial_state: bool,
+    /// The state that is served, or `None` while it is unknown.
     on: Option<bool>,
-    /// Was a setting read since the start?
-    set: bool,
-    /// What was wrong at the last look; told once.
-    trouble: Option<String>,
+    /// True if a stored setting has been read since startup.
+    was_set: bool,
+    /// The error of the last read, so that it is logged only once.
+    last_error: Option<String>,
 }
 
-impl Served {
-    /// Takes what was found on disk.
+impl CachedSwitch {
+    /// Updates the cached state from the result of a read.
     ///
-    /// Where it cannot be read the switch answers as before: a disk that fails must not move traffic.
-    /// After a restart nothing came before, and then it is not known. Its initial state would be a
-    /// guess, and a bad one: a file that is there says that a run has set the switch since. And a
-    /// provider that is told "on" by mistake sends traffic to a region that was given up, where it may
-    /// be written to a database that was left behind; one that is told "off" by mistake sends it to
-    /// what else is on.
-    fn learn(&mut self, name: &str, found: Result<Option<Setting>, SwitchError>) {
-        let trouble = match found {
+    /// If the file is unreadable the previous state is retained, because a failing disk must not move traffic. After a
+    /// restart there is no previous state, so the state is unknown. The initial state would be a bad guess, since an
+    /// existing file means that a run has set the switch. A wrong "on" sends traffic to an abandoned region, where
+    /// writes may reach a stale database; a wrong "off" only sends it to the other targets that are on.
+    fn update(&mut self, name: &str, result: Result<Option<Setting>, SwitchError>) {
+        let read_error = match result {
             Ok(Some(setting)) => {
-                (self.on, self.set) = (Some(setting.on), true);
+                (self.on, self.was_set) = (Some(setting.on), true);
                 None
             }
-            Ok(None) if !self.set => {
-                self.on = Some(self.initially);
+            Ok(None) if !self.was_set => {
+                self.on = Some(self.initial_state);
                 None
             }
             Ok(None) => Some("its file is gone".to_owned()),
             Err(error) => Some(error.to_string()),
         };
-        if let Some(trouble) = trouble.as_ref().filter(|trouble| Some(*trouble) != self.trouble.as_ref()) {
-            let answer = match self.on {
+        if let Some(read_error) = read_error.as_ref().filter(|read_error| Some(*read_error) != self.last_error.as_ref())
+        {
+            let consequence = match self.on {
                 Some(_) => "it answers as before",
                 None => "it answers 503 until somebody has put that right",
             };
-            tracing::error!(switch = name, "a health switch cannot be read, {answer}: {trouble}");
-        } else if trouble.is_none() && self.trouble.is_some() {
+            tracing::error!(switch = name, "a health switch cannot be read, {consequence}: {read_error}");
+        } else if read_error.is_none() && self.last_error.is_some() {
             tracing::info!(switch = name, on = self.on, "a health switch can be read again");
         }
-        self.trouble = trouble;
+        self.last_error = read_error;
     }
 }
 
 impl Switches {
-    /// These switches, each with what it answers before it was ever set. Nothing is known of them
-    /// before the first [`Switches::refresh`].
-    pub fn new(directory: PathBuf, initially: BTreeMap<String, bool>) -> Self {
-        let switches = Self { directory, served: Mutex::default() };
-        switches.replace(initially);
+    /// Creates the switches, each with the state it has until it is first set. Their states are unknown until the first
+    /// [`Switches::refresh`].
+    pub fn new(directory: PathBuf, initial_states: BTreeMap<String, bool>) -> Self {
+        let switches = Self { directory, cache: Mutex::default() };
+        switches.replace(initial_states);
         switches
     }
 
-    /// Serves these from now on; those that were served before keep what is known of them.
+    /// Replaces the set of switches. Those that remain keep their cached state.
     pub fn replace(&self, initially: BTreeMap<String, bool>) {
-        let mut served = self.served();
-        let mut before = std::mem::take(&mut *served);
+        let mut cache = self.lock_cache();
+        let mut before = std::mem::take(&mut *cache);
         for (name, initially) in initially {
-            let known = before.remove(&name).unwrap_or_default();
-            served.insert(name, Served { initially, ..known });
+            let cached = before.remove(&name).unwrap_or_default();
+            cache.insert(name, CachedSwitch { initial_state: initially, ..cached });
         }
     }
 
-    /// Reads them again. Blocking.
+    /// Reloads all switches from disk. Blocking.
     pub fn refresh(&self) {
-        let names: Vec<String> = self.served().keys().cloned().collect();
+        let names: Vec<String> = self.lock_cache().keys().cloned().collect();
         for name in names {
-            // Nobody waits for the disk.
-            let found = read(&self.directory, &name);
-            if let Some(served) = self.served().get_mut(&name) {
-                served.learn(&name, found);
+            // Read without holding the lock, so that requests never wait for the disk.
+            let result = read(&self.directory, &name);
+            if let Some(cached) = self.lock_cache().get_mut(&name) {
+                cached.update(&name, result);
             }
         }
     }
 
-    /// What a switch answers: `None` where there is none of this name, `Some(None)` where it is not
-    /// known.
-    pub fn look(&self, name: &str) -> Option<Option<bool>> {
-        self.served().get(name).map(|served| served.on)
+    /// Returns the state of a switch: `None` if it does not exist, `Some(None)` if its state is unknown.
+    pub fn state(&self, name: &str) -> Option<Option<bool>> {
+        self.lock_cache().get(name).map(|cached| cached.on)
     }
 
-    /// What each of them answers.
-    pub fn all(&self) -> Vec<(String, Option<bool>)> {
-        self.served().iter().map(|(name, served)| (name.clone(), served.on)).collect()
+    /// Returns the state of every switch.
+    pub fn states(&self) -> Vec<(String, Option<bool>)> {
+        self.lock_cache().iter().map(|(name, cached)| (name.clone(), cached.on)).collect()
     }
 
-    fn served(&self) -> MutexGuard<'_, BTreeMap<String, Served>> {
-        self.served.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_cache(&self) -> MutexGuard<'_, BTreeMap<String, CachedSwitch>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -226,92 +223,92 @@ mod tests {
         Setting { on, epoch, run: Some("RUN-20261101-001".into()) }
     }
 
-    fn initially() -> BTreeMap<String, bool> {
+    fn initial_states() -> BTreeMap<String, bool> {
         BTreeMap::from([("east".into(), true), ("west".into(), false)])
     }
 
-    /// As after a start.
-    fn switches(directory: &Path) -> Switches {
-        let switches = Switches::new(directory.to_owned(), initially());
+    /// Returns the switches as they are after startup.
+    fn load_switches(directory: &Path) -> Switches {
+        let switches = Switches::new(directory.to_owned(), initial_states());
         switches.refresh();
         switches
     }
 
-    /// What it answers, after another look.
-    fn east(switches: &Switches) -> Option<bool> {
+    /// Refreshes and returns the state of the `east` switch.
+    fn east_state(switches: &Switches) -> Option<bool> {
         switches.refresh();
-        switches.look("east").expect("a switch")
+        switches.state("east").expect("a switch")
     }
 
     #[test]
-    fn it_comes_back_as_it_was_last_set() {
+    fn state_survives_restart() {
         let dir = tempfile::tempdir().expect("a directory");
-        let folder = dir.path().join("new");
-        let first = switches(&folder);
-        assert_eq!(first.all(), [("east".to_owned(), Some(true)), ("west".to_owned(), Some(false))]);
-        assert_eq!(first.look("north"), None);
-        set(&folder, "east", &setting(false, 5)).expect("set");
-        assert_eq!(east(&first), Some(false));
-        let second = switches(&folder);
-        assert_eq!(second.all(), [("east".to_owned(), Some(false)), ("west".to_owned(), Some(false))]);
-        set(&folder, "east", &setting(true, 5)).expect("set back under the same epoch");
-        assert_eq!(east(&second), Some(true));
-        assert_eq!(read(&folder, "east").expect("a setting"), Some(setting(true, 5)));
+        let switch_dir = dir.path().join("new");
+        let first = load_switches(&switch_dir);
+        assert_eq!(first.states(), [("east".to_owned(), Some(true)), ("west".to_owned(), Some(false))]);
+        assert_eq!(first.state("north"), None);
+        set(&switch_dir, "east", &setting(false, 5)).expect("set");
+        assert_eq!(east_state(&first), Some(false));
+        let second = load_switches(&switch_dir);
+        assert_eq!(second.states(), [("east".to_owned(), Some(false)), ("west".to_owned(), Some(false))]);
+        set(&switch_dir, "east", &setting(true, 5)).expect("set back under the same epoch");
+        assert_eq!(east_state(&second), Some(true));
+        assert_eq!(read(&switch_dir, "east").expect("a setting"), Some(setting(true, 5)));
     }
 
     #[test]
-    fn an_older_epoch_does_not_set_it() {
+    fn older_epoch_is_fenced() {
         let dir = tempfile::tempdir().expect("a directory");
         set(dir.path(), "east", &setting(false, 5)).expect("set");
         let error = set(dir.path(), "east", &setting(true, 4)).expect_err("fenced");
         assert!(error.to_string().starts_with("fenced by epoch 5"), "{error}");
-        assert_eq!(east(&switches(dir.path())), Some(false));
+        assert_eq!(east_state(&load_switches(dir.path())), Some(false));
     }
 
     #[test]
-    fn what_cannot_be_read_answers_as_before_and_off_after_a_restart() {
+    fn unreadable_file_keeps_state_until_restart() {
         let dir = tempfile::tempdir().expect("a directory");
         set(dir.path(), "east", &setting(false, 5)).expect("set");
-        let before = switches(dir.path());
+        let before = load_switches(dir.path());
         for text in ["", "{\"on\": tr", "{}"] {
-            std::fs::write(path(dir.path(), "east"), text).expect("written");
-            assert_eq!(east(&before), Some(false), "{text:?}");
-            assert_eq!(east(&switches(dir.path())), None, "{text:?}: not its initial state");
+            std::fs::write(switch_path(dir.path(), "east"), text).expect("written");
+            assert_eq!(east_state(&before), Some(false), "{text:?}");
+            assert_eq!(east_state(&load_switches(dir.path())), None, "{text:?}: not its initial state");
             let error = set(dir.path(), "east", &setting(true, 6)).expect_err("not over what is not ours");
             assert!(matches!(error, SwitchError::Corrupt { .. }), "{error}");
         }
-        std::fs::remove_file(path(dir.path(), "east")).expect("removed");
-        assert_eq!(east(&before), Some(false), "a setting does not go away by itself");
-        assert_eq!(east(&switches(dir.path())), Some(true), "as a person wanted it who deleted it");
+        std::fs::remove_file(switch_path(dir.path(), "east")).expect("removed");
+        assert_eq!(east_state(&before), Some(false), "a setting does not go away by itself");
+        assert_eq!(east_state(&load_switches(dir.path())), Some(true), "as a person wanted it who deleted it");
     }
 
     #[test]
-    fn a_reload_keeps_what_is_known() {
+    fn reload_retains_cached_state() {
         let dir = tempfile::tempdir().expect("a directory");
         set(dir.path(), "east", &setting(false, 5)).expect("set");
-        let switches = switches(dir.path());
-        std::fs::write(path(dir.path(), "east"), "").expect("written");
+        let switches = load_switches(dir.path());
+        std::fs::write(switch_path(dir.path(), "east"), "").expect("written");
         switches.replace(BTreeMap::from([("east".into(), true), ("north".into(), true)]));
-        assert_eq!(switches.all(), [("east".to_owned(), Some(false)), ("north".to_owned(), None)]);
-        assert_eq!(east(&switches), Some(false));
-        assert_eq!((switches.look("north"), switches.look("west")), (Some(Some(true)), None));
+        assert_eq!(switches.states(), [("east".to_owned(), Some(false)), ("north".to_owned(), None)]);
+        assert_eq!(east_state(&switches), Some(false));
+        assert_eq!((switches.state("north"), switches.state("west")), (Some(Some(true)), None));
     }
 
     #[test]
-    fn a_write_that_broke_off_changes_nothing() {
+    fn interrupted_write_changes_nothing() {
         let dir = tempfile::tempdir().expect("a directory");
         set(dir.path(), "east", &setting(false, 5)).expect("set");
         std::fs::write(dir.path().join(".east.new"), "{\"on\": tr").expect("written");
-        assert_eq!(east(&switches(dir.path())), Some(false));
+        assert_eq!(east_state(&load_switches(dir.path())), Some(false));
         set(dir.path(), "east", &setting(true, 6)).expect("set");
-        assert_eq!(east(&switches(dir.path())), Some(true));
+        assert_eq!(east_state(&load_switches(dir.path())), Some(true));
     }
 
     #[test]
-    fn a_name_stays_in_its_directory() {
+    fn name_cannot_escape_directory() {
         for name in ["", "..", "../x", "a/b", ".hidden", "a b"] {
-            assert!(!is_name(name), "{name}");
+            assert!(!is_valid_name(name), "{name}");
         }
-        assert!(is_name("us-east-1.api"));
+        assert!(is_valid_name("us-east-1.api"));
     }
 }

@@ -1,4 +1,4 @@
-//! Plain HTTP: a client that follows nothing and repeats nothing, and bounded answers.
+//! An HTTP client without redirects or retries that reads bounded responses.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -6,112 +6,121 @@ use std::time::{Duration, Instant};
 use reqwest::redirect::Policy;
 
 use super::CONNECT_TIMEOUT;
-use super::failure::{Failure, causes};
+use super::failure::{Failure, format_error_chain};
 use super::proxy::PROXIES;
 use crate::settings::text_file;
 
-/// The longest body that is read, in bytes; the rest is not looked at.
-pub const BODY_BYTES: usize = 64 * 1024;
+/// Maximum number of body bytes that are read. The rest is ignored.
+pub const MAX_BODY_BYTES: usize = 64 * 1024;
 
-/// What came back.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
-    /// The status.
+pub struct HttpResponse {
+    /// The status code.
     pub status: u16,
-    /// The beginning of the body, at most [`BODY_BYTES`]; bytes that are no UTF-8 are replaced.
+    /// The start of the body, at most [`MAX_BODY_BYTES`]. Invalid UTF-8 is replaced.
     pub body: String,
-    /// Is that all of it? What is not in a part may be in the rest.
+    /// True if `body` is complete. If not, text that is missing from it may be in the remainder.
     pub whole: bool,
-    /// After how long the server wants to be asked again, where it says so in seconds.
+    /// The `Retry-After` header, if it is given in seconds.
     pub retry_after: Option<Duration>,
 }
 
-impl Answer {
-    /// 200 to 299.
+impl HttpResponse {
+    /// Returns true if the status is 2xx.
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 }
 
-/// Can nobody on the network read what is sent there?
-pub fn is_private(url: &url::Url) -> bool {
+/// Returns true if requests to `url` cannot be read on the network: HTTPS, or HTTP to loopback.
+pub fn is_confidential(url: &url::Url) -> bool {
     let is_local = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
     url.scheme() == "https" || (url.scheme() == "http" && is_local)
 }
 
-/// Builds a client. Connections are not kept: one that the server has closed in the meantime would
-/// turn a request that was never read into an unknown outcome.
-pub(super) fn client(ca_file: Option<&Path>) -> Result<reqwest::Client, Failure> {
+/// Builds a client without connection pooling. A pooled connection that the server has closed would turn an unread
+/// request into an unknown outcome.
+pub(super) fn build_client(ca_file: Option<&Path>) -> Result<reqwest::Client, Failure> {
     let mut builder = PROXIES
-        .give(reqwest::Client::builder())
+        .configure(reqwest::Client::builder())
         .user_agent(concat!("failoverd/", env!("CARGO_PKG_VERSION")))
         .redirect(Policy::none())
         .retry(reqwest::retry::never())
         .pool_max_idle_per_host(0)
         .connect_timeout(CONNECT_TIMEOUT);
     if let Some(path) = ca_file {
-        let failed = |reason: String| Failure::refused(format!("ca_file {}: {reason}", path.display()));
-        let pem = text_file::read(path).map(String::into_bytes).map_err(|error| failed(error.to_string()))?;
-        let certificates = reqwest::Certificate::from_pem_bundle(&pem).map_err(|error| failed(causes(&error)))?;
+        let ca_error = |reason: String| Failure::refused(format!("ca_file {}: {reason}", path.display()));
+        let pem = text_file::read(path).map(String::into_bytes).map_err(|error| ca_error(error.to_string()))?;
+        let certificates =
+            reqwest::Certificate::from_pem_bundle(&pem).map_err(|error| ca_error(format_error_chain(&error)))?;
         if certificates.is_empty() {
-            return Err(failed("no certificate in it".into()));
+            return Err(ca_error("no certificate in it".into()));
         }
         builder = builder.tls_certs_only(certificates);
     }
-    builder.build().map_err(|error| Failure::refused(format!("no HTTP client could be built: {}", causes(&error))))
+    builder
+        .build()
+        .map_err(|error| Failure::refused(format!("no HTTP client could be built: {}", format_error_chain(&error))))
 }
 
-/// Sends a request and reads the beginning of its answer, until `until`.
+/// Sends a request and reads the start of the response, until `deadline`.
 ///
 /// # Errors
-/// [`Failure`]: `Again` where no connection was made, `Refused` where the request could not be
-/// built, else `Unknown`. The address is in none of them, since it may be a secret.
-pub async fn send(what: &str, until: Instant, request: reqwest::RequestBuilder) -> Result<Answer, Failure> {
-    send_for(what, until, request, BODY_BYTES).await.map(|(answer, _)| answer)
-}
-
-/// The same for up to `most` bytes, and with the headers.
-///
-/// # Errors
-/// As [`send`].
-pub async fn send_for(
-    what: &str,
-    until: Instant,
+/// Returns [`Failure`]: `Retryable` if no connection was made, `Refused` if the request could not be built, otherwise
+/// `Unknown`. The reason omits the URL, which may be secret.
+pub async fn send(
+    operation: &str,
+    deadline: Instant,
     request: reqwest::RequestBuilder,
-    most: usize,
-) -> Result<(Answer, reqwest::header::HeaderMap), Failure> {
-    // With no time left the request would still be begun, and its outcome would be unknown.
-    if Instant::now() >= until {
-        return Err(Failure::again(format!("{what}: not sent: no time is left")));
+) -> Result<HttpResponse, Failure> {
+    send_with_limit(operation, deadline, request, MAX_BODY_BYTES).await.map(|(http_response, _)| http_response)
+}
+
+/// Like `send`, but reads up to `max_bytes` and also returns the headers.
+///
+/// # Errors
+/// See [`send`].
+pub async fn send_with_limit(
+    operation: &str,
+    deadline: Instant,
+    request: reqwest::RequestBuilder,
+    max_bytes: usize,
+) -> Result<(HttpResponse, reqwest::header::HeaderMap), Failure> {
+    // Without this check an expired request would still be started, and its outcome would be unknown.
+    if Instant::now() >= deadline {
+        return Err(Failure::retryable(format!("{operation}: not sent: no time is left")));
     }
-    let no_answer = || Failure::unknown(format!("{what}: no answer in time"));
-    let sent = tokio::time::timeout_at(until.into(), request.send()).await.map_err(|_| no_answer())?;
+    let timed_out = || Failure::unknown(format!("{operation}: no answer in time"));
+    let sent = tokio::time::timeout_at(deadline.into(), request.send()).await.map_err(|_| timed_out())?;
     let mut response = sent.map_err(|error| {
         let (connect, builder, timeout) = (error.is_connect(), error.is_builder(), error.is_timeout());
-        let proxy = error.url().and_then(|url| PROXIES.of(url.as_str()));
-        let text = causes(&error.without_url());
+        let proxy = error.url().and_then(|url| PROXIES.proxy_for(url.as_str()));
+        let text = format_error_chain(&error.without_url());
         match (connect, builder, timeout, proxy) {
             (true, _, _, Some(proxy)) => {
-                let how = "or add the host to NO_PROXY";
-                Failure::again(format!("{what}: cannot connect through the proxy {proxy}: {text}; mend it, {how}"))
+                let alternative = "or add the host to NO_PROXY";
+                Failure::retryable(format!(
+                    "{operation}: cannot connect through the proxy {proxy}: {text}; mend it, {alternative}"
+                ))
             }
-            (true, ..) => Failure::again(format!("{what}: cannot connect: {text}")),
-            (_, true, ..) => Failure::refused(format!("{what}: not sent: {text}")),
-            (_, _, true, _) => no_answer(),
-            _ => Failure::unknown(format!("{what}: the connection broke: {text}")),
+            (true, ..) => Failure::retryable(format!("{operation}: cannot connect: {text}")),
+            (_, true, ..) => Failure::refused(format!("{operation}: not sent: {text}")),
+            (_, _, true, _) => timed_out(),
+            _ => Failure::unknown(format!("{operation}: the connection broke: {text}")),
         }
     })?;
     let status = response.status().as_u16();
     let retry_after = response.headers().get(reqwest::header::RETRY_AFTER);
     let retry_after = retry_after.and_then(|value| value.to_str().ok()?.trim().parse().ok()).map(Duration::from_secs);
     let mut body = Vec::new();
-    // The status has told what happened; a body that breaks off or drips takes nothing from it.
-    let whole = loop {
-        match tokio::time::timeout_at(until.into(), response.chunk()).await {
+    // The status already gives the outcome, so a broken or slow body is not an error.
+    let is_complete = loop {
+        match tokio::time::timeout_at(deadline.into(), response.chunk()).await {
             Ok(Ok(Some(chunk))) => {
-                let room = most - body.len();
-                body.extend_from_slice(&chunk[..chunk.len().min(room)]);
-                if chunk.len() > room {
+                let remaining = max_bytes - body.len();
+                body.extend_from_slice(&chunk[..chunk.len().min(remaining)]);
+                if chunk.len() > remaining {
                     break false;
                 }
             }
@@ -119,6 +128,7 @@ pub async fn send_for(
             Ok(Err(_)) | Err(_) => break false,
         }
     };
-    let answer = Answer { status, body: String::from_utf8_lossy(&body).into_owned(), whole, retry_after };
-    Ok((answer, std::mem::take(response.headers_mut())))
+    let http_response =
+        HttpResponse { status, body: String::from_utf8_lossy(&body).into_owned(), whole: is_complete, retry_after };
+    Ok((http_response, std::mem::take(response.headers_mut())))
 }

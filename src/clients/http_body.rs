@@ -1,40 +1,40 @@
-//! What the body of an HTTP answer has to be; the same for probes and for actions.
+//! Assertions on HTTP response bodies, shared by probes and actions.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-/// Linear in the body for the short texts that a configuration holds.
+/// Returns true if `body` contains `text`. Linear in the body size for the short strings found in a configuration.
 pub fn contains(body: &[u8], text: &[u8]) -> bool {
     text.is_empty() || body.windows(text.len()).any(|window| window == text)
 }
 
-/// JSON pointers (RFC 6901) and the values that must stand there.
+/// Checks that the JSON body has the expected value at each JSON pointer (RFC 6901).
 ///
 /// # Errors
-/// The first thing that is wrong, in one line.
-pub fn json(body: &[u8], wanted: &BTreeMap<String, Value>) -> Result<(), String> {
-    if wanted.is_empty() {
+/// Returns a one-line description of the first mismatch.
+pub fn check_json(body: &[u8], expectations: &BTreeMap<String, Value>) -> Result<(), String> {
+    if expectations.is_empty() {
         return Ok(());
     }
     let value: Value = serde_json::from_slice(body).map_err(|error| format!("the body is not JSON: {error}"))?;
-    for (pointer, expected) in wanted {
+    for (pointer, expected) in expectations {
         match value.pointer(pointer) {
-            Some(found) if equal(found, expected) => {}
-            Some(found) => return Err(format!("{pointer} is {}, not {expected}", short(found))),
+            Some(actual) if json_equal(actual, expected) => {}
+            Some(actual) => return Err(format!("{pointer} is {}, not {expected}", abbreviate(actual))),
             None => return Err(format!("there is no {pointer} in the body")),
         }
     }
     Ok(())
 }
 
-/// `1` and `1.0` are the same number, however the two files wrote it.
-fn equal(found: &Value, expected: &Value) -> bool {
-    found == expected || matches!((found, expected), (Value::Number(a), Value::Number(b)) if a.as_f64() == b.as_f64())
+/// Compares two values, treating `1` and `1.0` as equal.
+fn json_equal(actual: &Value, expected: &Value) -> bool {
+    actual == expected || matches!((actual, expected), (Value::Number(a), Value::Number(b)) if a.as_f64() == b.as_f64())
 }
 
-/// A foreign value, short enough for one line.
-fn short(value: &Value) -> String {
+/// Abbreviates an untrusted value to fit on one line.
+fn abbreviate(value: &Value) -> String {
     match value {
         Value::Array(_) => "a list".into(),
         Value::Object(_) => "a table".into(),

@@ -1,4 +1,4 @@
-//! Kubernetes: a client of one cluster, and what an error of it means.
+//! Builds Kubernetes clients and classifies their errors.
 
 use std::future::Future;
 use std::time::Instant;
@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::CONNECT_TIMEOUT;
-use super::failure::{Failure, FailureKind, causes, find, never_sent, one_line};
+use super::failure::{Failure, FailureKind, find_cause, format_error_chain, is_connect_error, one_line};
 use super::proxy::PROXIES;
 use super::retry_after;
 use crate::settings::KubernetesCluster;
@@ -17,112 +17,120 @@ use crate::settings::KubernetesCluster;
 /// The code of a [`Failure`] for a missing permission (status 403).
 pub(crate) const FORBIDDEN: &str = "Forbidden";
 
-/// The explanation of status 401, which has nothing to do with permissions.
+/// The message for status 401, which is an authentication failure and not a missing permission.
 pub(crate) const CREDENTIALS_REJECTED: &str =
     "the API server does not accept the kubeconfig's credentials (status 401): renew its token or certificate";
 
-/// Reads the kubeconfig; runs nothing yet.
+/// Loads the kubeconfig without running its plugin.
 ///
 /// # Errors
-/// [`FailureKind::Refused`] where the kubeconfig or its context is not there.
-pub async fn configuration(cluster: &KubernetesCluster) -> Result<kube::Config, Failure> {
+/// Returns [`FailureKind::Refused`] if the kubeconfig or its context is missing.
+pub async fn load_config(cluster: &KubernetesCluster) -> Result<kube::Config, Failure> {
     let options = KubeConfigOptions { context: cluster.context.clone(), ..KubeConfigOptions::default() };
     let mut config = match &cluster.kubeconfig {
         Some(path) => {
-            let file = Kubeconfig::read_from(path)
-                .map_err(|error| Failure::refused(format!("kubeconfig {}: {}", path.display(), causes(&error))))?;
-            kube::Config::from_custom_kubeconfig(file, &options)
-                .await
-                .map_err(|error| Failure::refused(format!("kubeconfig {}: {}", path.display(), causes(&error))))?
+            let file = Kubeconfig::read_from(path).map_err(|error| {
+                Failure::refused(format!("kubeconfig {}: {}", path.display(), format_error_chain(&error)))
+            })?;
+            kube::Config::from_custom_kubeconfig(file, &options).await.map_err(|error| {
+                Failure::refused(format!("kubeconfig {}: {}", path.display(), format_error_chain(&error)))
+            })?
         }
         None if cluster.context.is_some() => kube::Config::from_kubeconfig(&options)
             .await
-            .map_err(|error| Failure::refused(format!("the default kubeconfig: {}", causes(&error))))?,
-        None => kube::Config::infer()
-            .await
-            .map_err(|error| Failure::refused(format!("neither a kubeconfig nor in a cluster: {}", causes(&error))))?,
+            .map_err(|error| Failure::refused(format!("the default kubeconfig: {}", format_error_chain(&error))))?,
+        None => kube::Config::infer().await.map_err(|error| {
+            Failure::refused(format!("neither a kubeconfig nor in a cluster: {}", format_error_chain(&error)))
+        })?,
     };
     config.connect_timeout = Some(CONNECT_TIMEOUT);
-    // kube holds NO_PROXY against the proxy, and not against the server. One that the kubeconfig names itself is
-    // meant.
-    if is_of_environment(config.proxy_url.as_ref()) && PROXIES.of(&config.cluster_url.to_string()).is_none() {
+    // kube matches NO_PROXY against the proxy instead of the server. A proxy set in the kubeconfig itself always
+    // applies.
+    if is_environment_proxy(config.proxy_url.as_ref()) && PROXIES.proxy_for(&config.cluster_url.to_string()).is_none() {
         config.proxy_url = None;
     }
-    // kube would repeat a PATCH after 503 and 504, whose outcome is unknown.
+    // kube would retry a PATCH after 503 and 504, although its outcome is unknown.
     config.default_retry = false;
     Ok(config)
 }
 
-/// Is it the proxy that the environment names for everybody?
-fn is_of_environment(proxy: Option<&hyper::Uri>) -> bool {
-    let named = ["HTTPS_PROXY", "https_proxy"].map(std::env::var);
+/// Returns true if `proxy` is the one set in the environment.
+fn is_environment_proxy(proxy: Option<&hyper::Uri>) -> bool {
+    let env_proxy = ["HTTPS_PROXY", "https_proxy"].map(std::env::var);
     proxy.is_some_and(|proxy| {
-        named.iter().flatten().any(|named| named.parse().is_ok_and(|named: hyper::Uri| named == *proxy))
+        env_proxy
+            .iter()
+            .flatten()
+            .any(|env_proxy| env_proxy.parse().is_ok_and(|env_proxy: hyper::Uri| env_proxy == *proxy))
     })
 }
 
-/// Builds a client, and runs the kubeconfig's credentials plugin where it has one.
+/// Builds a client, running the kubeconfig's credentials plugin if it has one.
 ///
-/// kube runs the plugin and waits for it on the spot. That is done on a thread of its own, and not
-/// on one of the runtime's, since the runtime waits for those when it ends, and a plugin may hang
-/// for ever.
+/// kube runs the plugin synchronously, and a plugin may hang forever. It therefore runs on a dedicated thread, since
+/// the runtime waits for its own threads at shutdown.
 ///
 /// # Errors
-/// [`FailureKind::Again`] where the plugin failed.
+/// Returns [`FailureKind::Again`] if the plugin fails.
 pub async fn build(config: kube::Config) -> Result<kube::Client, Failure> {
     let runtime = Handle::current();
-    let (tell, told) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let work = move || {
-        let _inside = runtime.enter();
-        // Nobody listens where the time ran out.
-        let _ = tell.send(kube::Client::try_from(config).map(retry_after::preserve));
+        let _guard = runtime.enter();
+        // The receiver is gone if the caller timed out.
+        let _ = sender.send(kube::Client::try_from(config).map(retry_after::preserve));
     };
-    let lost = |_| Failure::again("kubernetes: not called: the kubeconfig's client could not be built");
+    let build_failed = |_| Failure::retryable("kubernetes: not called: the kubeconfig's client could not be built");
     std::thread::Builder::new()
         .name("kubeconfig".into())
         .spawn(work)
-        .map_err(|error| Failure::again(format!("kubernetes: not called: no thread could be started: {error}")))?;
-    told.await.map_err(lost)?.map_err(|error| classify("kubernetes", &error))
+        .map_err(|error| Failure::retryable(format!("kubernetes: not called: no thread could be started: {error}")))?;
+    receiver.await.map_err(build_failed)?.map_err(|error| classify("kubernetes", &error))
 }
 
-/// Makes a call and waits for its answer until `until`.
+/// Sends a request and waits for the response until `deadline`.
 ///
 /// # Errors
-/// [`Failure`]; [`FailureKind::Unknown`] where the time ran out, since the request may have arrived.
+/// Returns [`Failure`]. A timeout is [`FailureKind::Unknown`], since the request may have arrived.
 pub async fn call<T>(
-    what: &str,
-    until: Instant,
+    operation: &str,
+    deadline: Instant,
     request: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, Failure> {
-    match tokio::time::timeout_at(until.into(), request).await {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(error)) => Err(classify(what, &error)),
-        Err(_) => Err(Failure::unknown(format!("{what}: no answer in time"))),
+    match tokio::time::timeout_at(deadline.into(), request).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(error)) => Err(classify(operation, &error)),
+        Err(_) => Err(Failure::unknown(format!("{operation}: no answer in time"))),
     }
 }
 
-/// What an error of the client says about the target.
-pub fn classify(what: &str, error: &kube::Error) -> Failure {
-    let credentials = match error {
+/// Classifies a client error by its possible effect on the target.
+pub fn classify(operation: &str, error: &kube::Error) -> Failure {
+    let auth_error = match error {
         kube::Error::Auth(error) => Some(error),
-        error => find::<AuthError>(error),
+        error => find_cause::<AuthError>(error),
     };
-    if let Some(error) = credentials {
-        // Its text may quote what a credentials plugin printed, and that is a token.
-        let reason = format!("{what}: not sent: the kubeconfig's credentials (plugin or token file) could not be had");
-        return Failure::new(credentials_kind(error), reason);
+    if let Some(error) = auth_error {
+        // The error's message may quote the output of a credentials plugin, which is a token.
+        let reason =
+            format!("{operation}: not sent: the kubeconfig's credentials (plugin or token file) could not be had");
+        return Failure::new(classify_auth_error(error), reason);
     }
     match error {
-        kube::Error::Api(status) => answer(what, status.code, &status.reason, &status.message),
-        kube::Error::BuildRequest(_) => Failure::refused(format!("{what}: not sent: {}", causes(error))),
-        _ if never_sent(error) => Failure::again(format!("{what}: cannot connect: {}", causes(error))),
-        _ => Failure::unknown(format!("{what}: {}", causes(error))),
+        kube::Error::Api(status) => classify_response(operation, status.code, &status.reason, &status.message),
+        kube::Error::BuildRequest(_) => {
+            Failure::refused(format!("{operation}: not sent: {}", format_error_chain(error)))
+        }
+        _ if is_connect_error(error) => {
+            Failure::retryable(format!("{operation}: cannot connect: {}", format_error_chain(error)))
+        }
+        _ => Failure::unknown(format!("{operation}: {}", format_error_chain(error))),
     }
 }
 
-/// A plugin that fails asks STS or the like, which fails for a moment in the very disasters that we
-/// act in; a kubeconfig that cannot be used stays so.
-fn credentials_kind(error: &AuthError) -> FailureKind {
+/// Plugin failures are retryable: plugins call STS or similar services, which fail briefly during the very outages that
+/// failoverd handles. An unusable kubeconfig is permanent.
+fn classify_auth_error(error: &AuthError) -> FailureKind {
     match error {
         AuthError::InvalidBasicAuth(_)
         | AuthError::InvalidBearerToken(_)
@@ -133,27 +141,27 @@ fn credentials_kind(error: &AuthError) -> FailureKind {
     }
 }
 
-/// What an answer that is an error says about the target.
+/// Classifies an error response by its possible effect on the target.
 /// <https://kubernetes.io/docs/reference/using-api/api-concepts/#http-response-codes>
-pub fn answer(what: &str, status: u16, reason: &str, message: &str) -> Failure {
-    // kube's own words for a body that is no `Status`: something before the API server answered.
+pub fn classify_response(operation: &str, status: u16, reason: &str, message: &str) -> Failure {
+    // kube's reason for a body that is not a `Status`, which means that something in front of the API server responded.
     if reason == "Failed to parse error data" && status != 429 {
         return Failure::unknown(format!(
-            "{what}: status {status}, and not from the API server: {}",
+            "{operation}: status {status}, and not from the API server: {}",
             one_line(message)
         ));
     }
     let kind = match status {
-        401 => return Failure::new(FailureKind::Denied, format!("{what}: {CREDENTIALS_REJECTED}")),
+        401 => return Failure::new(FailureKind::Denied, format!("{operation}: {CREDENTIALS_REJECTED}")),
         403 => FailureKind::Denied,
         404 => FailureKind::Missing,
-        // 409: somebody wrote in between; 429: slow down.
+        // 409 is a concurrent write; 429 is throttling.
         409 | 429 => FailureKind::Again,
         400..=499 => FailureKind::Refused,
         _ => FailureKind::Unknown,
     };
     let code = if status == 403 { FORBIDDEN } else { reason };
-    Failure::new(kind, format!("{what}: {reason} (status {status}): {}", one_line(message))).with_code(Some(code))
+    Failure::new(kind, format!("{operation}: {reason} (status {status}): {}", one_line(message))).with_code(Some(code))
 }
 
 #[cfg(test)]
@@ -165,9 +173,9 @@ mod tests {
     use crate::settings::Limits;
 
     #[test]
-    fn an_answer_tells_whether_anything_was_changed() {
+    fn classifies_error_responses() {
         use FailureKind::{Again, Denied, Missing, Refused, Unknown};
-        let table = [
+        let cases = [
             (401, "Unauthorized", Denied),
             (403, "Forbidden", Denied),
             (404, "NotFound", Missing),
@@ -181,11 +189,11 @@ mod tests {
             (0, "", Unknown),
             (404, "Failed to parse error data", Unknown),
         ];
-        for (status, reason, kind) in table {
-            assert_eq!(answer("kubernetes", status, reason, "why").kind, kind, "{status} {reason}");
+        for (status, reason, kind) in cases {
+            assert_eq!(classify_response("kubernetes", status, reason, "why").kind, kind, "{status} {reason}");
         }
     }
-    /// A kubeconfig with a context for each plugin, and one with a token: `token`.
+    /// Writes a kubeconfig with one context per plugin, and a `token` context that uses a static token.
     fn kubeconfig(plugins: &[(&str, &[&str])]) -> tempfile::NamedTempFile {
         let user = |name: &str, user: serde_json::Value| serde_json::json!({ "name": name, "user": user });
         let mut users = vec![user("token", serde_json::json!({ "token": "t" }))];
@@ -212,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_plugin_that_hangs_holds_up_neither_its_caller_nor_another_cluster() {
+    async fn hung_plugin_blocks_neither_caller_nor_other_clusters() {
         let file = kubeconfig(&[("hangs", &["sleep", "4"]), ("fails", &["false"]), ("none", &["/nonexistent"])]);
         let clients = Clients::new(&Limits::default());
         let cluster = |context: &str| KubernetesCluster {

@@ -1,13 +1,11 @@
-//! How foreign services are reached: clients, their rate limits, their TLS, and what their errors
-//! mean.
+//! Clients for external services, with rate limits, TLS and error classification.
 //!
-//! Lives here: construction of AWS, Kubernetes, HTTP, PostgreSQL and Redis clients; the rate limit
-//! of each API; the question whether a failed call changed anything ([`Failure`]); redaction.
-//! Does not live here: what is asked of the services (`actions`, `notify`, `probes`). Imports
-//! `model` and `config`.
+//! This module builds the AWS, Kubernetes, HTTP, PostgreSQL and Redis clients, limits the request rate of each API,
+//! determines whether a failed call changed anything ([`Failure`]), and redacts secrets. The requests themselves are
+//! made by `actions`, `notify` and `probes`. It imports `model` and `config`.
 //!
-//! No client retries by itself: whether a call may be made again is the brain's decision (S8), and
-//! each call asks for a permit first (S3).
+//! No client retries on its own: the engine decides whether a call may be repeated (S8), and each call needs a permit
+//! first (S3).
 
 pub mod aws;
 mod aws_credentials;
@@ -57,13 +55,13 @@ use kernel::model::AwsRole;
 
 pub use failure::{Failure, FailureKind};
 pub use redact::Redactor;
-pub use turns::urgently;
+pub use turns::with_urgency;
 
-/// How long a connection may take to come up. A regional endpoint answers within a fraction of it;
-/// a target that drops packets must not use up a step's whole time.
+/// Timeout for establishing a connection. Regional endpoints connect much faster, and a target that drops packets must
+/// not consume a step's whole timeout.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The APIs that are called at a limited rate.
+/// The rate-limited APIs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Api {
     /// Amazon RDS.
@@ -74,12 +72,12 @@ pub enum Api {
     Sns,
     /// Kubernetes, all clusters together.
     Kubernetes,
-    /// The other services of AWS, all together.
+    /// All other AWS services together.
     Aws,
 }
 
 impl Api {
-    /// Its name for people, as in `[limits]`.
+    /// Returns the API's key in `[limits]`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Rds => "rds",
@@ -91,143 +89,150 @@ impl Api {
     }
 }
 
-/// One API's limit.
-struct Limit {
+/// The rate limit of one API.
+struct RateLimit {
     per_second: NonZeroU32,
-    turns: turns::Turns,
+    limiter: turns::PriorityLimiter,
 }
 
-impl Limit {
-    /// `wanted` calls a second, or `default`; 0 is read as 1, since nothing could be done with it.
-    fn new(wanted: Option<u32>, default: u32) -> Self {
-        let per_second = NonZeroU32::new(wanted.unwrap_or(default)).unwrap_or(NonZeroU32::MIN);
-        // A little slower: requests arrive closer together than they left, and one that is refused costs a whole turn.
+impl RateLimit {
+    /// Allows `configured` calls per second, or `default`. Zero would block every call and is treated as 1.
+    fn new(configured: Option<u32>, default: u32) -> Self {
+        let per_second = NonZeroU32::new(configured.unwrap_or(default)).unwrap_or(NonZeroU32::MIN);
+        // Stay slightly under the limit: requests can arrive closer together than they were sent, and a throttled one
+        // wastes a slot.
         let quota = Quota::with_period(std::time::Duration::from_millis(1040) / per_second.get());
         let quota = quota.unwrap_or(Quota::per_second(per_second)).allow_burst(per_second);
-        Self { per_second, turns: turns::Turns::new(quota) }
+        Self { per_second, limiter: turns::PriorityLimiter::new(quota) }
     }
 }
 
-/// The clients of the foreign APIs, each built when it is first needed and then kept, so that
-/// connections and credentials are shared.
+/// Lazily built, cached clients for external APIs, so that connections and credentials are shared.
 pub struct Clients {
-    all: Arc<All>,
+    shared: Arc<Shared>,
     home: Arc<Home>,
-    adjust_aws: Option<Arc<aws::Adjust>>,
-    /// Whom AWS takes us for; `None`: for ourselves.
+    adjust_aws: Option<Arc<aws::ConfigHook>>,
+    /// The AWS identity to use. `None` means the daemon's own.
     role: Option<AwsRole>,
 }
 
-/// Where the daemon itself is.
+/// The daemon's own location.
 #[derive(Debug, Default)]
 pub struct Home {
-    /// Its region of AWS.
+    /// The AWS region that the daemon runs in.
     pub region: Option<String>,
-    /// The folder with what it has measured of the capacity of other regions.
+    /// The directory that stores capacity measurements of other regions.
     pub capacity: Option<PathBuf>,
 }
 
-/// The clients of a region, as ourselves or in a role.
+/// AWS clients by identity and region.
 type AwsRegions = HashMap<(Option<AwsRole>, String), Arc<aws::Region>>;
 
 /// Clients that are rebuilt when their credential or certificate files change.
 type ClientCache<K, C> = std::sync::Mutex<HashMap<K, Arc<watched_files::Watched<C>>>>;
 
-/// What all share, whoever they act as.
-struct All {
-    rds: Limit,
-    route53: Limit,
-    sns: Limit,
-    kubernetes: Limit,
-    aws: Limit,
+/// State shared by all identities.
+struct Shared {
+    rds: RateLimit,
+    route53: RateLimit,
+    sns: RateLimit,
+    kubernetes: RateLimit,
+    aws: RateLimit,
     aws_regions: tokio::sync::Mutex<AwsRegions>,
     clusters: ClientCache<KubernetesCluster, kubeconfig_cache::CachedClient>,
-    /// By `ca_file`.
+    /// Keyed by `ca_file`.
     http_clients: ClientCache<Option<PathBuf>, reqwest::Client>,
     changes: std::sync::Mutex<BTreeMap<String, String>>,
 }
 
 impl Clients {
-    /// No client yet; nothing is read and nothing is called.
+    /// Creates an empty cache without performing any I/O.
     pub fn new(limits: &Limits) -> Self {
-        let all = All {
-            rds: Limit::new(limits.rds, 10),
-            route53: Limit::new(limits.route53, 4),
-            sns: Limit::new(limits.sns, 10),
-            kubernetes: Limit::new(limits.kubernetes, 20),
-            aws: Limit::new(limits.aws, 10),
+        let shared = Shared {
+            rds: RateLimit::new(limits.rds, 10),
+            route53: RateLimit::new(limits.route53, 4),
+            sns: RateLimit::new(limits.sns, 10),
+            kubernetes: RateLimit::new(limits.kubernetes, 20),
+            aws: RateLimit::new(limits.aws, 10),
             aws_regions: tokio::sync::Mutex::default(),
             clusters: std::sync::Mutex::default(),
             http_clients: std::sync::Mutex::default(),
             changes: std::sync::Mutex::default(),
         };
-        Self { all: Arc::new(all), home: Arc::default(), adjust_aws: None, role: None }
+        Self { shared: Arc::new(shared), home: Arc::default(), adjust_aws: None, role: None }
     }
 
-    /// The same, with another way to the AWS API than the environment and the shared files say;
-    /// for tests that run side by side in one process.
+    /// Overrides the AWS configuration from the environment and the shared files. For tests that run concurrently in
+    /// one process.
     #[must_use]
-    pub fn with_aws(mut self, adjust: Box<aws::Adjust>) -> Self {
+    pub fn with_aws(mut self, adjust: Box<aws::ConfigHook>) -> Self {
         self.adjust_aws = Some(Arc::from(adjust));
         self
     }
 
-    /// The same for a daemon that is there.
+    /// Sets the daemon's location.
     #[must_use]
-    pub fn at(self, home: Home) -> Self {
+    pub fn with_home(self, home: Home) -> Self {
         Self { home: Arc::new(home), ..self }
     }
 
-    /// Whom AWS takes us for; `None`: for ourselves.
+    /// Returns the AWS identity, or `None` for the daemon's own.
     pub fn role(&self) -> Option<&AwsRole> {
         self.role.as_ref()
     }
 
-    /// Where the daemon is.
+    /// Returns the daemon's location.
     pub fn home(&self) -> &Home {
         &self.home
     }
 
-    /// The regions whose STS gives credentials for calls to a region, in the order that they are asked. The region of
-    /// the global control planes comes last: it is called also by those who have nothing there.
-    pub fn sts_regions<'a>(&'a self, called: &'a str) -> Vec<&'a str> {
-        let partition = Partition::of(called);
-        match self.home.region.as_deref().filter(|home| *home != called && Partition::of(home) == partition) {
-            None => vec![called],
-            Some(home) if [partition.route53.region, partition.iam.region].contains(&called) => vec![home, called],
-            Some(home) => vec![called, home],
+    /// Returns the regions whose STS endpoints are tried, in order, for credentials to call `target_region`. A region
+    /// that hosts global control planes comes last, since it is also called by users who run nothing there.
+    pub fn sts_regions<'a>(&'a self, target_region: &'a str) -> Vec<&'a str> {
+        let partition = Partition::for_region(target_region);
+        match self
+            .home
+            .region
+            .as_deref()
+            .filter(|home| *home != target_region && Partition::for_region(home) == partition)
+        {
+            None => vec![target_region],
+            Some(home) if [partition.route53.region, partition.iam.region].contains(&target_region) => {
+                vec![home, target_region]
+            }
+            Some(home) => vec![target_region, home],
         }
     }
 
-    /// The same for AWS in this role; without one, as ourselves.
+    /// Returns clients that call AWS as `role`, or as the daemon itself if it is `None`.
     #[must_use]
     pub fn acting_as(&self, role: Option<&AwsRole>) -> Self {
         Self {
-            all: Arc::clone(&self.all),
+            shared: Arc::clone(&self.shared),
             home: Arc::clone(&self.home),
             adjust_aws: self.adjust_aws.clone(),
             role: role.cloned(),
         }
     }
 
-    /// Waits until the API's limit has room for one call; what is most urgent goes first.
+    /// Waits until the API's rate limit allows one call. The most urgent caller goes first.
     ///
     /// # Errors
-    /// [`FailureKind::Again`] where that is not before `until`; nothing was called.
-    pub async fn pace(&self, api: Api, until: Instant) -> Result<(), Failure> {
+    /// Returns [`FailureKind::Again`] if `deadline` passes first. No call was made.
+    pub async fn pace(&self, api: Api, deadline: Instant) -> Result<(), Failure> {
         let limit = match api {
-            Api::Rds => &self.all.rds,
-            Api::Route53 => &self.all.route53,
-            Api::Sns => &self.all.sns,
-            Api::Kubernetes => &self.all.kubernetes,
-            Api::Aws => &self.all.aws,
+            Api::Rds => &self.shared.rds,
+            Api::Route53 => &self.shared.route53,
+            Api::Sns => &self.shared.sns,
+            Api::Kubernetes => &self.shared.kubernetes,
+            Api::Aws => &self.shared.aws,
         };
-        // With no time left a request would still be begun, and its outcome would be unknown.
-        if Instant::now() >= until {
-            return Err(Failure::again(format!("{} not called: no time is left", api.name())));
+        // Without this check an expired request would still be started, and its outcome would be unknown.
+        if Instant::now() >= deadline {
+            return Err(Failure::retryable(format!("{} not called: no time is left", api.name())));
         }
-        tokio::time::timeout_at(until.into(), limit.turns.next()).await.map_err(|_| {
-            Failure::again(format!(
+        tokio::time::timeout_at(deadline.into(), limit.limiter.acquire()).await.map_err(|_| {
+            Failure::retryable(format!(
                 "not called: the limit of {} calls a second for {} left no room in time",
                 limit.per_second,
                 api.name()
@@ -235,67 +240,67 @@ impl Clients {
         })
     }
 
-    /// The clients of an AWS region. `AWS_ENDPOINT_URL` and its per-service variants are honoured.
+    /// Returns the clients of an AWS region. `AWS_ENDPOINT_URL` and its per-service variants are honoured.
     ///
     /// # Errors
-    /// [`FailureKind::Again`] where the shared configuration was not read before `until`.
-    pub async fn aws(&self, region: &str, until: Instant) -> Result<Arc<aws::Region>, Failure> {
+    /// Returns [`FailureKind::Again`] if the shared configuration is not loaded before `deadline`.
+    pub async fn aws(&self, region: &str, deadline: Instant) -> Result<Arc<aws::Region>, Failure> {
         let build = async {
-            let mut regions = self.all.aws_regions.lock().await;
-            let of = (self.role.clone(), region.to_owned());
-            if let Some(known) = regions.get(&of).filter(|known| known.is_current()) {
-                return known.clone();
+            let mut regions = self.shared.aws_regions.lock().await;
+            let key = (self.role.clone(), region.to_owned());
+            if let Some(cached) = regions.get(&key).filter(|cached| cached.is_current()) {
+                return cached.clone();
             }
             let sts = self.sts_regions(region);
             let built = Arc::new(
                 Box::pin(aws::Region::load(region, &sts, self.adjust_aws.as_deref(), self.role.as_ref())).await,
             );
-            regions.insert(of, built.clone());
+            regions.insert(key, built.clone());
             built
         };
-        tokio::time::timeout_at(until.into(), build)
+        tokio::time::timeout_at(deadline.into(), build)
             .await
-            .map_err(|_| Failure::again("not called: the AWS configuration could not be read in time"))
+            .map_err(|_| Failure::retryable("not called: the AWS configuration could not be read in time"))
     }
 
-    /// The same, once the limit of AWS has room for one call.
+    /// Returns the clients of an AWS region once the AWS rate limit allows one call.
     ///
     /// # Errors
-    /// As [`Self::aws`] and [`Self::pace`]; nothing was called.
-    pub async fn aws_turn(&self, region: &str, until: Instant) -> Result<Arc<aws::Region>, Failure> {
-        let client = self.aws(region, until).await?;
-        self.pace(Api::Aws, until).await?;
+    /// See [`Self::aws`] and [`Self::pace`]. No call was made.
+    pub async fn paced_aws(&self, region: &str, deadline: Instant) -> Result<Arc<aws::Region>, Failure> {
+        let client = self.aws(region, deadline).await?;
+        self.pace(Api::Aws, deadline).await?;
         Ok(client)
     }
 
-    /// A client for plain HTTP that follows no redirect and trusts `ca_file` instead of the
-    /// system's authorities, where given. Ask for it at each use: it is rebuilt when the authorities change.
+    /// Returns an HTTP client that follows no redirects and, if `ca_file` is given, trusts it instead of the system's
+    /// CAs. Call this for each request: the client is rebuilt when the CA files change.
     ///
     /// # Errors
-    /// [`FailureKind::Refused`] where the authorities cannot be read.
+    /// Returns [`FailureKind::Refused`] if the CA certificates cannot be read.
     pub fn http(&self, ca_file: Option<&std::path::Path>) -> Result<reqwest::Client, Failure> {
-        let cache = Arc::clone(lock(&self.all.http_clients).entry(ca_file.map(PathBuf::from)).or_default());
-        cache.get_or_build(tls::authority_files(ca_file), || http::client(ca_file))
+        let cache = Arc::clone(lock(&self.shared.http_clients).entry(ca_file.map(PathBuf::from)).or_default());
+        cache.get_or_build(tls::authority_files(ca_file), || http::build_client(ca_file))
     }
 
-    /// Keeps the id of the last change of something, so that a later look can ask after it. Lost
-    /// with the process: whoever asks must do without it.
-    pub fn remember_change(&self, of: &str, id: &str) {
-        lock(&self.all.changes).insert(of.to_owned(), id.to_owned());
+    /// Stores the ID of the last change to `resource`, so that its status can be polled later. The ID is kept only in
+    /// memory, so callers must cope without it.
+    pub fn remember_change(&self, resource: &str, id: &str) {
+        lock(&self.shared.changes).insert(resource.to_owned(), id.to_owned());
     }
 
-    /// Forgets the id of the last change: another change was asked for, and its id is not known.
-    pub fn forget_change(&self, of: &str) {
-        lock(&self.all.changes).remove(of);
+    /// Forgets the ID of the last change, because a newer change with an unknown ID was requested.
+    pub fn forget_change(&self, resource: &str) {
+        lock(&self.shared.changes).remove(resource);
     }
 
-    /// The id of the last change of something, where this process made it.
-    pub fn last_change(&self, of: &str) -> Option<String> {
-        lock(&self.all.changes).get(of).cloned()
+    /// Returns the ID of the last change that this process made to `resource`.
+    pub fn last_change(&self, resource: &str) -> Option<String> {
+        lock(&self.shared.changes).get(resource).cloned()
     }
 }
 
-/// A poisoned lock is used all the same: what is behind it is a cache, and each write is whole.
+/// Ignores poisoning: the mutexes guard caches, and each write is atomic.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
@@ -305,18 +310,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_limit_without_room_before_the_deadline_refuses() {
+    async fn pace_fails_if_no_slot_before_deadline() {
         let clients = Clients::new(&Limits { route53: Some(1), ..Limits::default() });
-        let soon = Instant::now() + Duration::from_millis(50);
-        clients.pace(Api::Route53, soon).await.expect("the first call has room");
-        let failure = clients.pace(Api::Route53, soon).await.expect_err("the second has to wait a second");
+        let deadline = Instant::now() + Duration::from_millis(50);
+        clients.pace(Api::Route53, deadline).await.expect("the first call has room");
+        let failure = clients.pace(Api::Route53, deadline).await.expect_err("the second has to wait a second");
         assert_eq!(failure.kind, FailureKind::Again);
         assert!(failure.reason.contains("1 calls a second for route53"), "{failure}");
     }
 
     #[test]
-    fn a_limit_of_zero_is_one() {
-        assert_eq!(Limit::new(Some(0), 4).per_second.get(), 1);
-        assert_eq!(Limit::new(None, 4).per_second.get(), 4);
+    fn zero_limit_is_treated_as_one() {
+        assert_eq!(RateLimit::new(Some(0), 4).per_second.get(), 1);
+        assert_eq!(RateLimit::new(None, 4).per_second.get(), 4);
     }
 }

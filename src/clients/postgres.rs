@@ -1,4 +1,4 @@
-//! PostgreSQL: a connection to exactly one server, and what an error of it means.
+//! Connects to a single PostgreSQL server and classifies its errors.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,9 +14,9 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::CONNECT_TIMEOUT;
 use super::dial::dial;
-use super::failure::{Failure, FailureKind, causes, find};
-use super::postgres_address::{Address, Place};
-use super::tls::{Check, Trust};
+use super::failure::{Failure, FailureKind, find_cause, format_error_chain};
+use super::postgres_address::{Address, ServerEndpoint};
+use super::tls::{TrustStore, VerifyMode};
 use crate::settings::SecretText;
 
 /// A connection. Dropping it closes it.
@@ -27,14 +27,14 @@ pub struct Session {
     driver: JoinHandle<()>,
 }
 
-/// What a statement answered: its first row, and how many there were.
+/// The first row and the row counts of a statement's result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Answer {
-    /// The first row, as text.
+pub struct QueryResult {
+    /// The first row, as strings.
     pub first: Option<Vec<Option<String>>>,
-    /// How many rows it returned.
+    /// The number of rows returned.
     pub returned: u64,
-    /// How many rows it returned or changed, as the server counts.
+    /// The number of rows returned or changed, as reported by the server.
     pub counted: u64,
 }
 
@@ -44,33 +44,35 @@ impl Drop for Session {
     }
 }
 
-/// Connects to the one server that `url` names; how it is read is told in [`super::postgres_address`].
+/// Connects to the server that `url` names. See [`super::postgres_address`] for the syntax.
 ///
 /// # Errors
-/// [`Failure`], never `Unknown`: nothing was asked of the server yet. The address is not in it.
-pub async fn connect(url: &SecretText, ca_file: Option<&Path>, until: Instant) -> Result<Session, Failure> {
+/// Returns a [`Failure`] that is never `Unknown`, since no statement was sent. It does not contain the URL.
+pub async fn connect(url: &SecretText, ca_file: Option<&Path>, deadline: Instant) -> Result<Session, Failure> {
     let text = url.read().map_err(|error| Failure::new(FailureKind::Denied, error.to_string()))?;
     let address =
         Address::parse(&text, ca_file).map_err(|reason| Failure::refused(format!("postgres: the address {reason}")))?;
-    let late = |_| Failure::again("postgres: cannot connect in time");
-    let (client, driver) = tokio::time::timeout_at(until.into(), open(&address)).await.map_err(late)??;
+    let timed_out = |_| Failure::retryable("postgres: cannot connect in time");
+    let (client, driver) = tokio::time::timeout_at(deadline.into(), open(&address)).await.map_err(timed_out)??;
     Ok(Session { cancel: client.cancel_token(), client, address, driver })
 }
 
-/// Where there is no TLS nobody is asked for a certificate.
-fn tls(address: &Address) -> Result<MakeRustlsConnect, Failure> {
-    let check = address.tls.unwrap_or(Check::Nothing);
-    Ok(MakeRustlsConnect::new((*Trust::default().config(check, address.ca_file.as_deref())?).clone()))
+/// Builds the TLS connector. If TLS is disabled, no CA certificates are loaded.
+fn tls_connector(address: &Address) -> Result<MakeRustlsConnect, Failure> {
+    let check = address.tls.unwrap_or(VerifyMode::Nothing);
+    Ok(MakeRustlsConnect::new((*TrustStore::default().config(check, address.ca_file.as_deref())?).clone()))
 }
 
 async fn open(address: &Address) -> Result<(tokio_postgres::Client, JoinHandle<()>), Failure> {
-    let refused = |error: std::io::Error| Failure::again(format!("postgres: cannot connect: {error}"));
+    let connect_failed = |error: std::io::Error| Failure::retryable(format!("postgres: cannot connect: {error}"));
     match &address.place {
-        Place::Tcp { host, address: at, port } => {
-            let stream = dial(at, *port, CONNECT_TIMEOUT).await.map_err(refused)?;
-            log_in(address, stream, tls(address)?, host).await
+        ServerEndpoint::Tcp { host, address: dial_address, port } => {
+            let stream = dial(dial_address, *port, CONNECT_TIMEOUT).await.map_err(connect_failed)?;
+            log_in(address, stream, tls_connector(address)?, host).await
         }
-        Place::Unix(path) => log_in(address, UnixStream::connect(path).await.map_err(refused)?, NoTls, "").await,
+        ServerEndpoint::Unix(path) => {
+            log_in(address, UnixStream::connect(path).await.map_err(connect_failed)?, NoTls, "").await
+        }
     }
 }
 
@@ -87,25 +89,26 @@ where
 {
     let tls =
         tls.make_tls_connect(host).map_err(|_| Failure::refused("postgres: the host is no name for a certificate"))?;
-    let (client, connection) = address.config.connect_raw(stream, tls).await.map_err(|error| not_connected(&error))?;
+    let (client, connection) =
+        address.config.connect_raw(stream, tls).await.map_err(|error| classify_connect_error(&error))?;
     let driver = tokio::spawn(async move {
-        // Its end is seen by the next query.
+        // The next query reports a closed connection.
         let _ = connection.await;
     });
     Ok((client, driver))
 }
 
 impl Session {
-    /// Runs one statement and returns the first row of its answer as text.
+    /// Runs one statement and returns its first row as strings.
     ///
     /// # Errors
-    /// [`Failure`]; `Unknown` where the time ran out or the connection broke.
-    pub async fn row(&self, sql: &str, until: Instant) -> Result<Vec<Option<String>>, Failure> {
-        let answer = tokio::time::timeout_at(until.into(), self.client.simple_query(sql))
+    /// Returns [`Failure`], which is `Unknown` after a timeout or a broken connection.
+    pub async fn query_row(&self, sql: &str, deadline: Instant) -> Result<Vec<Option<String>>, Failure> {
+        let messages = tokio::time::timeout_at(deadline.into(), self.client.simple_query(sql))
             .await
             .map_err(|_| Failure::unknown("postgres: no answer in time"))?
             .map_err(|error| classify(&error))?;
-        answer
+        messages
             .iter()
             .find_map(|message| match message {
                 SimpleQueryMessage::Row(row) => {
@@ -116,94 +119,95 @@ impl Session {
             .ok_or_else(|| Failure::unknown("postgres: an answer without a row"))
     }
 
-    /// The first column of the first row.
+    /// Returns the first column of the first row.
     ///
     /// # Errors
-    /// As [`Session::row`]; `Unknown` where it is null.
-    pub async fn value(&self, sql: &str, until: Instant) -> Result<String, Failure> {
-        let row = self.row(sql, until).await?;
+    /// See [`Session::query_row`]. A null value is `Unknown`.
+    pub async fn query_value(&self, sql: &str, deadline: Instant) -> Result<String, Failure> {
+        let row = self.query_row(sql, deadline).await?;
         row.into_iter().next().flatten().ok_or_else(|| Failure::unknown("postgres: null where a value was expected"))
     }
 
-    /// Runs a statement, or several, and tells the first row of the last answer. The rows are counted
-    /// as they come, and not kept.
+    /// Runs one or more statements and returns the result of the last. Rows after the first are counted but not
+    /// retained.
     ///
     /// # Errors
-    /// As [`Session::row`].
-    pub async fn run(&self, sql: &str, until: Instant) -> Result<Answer, Failure> {
-        let asked = async {
+    /// See [`Session::query_row`].
+    pub async fn run(&self, sql: &str, deadline: Instant) -> Result<QueryResult, Failure> {
+        let query = async {
             let mut stream = std::pin::pin!(self.client.simple_query_raw(sql).await?);
-            let (mut answer, mut next) = (Answer::default(), Answer::default());
+            let (mut result, mut current) = (QueryResult::default(), QueryResult::default());
             while let Some(message) = stream.try_next().await? {
                 match message {
                     SimpleQueryMessage::Row(row) => {
-                        next.returned += 1;
-                        if next.first.is_none() {
+                        current.returned += 1;
+                        if current.first.is_none() {
                             let text = |column| row.try_get(column).ok().flatten().map(str::to_owned);
-                            next.first = Some((0..row.len()).map(text).collect());
+                            current.first = Some((0..row.len()).map(text).collect());
                         }
                     }
-                    SimpleQueryMessage::CommandComplete(counted) => {
-                        next.counted = counted;
-                        answer = std::mem::take(&mut next);
+                    SimpleQueryMessage::CommandComplete(count) => {
+                        current.counted = count;
+                        result = std::mem::take(&mut current);
                     }
                     _ => {}
                 }
             }
-            Ok(answer)
+            Ok(result)
         };
-        tokio::time::timeout_at(until.into(), asked)
+        tokio::time::timeout_at(deadline.into(), query)
             .await
             .map_err(|_| Failure::unknown("postgres: no answer in time"))?
             .map_err(|error| classify(&error))
     }
 
-    /// Lets the server read a text without running it: it refuses one that holds several statements.
+    /// Prepares a statement without running it and returns its number of parameters. The server rejects a string with
+    /// several statements.
     ///
     /// # Errors
-    /// As [`Session::row`]; nothing was changed.
-    pub async fn parse(&self, statement: &str, until: Instant) -> Result<usize, Failure> {
-        let parsed = tokio::time::timeout_at(until.into(), self.client.prepare(statement)).await;
+    /// See [`Session::query_row`]. Nothing was changed.
+    pub async fn parse(&self, statement: &str, deadline: Instant) -> Result<usize, Failure> {
+        let parsed = tokio::time::timeout_at(deadline.into(), self.client.prepare(statement)).await;
         parsed
-            .map_err(|_| Failure::again("postgres: no answer in time"))?
+            .map_err(|_| Failure::retryable("postgres: no answer in time"))?
             .map(|statement| statement.params().len())
             .map_err(|error| classify(&error))
     }
 
-    /// Asks the server to give up what it does for this connection. A commit that waits for a
-    /// synchronous standby ends, done on this server.
-    pub async fn cancel(&self, within: Duration) {
-        // Best effort: where it fails, the server ends the wait when it sees the connection gone.
-        let asked = async {
+    /// Asks the server to cancel this connection's current statement. A commit that waits for a synchronous standby
+    /// then returns, committed on this server.
+    pub async fn cancel(&self, timeout: Duration) {
+        // Best effort: if this fails, the server ends the wait when it notices the closed connection.
+        let request = async {
             match &self.address.place {
-                Place::Tcp { host, address, port } => {
-                    let stream = dial(address, *port, within).await.ok()?;
+                ServerEndpoint::Tcp { host, address, port } => {
+                    let stream = dial(address, *port, timeout).await.ok()?;
                     let tls =
-                        MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls(&self.address).ok()?, host).ok()?;
+                        MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls_connector(&self.address).ok()?, host)
+                            .ok()?;
                     self.cancel.cancel_query_raw(stream, tls).await.ok()
                 }
-                Place::Unix(path) => {
+                ServerEndpoint::Unix(path) => {
                     self.cancel.cancel_query_raw(UnixStream::connect(path).await.ok()?, NoTls).await.ok()
                 }
             }
         };
-        let _ = tokio::time::timeout(within, asked).await;
+        let _ = tokio::time::timeout(timeout, request).await;
     }
 }
 
-/// Was the login given up for what we are or have (no or a wrong password, a way of logging in that
-/// needs one), before the server said so itself? The kinds of these errors are private; their texts
-/// are the only way to tell them apart.
-pub fn our_credentials(error: &tokio_postgres::Error) -> bool {
+/// Returns true if the client itself aborted the login because of its credentials (a missing or wrong password, or a
+/// method that requires one). The error kinds are private, so only the message identifies them.
+pub fn is_credentials_error(error: &tokio_postgres::Error) -> bool {
     let text = error.to_string();
     text.starts_with("invalid configuration") || text.starts_with("authentication error")
 }
 
-fn not_connected(error: &tokio_postgres::Error) -> Failure {
-    if error.code().is_none() && our_credentials(error) {
-        return Failure::new(FailureKind::Denied, format!("postgres: cannot log in: {}", causes(error)));
+fn classify_connect_error(error: &tokio_postgres::Error) -> Failure {
+    if error.code().is_none() && is_credentials_error(error) {
+        return Failure::new(FailureKind::Denied, format!("postgres: cannot log in: {}", format_error_chain(error)));
     }
-    if let Some(tls @ rustls::Error::InvalidCertificate(_)) = find::<rustls::Error>(error) {
+    if let Some(tls @ rustls::Error::InvalidCertificate(_)) = find_cause::<rustls::Error>(error) {
         return Failure::refused(format!("postgres: TLS: {tls}"));
     }
     let kind = match error.code() {
@@ -212,23 +216,23 @@ fn not_connected(error: &tokio_postgres::Error) -> Failure {
         Some(code) if code.code().starts_with("53") || code.code().starts_with("57") => FailureKind::Again,
         Some(_) => FailureKind::Refused,
     };
-    Failure::new(kind, format!("postgres: cannot connect: {}", causes(error)))
+    Failure::new(kind, format!("postgres: cannot connect: {}", format_error_chain(error)))
 }
 
-/// What an error of a statement says about the server.
+/// Classifies a statement error by its possible effect on the server.
 /// <https://www.postgresql.org/docs/current/errcodes-appendix.html>
 fn classify(error: &tokio_postgres::Error) -> Failure {
     let kind = match error.code() {
-        // The connection broke, or what came could not be read.
+        // The connection broke, or the response was unreadable.
         None => FailureKind::Unknown,
         Some(code) if *code == SqlState::INSUFFICIENT_PRIVILEGE => FailureKind::Denied,
         Some(code) => match code.code().get(..2) {
             // Connection, operator intervention (shutdown, crash), system and internal errors.
             Some("08" | "57" | "58" | "XX") => FailureKind::Unknown,
-            // Resources; not in the state needed.
+            // Insufficient resources, or object not in prerequisite state.
             Some("53" | "55") => FailureKind::Again,
             _ => FailureKind::Refused,
         },
     };
-    Failure::new(kind, format!("postgres: {}", causes(error))).with_code(error.code().map(SqlState::code))
+    Failure::new(kind, format!("postgres: {}", format_error_chain(error))).with_code(error.code().map(SqlState::code))
 }

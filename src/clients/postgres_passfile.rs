@@ -1,14 +1,14 @@
-//! The password file of PostgreSQL's own programs: `~/.pgpass`, or what `PGPASSFILE` or `passfile` names.
+//! The PostgreSQL password file: `~/.pgpass`, or the file that `PGPASSFILE` or `passfile` names.
 //! <https://www.postgresql.org/docs/current/libpq-pgpass.html>
 
 use crate::settings::text_file;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Whoever has more lines than this has another problem.
-const MOST_BYTES: u64 = 1 << 20;
+/// Larger files are ignored.
+const MAX_BYTES: u64 = 1 << 20;
 
-/// For whom a password is looked for.
+/// The connection parameters that select a password.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Login<'a> {
     pub host: &'a str,
@@ -17,48 +17,52 @@ pub(super) struct Login<'a> {
     pub user: &'a str,
 }
 
-/// The password for a login, of the file that is named, else of the user's own. A file that others may read is
-/// not used, as by libpq.
-pub(super) fn password(named: Option<&str>, login: Login<'_>) -> Option<String> {
-    let own = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".pgpass"));
-    let file = named.map(PathBuf::from).or_else(|| std::env::var_os("PGPASSFILE").map(PathBuf::from)).or_else(own)?;
-    find(&read(&file)?, login)
+/// Looks up the password for `login` in the given file, or else in the user's default file. As in libpq, a file that
+/// others can read is ignored.
+pub(super) fn find_password(passfile: Option<&str>, login: Login<'_>) -> Option<String> {
+    let default_file = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".pgpass"));
+    let file = passfile
+        .map(PathBuf::from)
+        .or_else(|| std::env::var_os("PGPASSFILE").map(PathBuf::from))
+        .or_else(default_file)?;
+    match_password(&read_private_file(&file)?, login)
 }
 
-fn read(file: &Path) -> Option<String> {
-    let about = std::fs::metadata(file).ok()?;
-    let is_private = about.is_file() && about.mode() & 0o077 == 0 && about.len() <= MOST_BYTES;
+fn read_private_file(file: &Path) -> Option<String> {
+    let metadata = std::fs::metadata(file).ok()?;
+    let is_private = metadata.is_file() && metadata.mode() & 0o077 == 0 && metadata.len() <= MAX_BYTES;
     is_private.then(|| text_file::read(file).ok()).flatten()
 }
 
-/// The first line that fits decides.
-fn find(text: &str, login: Login<'_>) -> Option<String> {
+/// Returns the password of the first matching line.
+fn match_password(text: &str, login: Login<'_>) -> Option<String> {
     let port = login.port.to_string();
-    let wanted = [login.host, &port, login.database, login.user];
+    let expected = [login.host, &port, login.database, login.user];
     text.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
-        let fields = fields(line);
-        let fits = fields.len() == 5
+        let fields = split_fields(line);
+        let is_match = fields.len() == 5
             && fields
                 .iter()
-                .zip(wanted)
-                .all(|((field, is_literal), wanted)| (field == "*" && !is_literal) || field == wanted);
-        fits.then(|| fields.into_iter().next_back().map(|(password, _)| password)).flatten()
+                .zip(expected)
+                .all(|((field, is_literal), expected)| (field == "*" && !is_literal) || field == expected);
+        is_match.then(|| fields.into_iter().next_back().map(|(password, _)| password)).flatten()
     })
 }
 
-/// Each field, and whether anything in it was escaped. The password is all that is left.
-fn fields(line: &str) -> Vec<(String, bool)> {
+/// Splits a line into fields, each with a flag that is true if it contained an escape. The password is the rest of the
+/// line.
+fn split_fields(line: &str) -> Vec<(String, bool)> {
     let mut fields = vec![(String::new(), false)];
     let mut chars = line.chars();
     while let Some(c) = chars.next() {
-        let last = fields.len() == 5;
+        let is_last = fields.len() == 5;
         let Some((field, is_literal)) = fields.last_mut() else { break };
         match c {
             '\\' => {
                 field.extend(chars.next());
                 *is_literal = true;
             }
-            ':' if !last => fields.push((String::new(), false)),
+            ':' if !is_last => fields.push((String::new(), false)),
             c => field.push(c),
         }
     }
@@ -81,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_that_fits_has_the_password() {
+    fn first_matching_line_wins() {
         for (login, password) in [
             (login("db.example", 5432, "shop", "app"), Some("first")),
             (login("db.example", 5432, "other", "app"), Some("any:database")),
@@ -89,19 +93,19 @@ mod tests {
             (login("other", 5432, "shop", "*"), Some("star")),
             (login("other", 5433, "shop", "nobody"), Some("with:colons")),
         ] {
-            assert_eq!(find(FILE, login).as_deref(), password, "{login:?}");
+            assert_eq!(match_password(FILE, login).as_deref(), password, "{login:?}");
         }
     }
 
     #[test]
-    fn a_file_that_others_may_read_is_not_used() {
+    fn file_readable_by_others_is_ignored() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "*:*:*:*:secret\n").unwrap();
         let name = file.path().to_str();
-        for (mode, password_of) in [(0o600, Some("secret".to_owned())), (0o640, None), (0o604, None)] {
+        for (mode, expected) in [(0o600, Some("secret".to_owned())), (0o640, None), (0o604, None)] {
             let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
             std::fs::set_permissions(file.path(), mode).unwrap();
-            assert_eq!(password(name, login("h", 5432, "d", "u")), password_of);
+            assert_eq!(find_password(name, login("h", 5432, "d", "u")), expected);
         }
     }
 }

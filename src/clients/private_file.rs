@@ -1,46 +1,46 @@
-//! Files with secrets: replaced whole or not at all, and read by nobody who could not read them before.
+//! Replaces files that hold secrets atomically and without widening their permissions.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 
-/// Puts these bytes in the place of a file's, which keeps its owner and mode. What is a link stays one. Where there is no
-/// file, one is made that only we may read.
+/// Replaces the content of a file, preserving its owner and mode. A symlink is followed, not replaced. A new file is
+/// readable only by its owner.
 ///
 /// # Errors
-/// Where it cannot be written; the file is then as it was.
+/// Returns the I/O error. The file is then unchanged.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let old = known(fs::metadata(path))?;
-    let path = if old.is_some() { fs::canonicalize(path)? } else { path.to_owned() };
+    let old_metadata = ignore_not_found(fs::metadata(path))?;
+    let path = if old_metadata.is_some() { fs::canonicalize(path)? } else { path.to_owned() };
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".failoverd-part");
-    let part = path.with_file_name(name);
-    known(fs::remove_file(&part))?;
-    let written = (|| {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part)?;
+    let temp_path = path.with_file_name(name);
+    ignore_not_found(fs::remove_file(&temp_path))?;
+    let result = (|| {
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp_path)?;
         file.write_all(bytes)?;
-        if let Some(old) = old {
-            let new = file.metadata()?;
-            if (new.uid(), new.gid()) != (old.uid(), old.gid()) {
-                chown(&part, Some(old.uid()), Some(old.gid()))?;
+        if let Some(old_metadata) = old_metadata {
+            let new_metadata = file.metadata()?;
+            if (new_metadata.uid(), new_metadata.gid()) != (old_metadata.uid(), old_metadata.gid()) {
+                chown(&temp_path, Some(old_metadata.uid()), Some(old_metadata.gid()))?;
             }
-            file.set_permissions(fs::Permissions::from_mode(old.mode() & 0o7777))?;
+            file.set_permissions(fs::Permissions::from_mode(old_metadata.mode() & 0o7777))?;
         }
         file.sync_all()?;
-        fs::rename(&part, &path)
+        fs::rename(&temp_path, &path)
     })();
-    written.inspect_err(|_| {
-        // What is left of it is not in anybody's way.
-        let _gone = fs::remove_file(&part);
+    result.inspect_err(|_| {
+        // Best effort: a leftover temporary file is harmless.
+        let _removed = fs::remove_file(&temp_path);
     })
 }
 
-/// `None` where there is no such file.
-fn known<T>(found: io::Result<T>) -> io::Result<Option<T>> {
-    match found {
+/// Maps a `NotFound` error to `None`.
+fn ignore_not_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        found => found.map(Some),
+        result => result.map(Some),
     }
 }
 
@@ -49,9 +49,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_keeps_its_mode_and_its_links() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, link) = (folder.path().join("url"), folder.path().join("link"));
+    fn replace_preserves_mode_and_symlinks() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, link) = (dir.path().join("url"), dir.path().join("link"));
         fs::write(&file, "old").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
         std::os::unix::fs::symlink(&file, &link).unwrap();
@@ -61,10 +61,10 @@ mod tests {
             ("new", 0o640)
         );
         assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2, "nothing is left beside");
-        let none = folder.path().join("none");
-        replace(&none, b"x").unwrap();
-        assert_eq!(fs::metadata(&none).unwrap().mode() & 0o777, 0o600);
-        assert!(replace(&none.join("below"), b"x").is_err());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing is left beside");
+        let missing = dir.path().join("none");
+        replace(&missing, b"x").unwrap();
+        assert_eq!(fs::metadata(&missing).unwrap().mode() & 0o777, 0o600);
+        assert!(replace(&missing.join("below"), b"x").is_err());
     }
 }

@@ -1,5 +1,4 @@
-//! One execution of a program, for actions and probes alike: bounded in time and output, and ended
-//! with all that it started.
+//! Runs a program for an action or probe with bounded time and output, and terminates the processes that it spawned.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,217 +15,215 @@ use tokio::process::{Child, Command};
 
 use super::Failure;
 
-/// Where programs look for others, where nothing else is said.
-pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// The default `PATH` of a program.
+pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// How long a program that changes something may take to end after SIGTERM; SIGKILL follows.
-pub const GRACE: Duration = Duration::from_secs(2);
+/// Time between SIGTERM and SIGKILL for a program that makes changes.
+pub const TERMINATION_GRACE: Duration = Duration::from_secs(2);
 
-/// How long what a program has written is waited for after its end: a daemon that it has started
-/// may hold the pipe open for ever.
-const LINGER: Duration = Duration::from_millis(200);
+/// Time to wait for remaining output after a program exits. A daemon that it started may hold the pipe open forever.
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The variable by which everything that one execution started is found again.
-pub const MARK: &str = "FAILOVERD_EXEC";
+/// The environment variable that identifies all processes spawned by one execution.
+pub const MARKER_VARIABLE: &str = "FAILOVERD_EXEC";
 
-/// What is run. `Debug` is not there: the environment holds secrets.
+/// A program to run. It does not implement `Debug` because the environment holds secrets.
 pub struct Program {
     /// The absolute path, then the arguments.
     pub argv: Vec<String>,
-    /// All of its environment, but for [`MARK`].
+    /// The complete environment, except for [`MARKER_VARIABLE`].
     pub env: BTreeMap<String, String>,
-    /// Where it is run.
+    /// The working directory.
     pub directory: PathBuf,
-    /// User and group.
+    /// The UID and GID to run as.
     pub ids: Option<(u32, u32)>,
-    /// What it is given to read.
+    /// The standard input.
     pub stdin: Option<String>,
-    /// So many bytes of each stream are kept.
+    /// Maximum number of bytes retained per output stream.
     pub output_limit: usize,
-    /// Which ones, where there are more.
-    pub keep: Keep,
-    /// How long it may take to end after SIGTERM, at most a quarter of its time; zero: it is killed
-    /// at once.
+    /// The part of the output to retain if it exceeds the limit.
+    pub keep: Retain,
+    /// Time between SIGTERM and SIGKILL, capped at a quarter of the timeout. Zero kills immediately.
     pub grace: Duration,
-    /// The same for all executions of one step; see [`marked`].
+    /// A marker shared by all executions of one step. See [`find_marked_processes`].
     pub mark: String,
 }
 
-/// Which part of a long output is kept.
+/// The part of a long output that is retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
-    /// What it said first.
+pub enum Retain {
+    /// The first bytes.
     Beginning,
-    /// What it said last.
+    /// The last bytes.
     End,
 }
 
-/// How it ended.
+/// The way in which a program terminated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// By itself.
+pub enum Termination {
+    /// It exited with this code.
     Code(i32),
-    /// By a signal that was not ours.
+    /// It was terminated by a signal that failoverd did not send.
     Signal(i32),
-    /// By us, when its time was over.
+    /// It was killed at its deadline.
     Killed,
 }
 
-/// What came of it.
-pub struct Ended {
-    /// How it ended.
-    pub ending: Ending,
-    /// What it wrote to its standard output.
-    pub out: Kept,
-    /// What it wrote to its standard error.
-    pub err: Kept,
+/// The result of an execution.
+pub struct ExecOutput {
+    /// The way in which the program terminated.
+    pub ending: Termination,
+    /// The captured standard output.
+    pub out: CapturedOutput,
+    /// The captured standard error.
+    pub err: CapturedOutput,
 }
 
-/// What is kept of what a program wrote.
+/// The retained part of an output stream.
 #[derive(Clone, Default)]
-pub struct Kept {
+pub struct CapturedOutput {
     bytes: Vec<u8>,
-    /// So many bytes are not there.
+    /// The number of bytes discarded.
     pub dropped: u64,
 }
 
-impl Kept {
-    fn add(&mut self, bytes: &[u8], limit: usize, keep: Keep) {
-        if keep == Keep::Beginning {
-            let room = limit.saturating_sub(self.bytes.len()).min(bytes.len());
-            self.bytes.extend_from_slice(&bytes[..room]);
-            self.dropped += (bytes.len() - room) as u64;
+impl CapturedOutput {
+    fn append(&mut self, bytes: &[u8], limit: usize, retain: Retain) {
+        if retain == Retain::Beginning {
+            let available = limit.saturating_sub(self.bytes.len()).min(bytes.len());
+            self.bytes.extend_from_slice(&bytes[..available]);
+            self.dropped += (bytes.len() - available) as u64;
             return;
         }
         self.bytes.extend_from_slice(bytes);
         if self.bytes.len() > limit {
-            let over = self.bytes.len() - limit;
-            self.bytes.drain(..over);
-            self.dropped += over as u64;
+            let excess = self.bytes.len() - limit;
+            self.bytes.drain(..excess);
+            self.dropped += excess as u64;
         }
     }
 
-    /// As text; bytes that are no UTF-8 are replaced.
+    /// Returns the output as a string, replacing invalid UTF-8.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.bytes).into_owned()
     }
 }
 
-/// Runs a program until `until`, and leaves nothing of it running unless it ended with one of the
-/// codes `success`. Where the future is dropped, everything is killed at once.
+/// Runs a program until `deadline`. Its descendants are killed unless it exits with one of the `success` codes.
+/// Dropping the future kills everything immediately.
 ///
 /// # Errors
-/// [`Failure`] where it could not be started: nothing was run.
-pub async fn run(program: &Program, success: &[u8], until: Instant) -> Result<Ended, Failure> {
+/// Returns [`Failure`] if the program could not be started.
+pub async fn run(program: &Program, success: &[u8], deadline: Instant) -> Result<ExecOutput, Failure> {
     let now = Instant::now();
-    if now >= until {
-        return Err(Failure::again("not started: no time is left"));
+    if now >= deadline {
+        return Err(Failure::retryable("not started: no time is left"));
     }
-    let quarter = (until - now) / 4;
+    let quarter = (deadline - now) / 4;
     let grace = program.grace.min(quarter);
-    let (mut child, mut family) = start(program)?;
+    let (mut child, mut tree) = spawn(program)?;
     let (out, err) = (Arc::default(), Arc::default());
     let limit = (program.output_limit, program.keep);
     let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-    let talk = async {
+    let io = async {
         let write = async {
             if let (Some(mut pipe), Some(text)) = (pipes.0, &program.stdin) {
-                // A program that does not read it all has its reasons.
-                let _not_read = pipe.write_all(text.as_bytes()).await;
+                // The program is free not to read all of its input.
+                let _written = pipe.write_all(text.as_bytes()).await;
             }
         };
         tokio::join!(write, drain(pipes.1, limit, &out), drain(pipes.2, limit, &err));
     }
     .fuse();
-    tokio::pin!(talk);
-    let ended = tokio::select! {
-        ended = ended(&mut child, &mut talk) => Some(ended),
-        () = tokio::time::sleep_until((until - grace).into()) => None,
+    tokio::pin!(io);
+    let exit = tokio::select! {
+        exit = wait_for_exit(&mut child, &mut io) => Some(exit),
+        () = tokio::time::sleep_until((deadline - grace).into()) => None,
     };
-    let ending = if let Some(status) = ended {
-        family.leader = None;
+    let termination = if let Some(status) = exit {
+        tree.leader = None;
         let status = status.map_err(|error| Failure::unknown(format!("it is not known how it ended: {error}")))?;
-        // Only what it wrote until its end: whoever holds the pipes now is another.
-        if !talk.is_terminated() {
-            let _held_open = tokio::time::timeout(LINGER.min(quarter), &mut talk).await;
+        // Wait only briefly for remaining output: any process that still holds the pipes is a descendant.
+        if !io.is_terminated() {
+            let _held_open = tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT.min(quarter), &mut io).await;
         }
-        let ending = ending(status);
-        family.spare = matches!(ending, Ending::Code(code) if success.iter().any(|good| i32::from(*good) == code));
-        ending
+        let termination = to_termination(status);
+        tree.keep_alive = matches!(termination, Termination::Code(code) if success.iter().any(|success_code| i32::from(*success_code) == code));
+        termination
     } else {
         if !grace.is_zero() {
-            family.signal(Signal::TERM);
+            tree.signal(Signal::TERM);
         }
-        let gone = tokio::time::timeout_at(until.into(), ended_after_term(&mut child, &mut talk)).await;
-        family.signal(Signal::KILL);
-        if gone.is_err() {
-            // It cannot refuse SIGKILL, but it may be stuck in the kernel; then it is reaped later.
-            let _reaped = tokio::time::timeout(LINGER, child.wait()).await;
+        let exited = tokio::time::timeout_at(deadline.into(), wait_after_sigterm(&mut child, &mut io)).await;
+        tree.signal(Signal::KILL);
+        if exited.is_err() {
+            // A process stuck in the kernel may outlive SIGKILL for a while. It is then reaped later.
+            let _reaped = tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT, child.wait()).await;
         }
-        family.leader = None;
-        Ending::Killed
+        tree.leader = None;
+        Termination::Killed
     };
-    drop(family);
-    Ok(Ended { ending, out: taken(&out), err: taken(&err) })
+    drop(tree);
+    Ok(ExecOutput { ending: termination, out: snapshot(&out), err: snapshot(&err) })
 }
 
-/// Waits for the program's end, and meanwhile keeps its pipes going.
-async fn ended(
+/// Waits for the program to exit while servicing its pipes.
+async fn wait_for_exit(
     child: &mut Child,
-    talk: &mut (impl Future<Output = ()> + Unpin),
+    io: &mut (impl Future<Output = ()> + Unpin),
 ) -> std::io::Result<std::process::ExitStatus> {
     tokio::select! {
         status = child.wait() => return status,
-        () = talk => {}
+        () = io => {}
     }
     child.wait().await
 }
 
-async fn ended_after_term(child: &mut Child, talk: &mut (impl Future<Output = ()> + Unpin)) {
+async fn wait_after_sigterm(child: &mut Child, io: &mut (impl Future<Output = ()> + Unpin)) {
     tokio::select! {
         _ = child.wait() => {}
-        () = talk => { let _ = child.wait().await; }
+        () = io => { let _ = child.wait().await; }
     }
 }
 
-fn ending(status: std::process::ExitStatus) -> Ending {
+fn to_termination(status: std::process::ExitStatus) -> Termination {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {
-        (Some(code), _) => Ending::Code(code),
-        (None, signal) => Ending::Signal(signal.unwrap_or_default()),
+        (Some(code), _) => Termination::Code(code),
+        (None, signal) => Termination::Signal(signal.unwrap_or_default()),
     }
 }
 
-type Shared = Arc<Mutex<Kept>>;
+type SharedOutput = Arc<Mutex<CapturedOutput>>;
 
-async fn drain(pipe: Option<impl AsyncRead + Unpin>, (limit, keep): (usize, Keep), into: &Shared) {
+async fn drain(pipe: Option<impl AsyncRead + Unpin>, (limit, retain): (usize, Retain), output: &SharedOutput) {
     let Some(mut pipe) = pipe else { return };
     let mut buffer = vec![0; 16 * 1024];
     while let Ok(length) = pipe.read(&mut buffer).await {
         if length == 0 {
             return;
         }
-        into.lock().unwrap_or_else(PoisonError::into_inner).add(&buffer[..length], limit, keep);
+        output.lock().unwrap_or_else(PoisonError::into_inner).append(&buffer[..length], limit, retain);
     }
 }
 
-fn taken(shared: &Shared) -> Kept {
+fn snapshot(shared: &SharedOutput) -> CapturedOutput {
     shared.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-fn start(program: &Program) -> Result<(Child, Family), Failure> {
+fn spawn(program: &Program) -> Result<(Child, ProcessTree), Failure> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let Some((path, arguments)) = program.argv.split_first() else {
         return Err(Failure::refused("no program is named"));
     };
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
-    let mark = format!("{}/{}-{count}", program.mark, std::process::id());
+    let marker = format!("{}/{}-{count}", program.mark, std::process::id());
     let mut command = Command::new(path);
     command
         .args(arguments)
         .env_clear()
         .envs(&program.env)
-        .env(MARK, &mark)
+        .env(MARKER_VARIABLE, &marker)
         .current_dir(&program.directory)
         .stdin(if program.stdin.is_some() { Stdio::piped() } else { Stdio::null() })
         .stdout(Stdio::piped())
@@ -234,15 +231,15 @@ fn start(program: &Program) -> Result<(Child, Family), Failure> {
         .process_group(0)
         .kill_on_drop(true);
     if let Some((user, group)) = program.ids {
-        // With the user goes also every other group of ours.
+        // Setting the UID also drops the supplementary groups.
         command.gid(group).uid(user);
     }
-    let child = command.spawn().map_err(|error| not_started(program, path, &error))?;
+    let child = command.spawn().map_err(|error| spawn_failure(program, path, &error))?;
     let leader = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-    Ok((child, Family { leader, mark, spare: false }))
+    Ok((child, ProcessTree { leader, marker, keep_alive: false }))
 }
 
-fn not_started(program: &Program, path: &str, error: &std::io::Error) -> Failure {
+fn spawn_failure(program: &Program, path: &str, error: &std::io::Error) -> Failure {
     use std::io::ErrorKind;
     let text = match error.kind() {
         ErrorKind::NotFound if !program.directory.is_dir() => {
@@ -255,63 +252,62 @@ fn not_started(program: &Program, path: &str, error: &std::io::Error) -> Failure
             "{path} was not started: not permitted; is it executable, and may its user and directory be entered by failoverd?"
         ),
         ErrorKind::ExecutableFileBusy | ErrorKind::WouldBlock | ErrorKind::OutOfMemory => {
-            return Failure::again(format!("{path} was not started: {error}"));
+            return Failure::retryable(format!("{path} was not started: {error}"));
         }
         _ => format!("{path} was not started: {error}"),
     };
     Failure::refused(text)
 }
 
-/// All that one execution has started. Ends them when dropped, unless they are to be spared.
-struct Family {
-    /// The process group, as long as its number cannot have been given to another.
+/// All processes spawned by one execution. Kills them on drop unless `keep_alive` is set.
+struct ProcessTree {
+    /// The process group leader, while its PID cannot have been reused.
     leader: Option<Pid>,
-    mark: String,
-    spare: bool,
+    marker: String,
+    keep_alive: bool,
 }
 
-impl Family {
-    /// To the group, and to what has left it. Was there anything?
+impl ProcessTree {
+    /// Signals the process group and any marked processes that left it. Returns true if there were any.
     fn signal(&self, signal: Signal) -> bool {
         if let Some(leader) = self.leader {
-            let _gone = rustix::process::kill_process_group(leader, signal);
+            let _signalled = rustix::process::kill_process_group(leader, signal);
         }
-        let left = marked(&self.mark);
-        for pid in &left {
-            let _gone = rustix::process::kill_process(*pid, signal);
+        let strays = find_marked_processes(&self.marker);
+        for pid in &strays {
+            let _signalled = rustix::process::kill_process(*pid, signal);
         }
-        self.leader.is_some() || !left.is_empty()
+        self.leader.is_some() || !strays.is_empty()
     }
 }
 
-impl Drop for Family {
+impl Drop for ProcessTree {
     fn drop(&mut self) {
-        // Twice: what was forked meanwhile.
-        if !self.spare && self.signal(Signal::KILL) {
+        // Signal twice to catch processes forked in the meantime.
+        if !self.keep_alive && self.signal(Signal::KILL) {
             self.signal(Signal::KILL);
         }
     }
 }
 
-/// The processes whose mark begins so: what one step, or one execution of it, has started and
-/// still runs. Only those that we may look into; those are all that run as our user, or as any
-/// where we are root.
-pub fn marked(mark: &str) -> Vec<Pid> {
-    let wanted = format!("{MARK}={mark}");
+/// Returns the running processes whose marker is or starts with `marker`: those spawned by one step or one execution.
+/// Only processes whose environment is readable are found: the daemon user's, or all if it is root.
+pub fn find_marked_processes(marker: &str) -> Vec<Pid> {
+    let prefix = format!("{MARKER_VARIABLE}={marker}");
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let numbers = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-    let is_ours = |number: &i32| {
-        let environment = std::fs::read(format!("/proc/{number}/environ")).unwrap_or_default();
+    let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+    let has_marker = |pid: &i32| {
+        let environment = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
         environment.split(|byte| *byte == 0).any(|entry| {
-            entry.strip_prefix(wanted.as_bytes()).is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
+            entry.strip_prefix(prefix.as_bytes()).is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
         })
     };
-    numbers.filter(is_ours).filter_map(Pid::from_raw).collect()
+    pids.filter(has_marker).filter_map(Pid::from_raw).collect()
 }
 
-/// User and primary group by name or number, from the text of `/etc/passwd`. Read directly and not
-/// through the C library: a directory service that hangs must not hang a failover.
-pub fn ids(passwd: &str, user: &str) -> Option<(u32, u32)> {
+/// Looks up the UID and primary GID of a user, by name or number, in the content of `/etc/passwd`. This bypasses the C
+/// library so that a hung directory service cannot block a failover.
+pub fn lookup_user(passwd: &str, user: &str) -> Option<(u32, u32)> {
     passwd.lines().find_map(|line| {
         let mut fields = line.split(':');
         let name = fields.next()?;
@@ -326,28 +322,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_the_output_is_kept() {
-        let mut kept = Kept::default();
-        kept.add(b"abc", 4, Keep::End);
-        kept.add(b"def", 4, Keep::End);
-        assert_eq!((kept.text().as_str(), kept.dropped), ("cdef", 2));
+    fn retains_tail_of_output() {
+        let mut output = CapturedOutput::default();
+        output.append(b"abc", 4, Retain::End);
+        output.append(b"def", 4, Retain::End);
+        assert_eq!((output.text().as_str(), output.dropped), ("cdef", 2));
     }
 
     #[test]
-    fn or_its_beginning() {
-        let mut kept = Kept::default();
+    fn retains_head_of_output() {
+        let mut output = CapturedOutput::default();
         for bytes in [b"abc", b"def", b"ghi"] {
-            kept.add(bytes, 4, Keep::Beginning);
+            output.append(bytes, 4, Retain::Beginning);
         }
-        assert_eq!((kept.text().as_str(), kept.dropped), ("abcd", 5));
+        assert_eq!((output.text().as_str(), output.dropped), ("abcd", 5));
     }
 
     #[test]
-    fn a_user_is_found_by_name_and_by_number() {
+    fn finds_user_by_name_or_uid() {
         let passwd = "root:x:0:0:r:/root:/bin/sh\nbroken\napp:x:1001:1002::/:/bin/false\n";
-        assert_eq!(ids(passwd, "app"), Some((1001, 1002)));
-        assert_eq!(ids(passwd, "1001"), Some((1001, 1002)));
-        assert_eq!(ids(passwd, "broken"), None);
-        assert_eq!(ids(passwd, "7"), None);
+        assert_eq!(lookup_user(passwd, "app"), Some((1001, 1002)));
+        assert_eq!(lookup_user(passwd, "1001"), Some((1001, 1002)));
+        assert_eq!(lookup_user(passwd, "broken"), None);
+        assert_eq!(lookup_user(passwd, "7"), None);
     }
 }

@@ -1,22 +1,22 @@
-//! Takes secrets out of what comes back to one call: more than [`crate::outside::secrets`] knows of everywhere, since
-//! here every part of the address may be one, and what an earlier answer gave.
+//! Redacts secrets from the response to one call. This covers more than the global [`crate::outside::secrets`]: any
+//! part of the URL, or a value from an earlier response, may be secret.
 
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use crate::outside::Hidden;
+use crate::outside::SecretSet;
 
-/// Shorter parts are left alone: they are words, and redacting words tells more than it hides.
-const SHORTEST: usize = 6;
+/// Shorter values are not redacted: they are common words, and redacting them would reveal more than it hides.
+const MIN_SECRET_LEN: usize = 6;
 
-/// What must not be seen.
+/// The values to redact from one call's response.
 #[derive(Clone, Default)]
 pub struct Redactor {
-    hidden: Hidden,
+    secrets: SecretSet,
 }
 
 impl Redactor {
-    /// Hides a value, and each of its words (`Bearer xyz` hides `xyz`, too).
+    /// Adds a value and each of its words, so that `Bearer xyz` also covers `xyz`.
     pub fn hide(&mut self, secret: &str) {
         self.add(secret);
         for word in secret.split_whitespace() {
@@ -24,7 +24,7 @@ impl Redactor {
         }
     }
 
-    /// Hides an address and all in it that may be secret: credentials, path, query.
+    /// Adds a URL and each part that may be secret: credentials, path and query.
     pub fn hide_url(&mut self, text: &str) {
         self.add(text);
         let Ok(url) = Url::parse(text) else { return };
@@ -51,20 +51,20 @@ impl Redactor {
     }
 
     fn add(&mut self, secret: &str) {
-        if secret.len() >= SHORTEST {
-            self.hidden.add(secret);
+        if secret.len() >= MIN_SECRET_LEN {
+            self.secrets.add(secret);
         }
     }
 
-    /// The text without what must not be seen.
+    /// Returns `text` with the values redacted.
     pub fn clean(&self, text: &str) -> String {
-        self.hidden.clean(text).into_owned()
+        self.secrets.clean(text).into_owned()
     }
 }
 
 impl std::fmt::Debug for Redactor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Redactor of {:?}", self.hidden)
+        write!(f, "Redactor of {:?}", self.secrets)
     }
 }
 
@@ -78,19 +78,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_server_quotes_is_hidden() {
+    fn redacts_quoted_secrets() {
         let mut redactor = Redactor::default();
         redactor.hide("Bearer canary-token");
         redactor.hide_url("https://user:canary-password@hooks.example/services/T00000/canarypath?key=canaryquery");
-        let said = "got Bearer canary-token, canary-token, canary-password, /services/T00000/canarypath, canarypath, canaryquery";
-        let clean = redactor.clean(said);
+        let response = "got Bearer canary-token, canary-token, canary-password, /services/T00000/canarypath, canarypath, canaryquery";
+        let clean = redactor.clean(response);
         assert!(!clean.contains("canary"), "{clean}");
         assert!(!format!("{redactor:?}").contains("canary"));
     }
 
-    /// Some servers answer with what they were sent.
+    /// Some servers echo the request in their response.
     #[tokio::test]
-    async fn credentials_of_an_address_are_hidden_in_what_a_server_echoes() {
+    async fn redacts_url_credentials_echoed_by_server() {
         let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = server.local_addr().expect("its address");
         tokio::spawn(async move {
@@ -110,19 +110,19 @@ mod tests {
         let mut redactor = Redactor::default();
         redactor.hide_url(&url);
         let client = crate::clients::Clients::new(&Default::default()).http(None).expect("a client");
-        let until = std::time::Instant::now() + std::time::Duration::from_secs(10);
-        let answer = crate::clients::http::send("http", until, client.get(url)).await.expect("an answer");
+        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(10);
+        let response = crate::clients::http::send("http", deadline, client.get(url)).await.expect("an answer");
         for secret in
             ["canary%20path", "canary-user", "canary!p@ss", &STANDARD_NO_PAD.encode("canary-user:canary!p@ss")]
         {
-            assert!(answer.body.contains(secret), "{}", answer.body);
-            assert!(!redactor.clean(&answer.body).contains(secret), "{}", redactor.clean(&answer.body));
+            assert!(response.body.contains(secret), "{}", response.body);
+            assert!(!redactor.clean(&response.body).contains(secret), "{}", redactor.clean(&response.body));
         }
         assert!(!redactor.clean("/canary path").contains("canary"), "also as it was meant");
     }
 
     #[test]
-    fn short_words_stay() {
+    fn short_words_are_not_redacted() {
         let mut redactor = Redactor::default();
         redactor.hide_url("https://a.example/v1/ok");
         assert_eq!(redactor.clean("status ok v1"), "status ok v1");

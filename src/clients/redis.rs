@@ -1,7 +1,6 @@
-//! Redis: an address, a login, a connection to one server, and what an error of it means.
+//! Redis URLs, connections, authentication and error classification.
 //!
-//! Probes and actions share the address, the login and the meaning of a refusal; each dials in its
-//! own way.
+//! Probes and actions share the URL parser, the login and the classification; each dials in its own way.
 
 use std::future::Future;
 use std::io;
@@ -21,82 +20,83 @@ use tokio_rustls::TlsConnector;
 
 use super::CONNECT_TIMEOUT;
 use super::dial::dial;
-use super::failure::{Failure, FailureKind, find, one_line};
-use super::tls::{Check, Trust};
+use super::failure::{Failure, FailureKind, find_cause, one_line};
+use super::tls::{TrustStore, VerifyMode};
 use crate::settings::SecretText;
 
-/// How long a login may take: it is one round trip or two.
-const LOGIN: Duration = CONNECT_TIMEOUT;
+/// Timeout for logging in, which takes one or two round trips.
+const LOGIN_TIMEOUT: Duration = CONNECT_TIMEOUT;
 
-/// As whom the client itself logs in: see [`Address::over`].
-static NOBODY: LazyLock<RedisConnectionInfo> = LazyLock::new(|| RedisConnectionInfo::default().set_skip_set_lib_name());
+/// Connection settings without credentials, so that the client does not log in by itself. See [`Address::wrap_stream`].
+static ANONYMOUS: LazyLock<RedisConnectionInfo> =
+    LazyLock::new(|| RedisConnectionInfo::default().set_skip_set_lib_name());
 
-/// Where to connect, and as whom.
+/// A parsed Redis URL: the endpoint and the credentials.
 pub struct Address {
-    /// The server.
-    pub place: Place,
+    /// The server's endpoint.
+    pub place: ServerEndpoint,
     login: RedisConnectionInfo,
 }
 
-/// One server.
+/// The endpoint of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
-    /// A host, as a name or a literal address.
+pub enum ServerEndpoint {
+    /// A TCP endpoint.
     Tcp {
-        /// The name, which the certificate has to bear.
+        /// The host name or IP address, which the certificate must match.
         host: String,
         /// The port.
         port: u16,
-        /// TLS (`rediss://`); `None`: without.
-        tls: Option<Check>,
+        /// The certificate verification mode for `rediss://`, or `None` without TLS.
+        tls: Option<VerifyMode>,
     },
     /// The path of a Unix socket.
     Unix(PathBuf),
 }
 
 impl Address {
-    /// Reads `redis://user:password@host:port/database`, `rediss://…`, `unix:…`.
+    /// Parses `redis://user:password@host:port/database`, `rediss://…` or `unix:…`.
     ///
     /// # Errors
-    /// The reason, as the end of a sentence that begins with "the address". It never repeats any
-    /// of the text: it may hold a password.
+    /// Returns the reason as a fragment that follows "the address". It never quotes the input, which may hold a
+    /// password.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
-        const FORM: &str = "is not a Redis URL; write redis://host:port or rediss://host:port";
-        let info = text.trim().into_connection_info().map_err(|_| FORM)?;
-        let place = match info.addr() {
-            ConnectionAddr::Tcp(host, port) => Place::Tcp { host: host.clone(), port: *port, tls: None },
+        const SYNTAX_ERROR: &str = "is not a Redis URL; write redis://host:port or rediss://host:port";
+        let info = text.trim().into_connection_info().map_err(|_| SYNTAX_ERROR)?;
+        let endpoint = match info.addr() {
+            ConnectionAddr::Tcp(host, port) => ServerEndpoint::Tcp { host: host.clone(), port: *port, tls: None },
             ConnectionAddr::TcpTls { host, port, insecure, .. } => {
-                let check = if *insecure { Check::Nothing } else { Check::Full };
-                Place::Tcp { host: host.clone(), port: *port, tls: Some(check) }
+                let verify_mode = if *insecure { VerifyMode::Nothing } else { VerifyMode::Full };
+                ServerEndpoint::Tcp { host: host.clone(), port: *port, tls: Some(verify_mode) }
             }
-            ConnectionAddr::Unix(path) => Place::Unix(path.clone()),
-            _ => return Err(FORM),
+            ConnectionAddr::Unix(path) => ServerEndpoint::Unix(path.clone()),
+            _ => return Err(SYNTAX_ERROR),
         };
-        Ok(Self { place, login: info.redis_settings().clone() })
+        Ok(Self { place: endpoint, login: info.redis_settings().clone() })
     }
 
-    /// A connection over a stream that stands already, and what moves its bytes. Nothing is sent
-    /// yet: the client turns every answer to its AUTH into "wrong password", also "max number of
-    /// clients reached". So [`Address::log_in`] asks for it.
+    /// Wraps an established stream in a connection and returns it with its driver future. Nothing is sent yet: the
+    /// client would report every AUTH error as "wrong password", even "max number of clients reached", so
+    /// [`Address::log_in`] authenticates instead.
     ///
     /// # Errors
-    /// Of the client.
-    pub async fn over<S>(
+    /// Returns the client's error.
+    pub async fn wrap_stream<S>(
         &self,
         stream: S,
     ) -> Result<(MultiplexedConnection, impl Future<Output = ()> + use<S>), RedisError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        // Whoever calls has a deadline; the client's would be a second, shorter one.
+        // The caller has a deadline. The client's own timeouts would add a second, shorter one.
         let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-        MultiplexedConnection::new_with_config(&NOBODY, stream, config).await
+        MultiplexedConnection::new_with_config(&ANONYMOUS, stream, config).await
     }
 
-    /// Says who we are, and which database is meant, where the address does.
+    /// Authenticates and selects the database, if the URL specifies them.
     ///
     /// # Errors
-    /// Of the server; [`refusal`] tells what it means.
+    /// Returns the server's error, which [`classify_refusal`] classifies.
     pub async fn log_in(&self, connection: &mut MultiplexedConnection) -> Result<(), RedisError> {
         if let Some(password) = self.login.password() {
             let mut auth = redis::cmd("AUTH");
@@ -112,41 +112,41 @@ impl Address {
     }
 }
 
-/// What a server means that refuses us.
+/// The reason that a server rejected a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Our user, our password, or what our user may do.
+    /// The user, the password or the user's permissions.
     Credentials,
-    /// It has as many clients as it takes.
+    /// The server has reached its client limit.
     Full,
-    /// Something else.
+    /// Any other error.
     Other,
 }
 
-/// What the server's own words mean, as [`said`] gives them.
+/// Classifies a server error as returned by [`server_error`].
 /// <https://redis.io/docs/latest/develop/reference/protocol-spec/#simple-errors>
-pub fn refusal(code: &str, rest: &str) -> Refusal {
+pub fn classify_refusal(code: &str, details: &str) -> Refusal {
     match code {
         "NOAUTH" | "WRONGPASS" | "NOPERM" => Refusal::Credentials,
-        "ERR" if rest.contains("max number of clients") => Refusal::Full,
-        // Before Redis 6, or where no password is set at all.
-        "ERR" if rest.contains("invalid password") || rest.contains("without any password configured") => {
+        "ERR" if details.contains("max number of clients") => Refusal::Full,
+        // Sent before Redis 6, or if no password is configured.
+        "ERR" if details.contains("invalid password") || details.contains("without any password configured") => {
             Refusal::Credentials
         }
         _ => Refusal::Other,
     }
 }
 
-/// The server's own words of an error: its code and the rest. Never the client's, which could
-/// repeat an argument.
-pub fn said(error: &RedisError) -> Option<(String, String)> {
+/// Returns the code and details of an error sent by the server. Client errors, which could quote an argument, yield
+/// `None`.
+pub fn server_error(error: &RedisError) -> Option<(String, String)> {
     let errors = error.clone().into_server_errors()?;
     let (_, first) = errors.first()?;
     Some((first.code().to_owned(), first.details().unwrap_or_default().to_owned()))
 }
 
-/// The keys of all databases, of what `INFO keyspace` answers: `db0:keys=3,expires=0,…`.
-pub fn all_keys(info: &str) -> u64 {
+/// Sums the keys of all databases in an `INFO keyspace` reply: `db0:keys=3,expires=0,…`.
+pub fn count_keys(info: &str) -> u64 {
     info.lines()
         .filter_map(|line| {
             line.trim().strip_prefix("db")?.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok()
@@ -157,92 +157,92 @@ pub fn all_keys(info: &str) -> u64 {
 /// Connects to the server that `url` names.
 ///
 /// # Errors
-/// [`Failure`], never `Unknown`: nothing was asked of the server yet. The address is not in it.
-pub async fn connect(url: &SecretText, until: Instant) -> Result<MultiplexedConnection, Failure> {
+/// Returns a [`Failure`] that is never `Unknown`, since no command was sent. It does not contain the URL.
+pub async fn connect(url: &SecretText, deadline: Instant) -> Result<MultiplexedConnection, Failure> {
     let text = url.read().map_err(|error| Failure::new(FailureKind::Denied, error.to_string()))?;
     let address = Address::parse(&text).map_err(|reason| Failure::refused(format!("redis: the address {reason}")))?;
-    tokio::time::timeout_at(until.into(), open(&address))
+    tokio::time::timeout_at(deadline.into(), open(&address))
         .await
-        .unwrap_or_else(|_| Err(Failure::again("redis: cannot connect in time")))
+        .unwrap_or_else(|_| Err(Failure::retryable("redis: cannot connect in time")))
 }
 
 async fn open(address: &Address) -> Result<MultiplexedConnection, Failure> {
     match &address.place {
-        Place::Tcp { host, port, tls: None } => {
-            let stream = dial(host, *port, CONNECT_TIMEOUT).await.map_err(|error| not_connected(&error))?;
-            session(address, stream).await
+        ServerEndpoint::Tcp { host, port, tls: None } => {
+            let stream = dial(host, *port, CONNECT_TIMEOUT).await.map_err(|error| classify_connect_error(&error))?;
+            start_session(address, stream).await
         }
-        Place::Tcp { host, port, tls: Some(check) } => {
-            let tls = Trust::default().config(*check, None)?;
+        ServerEndpoint::Tcp { host, port, tls: Some(verify_mode) } => {
+            let tls = TrustStore::default().config(*verify_mode, None)?;
             let name = ServerName::try_from(host.clone())
                 .map_err(|_| Failure::refused("redis: the host of the address is no name for a certificate"))?;
-            let stream = dial(host, *port, CONNECT_TIMEOUT).await.map_err(|error| not_connected(&error))?;
-            let stream = TlsConnector::from(tls).connect(name, stream).await.map_err(|error| not_connected(&error))?;
-            session(address, stream).await
+            let stream = dial(host, *port, CONNECT_TIMEOUT).await.map_err(|error| classify_connect_error(&error))?;
+            let stream =
+                TlsConnector::from(tls).connect(name, stream).await.map_err(|error| classify_connect_error(&error))?;
+            start_session(address, stream).await
         }
-        Place::Unix(path) => {
-            let stream = UnixStream::connect(path).await.map_err(|error| not_connected(&error))?;
-            session(address, stream).await
+        ServerEndpoint::Unix(path) => {
+            let stream = UnixStream::connect(path).await.map_err(|error| classify_connect_error(&error))?;
+            start_session(address, stream).await
         }
     }
 }
 
-async fn session<S>(address: &Address, stream: S) -> Result<MultiplexedConnection, Failure>
+async fn start_session<S>(address: &Address, stream: S) -> Result<MultiplexedConnection, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let (mut connection, driver) = address.over(stream).await.map_err(|error| not_logged_in(&error))?;
-    // Ends with the last copy of the connection.
+    let (mut connection, driver) = address.wrap_stream(stream).await.map_err(|error| classify_login_error(&error))?;
+    // The driver ends when the last clone of the connection is dropped.
     tokio::spawn(driver);
-    let login = tokio::time::timeout(LOGIN, address.log_in(&mut connection));
+    let login = tokio::time::timeout(LOGIN_TIMEOUT, address.log_in(&mut connection));
     login
         .await
-        .map_err(|_| Failure::again("redis: connected, but the login is not answered"))?
-        .map_err(|error| not_logged_in(&error))?;
+        .map_err(|_| Failure::retryable("redis: connected, but the login is not answered"))?
+        .map_err(|error| classify_login_error(&error))?;
     Ok(connection)
 }
 
-fn not_connected(error: &io::Error) -> Failure {
-    match find::<rustls::Error>(error) {
+fn classify_connect_error(error: &io::Error) -> Failure {
+    match find_cause::<rustls::Error>(error) {
         Some(tls @ rustls::Error::InvalidCertificate(_)) => Failure::refused(format!("redis: TLS: {tls}")),
-        _ => Failure::again(format!("redis: cannot connect: {error}")),
+        _ => Failure::retryable(format!("redis: cannot connect: {error}")),
     }
 }
 
-/// Only what is about our credentials stays as it is; a server that is full, loads or shuts down
-/// may take us a moment later.
-fn not_logged_in(error: &RedisError) -> Failure {
-    let Some((code, rest)) = said(error) else {
-        return Failure::again(format!("redis: cannot log in: {}", one_line(error.category())));
+/// Only credential errors are permanent. A server that is full, loading or shutting down may accept a later attempt.
+fn classify_login_error(error: &RedisError) -> Failure {
+    let Some((code, details)) = server_error(error) else {
+        return Failure::retryable(format!("redis: cannot log in: {}", one_line(error.category())));
     };
-    let kind = match refusal(&code, &rest) {
+    let kind = match classify_refusal(&code, &details) {
         Refusal::Credentials => FailureKind::Denied,
         Refusal::Full | Refusal::Other => FailureKind::Again,
     };
-    Failure::new(kind, format!("redis: cannot log in: {code} {rest}")).with_code(Some(&code))
+    Failure::new(kind, format!("redis: cannot log in: {code} {details}")).with_code(Some(&code))
 }
 
-/// Sends one command and waits for its answer until `until`.
+/// Sends one command and waits for the reply until `deadline`.
 ///
 /// # Errors
-/// [`Failure`]; `Unknown` where the time ran out or the connection broke.
+/// Returns [`Failure`], which is `Unknown` after a timeout or a broken connection.
 pub async fn query<T: FromRedisValue>(
     connection: &mut MultiplexedConnection,
     command: &Cmd,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<T, Failure> {
-    match tokio::time::timeout_at(until.into(), command.query_async(connection)).await {
-        Ok(Ok(answer)) => Ok(answer),
+    match tokio::time::timeout_at(deadline.into(), command.query_async(connection)).await {
+        Ok(Ok(reply)) => Ok(reply),
         Ok(Err(error)) => Err(classify(&error)),
         Err(_) => Err(Failure::unknown("redis: no answer in time")),
     }
 }
 
-/// What an error of a command says about the server.
+/// Classifies a command error by its possible effect on the server.
 fn classify(error: &RedisError) -> Failure {
-    let refused = said(error).map(|(code, rest)| refusal(&code, &rest));
-    let kind = match (refused, error.kind()) {
-        // Answered, and with an error: the command was not carried out.
+    let refusal = server_error(error).map(|(code, details)| classify_refusal(&code, &details));
+    let kind = match (refusal, error.kind()) {
+        // An error reply means that the command was not executed.
         (Some(Refusal::Credentials), _) => FailureKind::Denied,
         (Some(Refusal::Full), _) => FailureKind::Again,
         (
@@ -269,8 +269,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_credentials_are_about_us() {
-        for (code, rest, expected) in [
+    fn classifies_refusals() {
+        for (code, details, expected) in [
             ("NOAUTH", "Authentication required.", Refusal::Credentials),
             ("WRONGPASS", "invalid username-password pair or user is disabled.", Refusal::Credentials),
             ("NOPERM", "User x has no permissions to run the 'role' command", Refusal::Credentials),
@@ -285,39 +285,39 @@ mod tests {
             ("LOADING", "Redis is loading the dataset in memory", Refusal::Other),
             ("ERR", "something new", Refusal::Other),
         ] {
-            assert_eq!(refusal(code, rest), expected, "{code} {rest}");
+            assert_eq!(classify_refusal(code, details), expected, "{code} {details}");
         }
     }
 
     #[test]
-    fn an_address_is_read_without_being_repeated() {
-        let place = |text: &str| Address::parse(text).map(|address| address.place);
-        let tcp = |tls| Ok(Place::Tcp { host: "h".into(), port: 6380, tls });
-        assert_eq!(place("redis://u:p@h:6380/1\n"), tcp(None));
-        assert_eq!(place("rediss://h:6380"), tcp(Some(Check::Full)));
-        assert_eq!(place("rediss://h:6380/#insecure"), tcp(Some(Check::Nothing)));
-        assert_eq!(place("unix:///run/redis.sock"), Ok(Place::Unix("/run/redis.sock".into())));
+    fn parses_urls_without_leaking_them() {
+        let endpoint = |text: &str| Address::parse(text).map(|address| address.place);
+        let tcp = |tls| Ok(ServerEndpoint::Tcp { host: "h".into(), port: 6380, tls });
+        assert_eq!(endpoint("redis://u:p@h:6380/1\n"), tcp(None));
+        assert_eq!(endpoint("rediss://h:6380"), tcp(Some(VerifyMode::Full)));
+        assert_eq!(endpoint("rediss://h:6380/#insecure"), tcp(Some(VerifyMode::Nothing)));
+        assert_eq!(endpoint("unix:///run/redis.sock"), Ok(ServerEndpoint::Unix("/run/redis.sock".into())));
         for text in ["redis//:hunter2@h", "http://hunter2@h", "hunter2 hunter2"] {
-            assert!(place(text).is_err_and(|reason| !reason.contains("hunter2")), "{text}");
+            assert!(endpoint(text).is_err_and(|reason| !reason.contains("hunter2")), "{text}");
         }
     }
 
     #[test]
-    fn the_keys_of_all_databases_are_counted() {
-        assert_eq!(all_keys("# Keyspace\r\ndb0:keys=3,expires=0,avg_ttl=0\r\ndb12:keys=40,expires=1\r\n"), 43);
-        assert_eq!(all_keys("# Keyspace\r\n"), 0);
-        assert_eq!(all_keys("db0:keys=18446744073709551615\r\ndb1:keys=1\r\n"), u64::MAX);
+    fn counts_keys_of_all_databases() {
+        assert_eq!(count_keys("# Keyspace\r\ndb0:keys=3,expires=0,avg_ttl=0\r\ndb12:keys=40,expires=1\r\n"), 43);
+        assert_eq!(count_keys("# Keyspace\r\n"), 0);
+        assert_eq!(count_keys("db0:keys=18446744073709551615\r\ndb1:keys=1\r\n"), u64::MAX);
     }
 
-    /// A server that answers whatever it is sent with the same words.
-    async fn saying(words: &'static str) -> String {
+    /// Starts a server that replies to everything with the same error.
+    async fn mock_server(error_reply: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("its address").to_string();
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut buffer = [0; 1024];
                 while stream.read(&mut buffer).await.is_ok_and(|length| length > 0) {
-                    let _ = stream.write_all(format!("-{words}\r\n").as_bytes()).await;
+                    let _ = stream.write_all(format!("-{error_reply}\r\n").as_bytes()).await;
                 }
             }
         });
@@ -325,9 +325,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_credentials_make_a_login_or_a_look_hopeless() {
+    async fn only_credential_errors_are_permanent() {
         use FailureKind::{Again, Denied};
-        for (words, kind) in [
+        for (error_reply, kind) in [
             ("ERR max number of clients reached", Again),
             ("LOADING Redis is loading the dataset in memory", Again),
             ("BUSY Redis is busy running a script", Again),
@@ -335,17 +335,17 @@ mod tests {
             ("NOAUTH Authentication required.", Denied),
             ("NOPERM this user has no permissions", Denied),
         ] {
-            let address = saying(words).await;
-            let until = Instant::now() + Duration::from_secs(10);
+            let address = mock_server(error_reply).await;
+            let deadline = Instant::now() + Duration::from_secs(10);
             let login = SecretText::Plain(format!("redis://:canary-pw@{address}"));
-            let failure = connect(&login, until).await.expect_err(words);
+            let failure = connect(&login, deadline).await.expect_err(error_reply);
             assert_eq!((failure.kind, failure.reason.contains("canary")), (kind, false), "{failure}");
-            let nobody = SecretText::Plain(format!("redis://{address}"));
-            let mut connection = connect(&nobody, until).await.expect("nothing is sent yet");
-            let failure = query::<i64>(&mut connection, &redis::cmd("DBSIZE"), until).await.expect_err(words);
+            let anonymous = SecretText::Plain(format!("redis://{address}"));
+            let mut connection = connect(&anonymous, deadline).await.expect("nothing is sent yet");
+            let failure = query::<i64>(&mut connection, &redis::cmd("DBSIZE"), deadline).await.expect_err(error_reply);
             assert_eq!(failure.kind, kind, "{failure}");
         }
-        let database = SecretText::Plain(format!("redis://{}/3", saying("NOPERM no SELECT").await));
+        let database = SecretText::Plain(format!("redis://{}/3", mock_server("NOPERM no SELECT").await));
         let failure = connect(&database, Instant::now() + Duration::from_secs(10)).await.err();
         assert_eq!(failure.map(|failure| failure.kind), Some(Denied), "the database is asked for");
     }

@@ -13,13 +13,13 @@ use hyper::{Request, Response, StatusCode};
 use kube::client::Body;
 use serde_json::json;
 
-/// The same client, whose 429 errors carry the delay.
+/// Wraps `client` so that its 429 errors carry the delay.
 pub(super) fn preserve(client: kube::Client) -> kube::Client {
     let (namespace, valid_until) = (client.default_namespace().to_owned(), *client.valid_until());
     kube::Client::new(PreserveRetryAfter(client), namespace).with_valid_until(valid_until)
 }
 
-/// How long to wait before the request is sent again, at least a second. `None` if it was not throttled.
+/// Returns the delay before a retry, at least one second, or `None` if the request was not throttled.
 pub(crate) fn delay(error: &kube::Error) -> Option<Duration> {
     let kube::Error::Api(status) = error else { return None };
     let seconds = status.details.as_ref().map_or(0, |details| details.retry_after_seconds);

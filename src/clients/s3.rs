@@ -1,4 +1,4 @@
-//! S3: the objects of a listing, and the newest of them; the same for probes and for actions.
+//! S3 uploads, object listings and selection of the newest object, shared by probes and actions.
 
 use std::path::Path;
 use std::time::Instant;
@@ -9,92 +9,93 @@ use jiff::Timestamp;
 
 use super::{Clients, aws};
 
-/// An object as S3 lists it.
+/// An object in an S3 listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// Its key.
+    /// The object key.
     pub key: String,
-    /// Its bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// When it was written, in whole seconds.
+    /// The modification time, in whole seconds.
     pub modified: Timestamp,
 }
 
 impl Object {
-    /// `None` where S3 leaves out what an object has to have.
+    /// Returns `None` if S3 omitted a required attribute.
     pub fn new(key: Option<&str>, size: Option<i64>, modified: Option<&DateTime>) -> Option<Self> {
         let (key, size) = (key?.to_owned(), u64::try_from(size?).ok()?);
         Some(Self { key, size, modified: modified.and_then(timestamp)? })
     }
 
-    /// What they are ordered by: of those of one second the last one by its key is the newest.
-    pub fn age(&self) -> (Timestamp, &str) {
+    /// Returns the key that orders objects by recency. Within one second, the greatest object key counts as the newest.
+    pub fn recency_key(&self) -> (Timestamp, &str) {
         (self.modified, &self.key)
     }
 }
 
-/// Puts a file into a bucket, given with its region, under this key. S3 keeps an object whole or not at all, and compares
-/// its checksum. <https://docs.aws.amazon.com/AmazonS3/latest/userguide/checking-object-integrity.html>
+/// Uploads a file to a bucket under `key`. S3 stores the object atomically and verifies its checksum.
+/// <https://docs.aws.amazon.com/AmazonS3/latest/userguide/checking-object-integrity.html>
 ///
 /// # Errors
-/// Where the file cannot be read, or S3 did not take it.
+/// Returns a message if the file cannot be read or the upload fails.
 pub async fn put_file(
     clients: &Clients,
     (region, bucket): (&str, &str),
     key: &str,
     file: &Path,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<(), String> {
     let body = ByteStream::from_path(file).await.map_err(|error| format!("{}: {error}", file.display()))?;
-    let sent = async {
-        let client = clients.aws(region, until).await?;
+    let upload = async {
+        let client = clients.aws(region, deadline).await?;
         let request = client.api(aws_sdk_s3::Client::new).put_object().bucket(bucket).key(key).body(body);
-        aws::call("s3 PutObject", until, request.send()).await
+        aws::call("s3 PutObject", deadline, request.send()).await
     };
-    sent.await.map(drop).map_err(|failure| failure.reason)
+    upload.await.map(drop).map_err(|failure| failure.reason)
 }
 
-/// The objects of a page. What ends with a slash is what consoles make for a folder.
-pub fn page(page: &ListObjectsV2Output) -> impl Iterator<Item = Object> {
-    let objects = page.contents().iter().filter_map(|one| Object::new(one.key(), one.size(), one.last_modified()));
+/// Returns the objects of a listing page. Keys that end with a slash are folder placeholders and are skipped.
+pub fn page_objects(page: &ListObjectsV2Output) -> impl Iterator<Item = Object> {
+    let objects =
+        page.contents().iter().filter_map(|entry| Object::new(entry.key(), entry.size(), entry.last_modified()));
     objects.filter(|object| !object.key.ends_with('/'))
 }
 
-/// In whole seconds: a listing tells more of it than an object's own header.
+/// Converts a time to whole seconds, because listings are more precise than an object's own header.
 pub fn timestamp(time: &DateTime) -> Option<Timestamp> {
     Timestamp::from_second(time.secs()).ok()
 }
 
-/// The newest object of a listing.
+/// Tracks the newest object of a listing.
 #[derive(Debug, Default)]
-pub struct Newest {
-    at_least: u64,
-    smaller: usize,
-    found: Option<Object>,
+pub struct NewestObject {
+    min_size: u64,
+    too_small: usize,
+    newest: Option<Object>,
 }
 
-impl Newest {
-    /// Of those that have at least so many bytes.
-    pub fn of_at_least(bytes: u64) -> Self {
-        Self { at_least: bytes, ..Self::default() }
+impl NewestObject {
+    /// Considers only objects of at least `bytes` bytes.
+    pub fn with_min_size(bytes: u64) -> Self {
+        Self { min_size: bytes, ..Self::default() }
     }
 
-    /// Takes one of the listing.
-    pub fn take(&mut self, object: Object) {
-        if object.size < self.at_least {
-            self.smaller += 1;
-        } else if self.found.as_ref().is_none_or(|newest| newest.age() < object.age()) {
-            self.found = Some(object);
+    /// Adds an object of the listing.
+    pub fn add(&mut self, object: Object) {
+        if object.size < self.min_size {
+            self.too_small += 1;
+        } else if self.newest.as_ref().is_none_or(|newest| newest.recency_key() < object.recency_key()) {
+            self.newest = Some(object);
         }
     }
 
-    /// It, where there is one.
-    pub fn found(self) -> Option<Object> {
-        self.found
+    /// Returns the newest object, if there is one.
+    pub fn into_object(self) -> Option<Object> {
+        self.newest
     }
 
-    /// How many did not count, being too small.
-    pub fn smaller(&self) -> usize {
-        self.smaller
+    /// Returns the number of objects that were skipped as too small.
+    pub fn too_small_count(&self) -> usize {
+        self.too_small
     }
 }

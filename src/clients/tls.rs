@@ -1,5 +1,5 @@
-//! Whom to trust, for probes and actions alike. One TLS configuration is shared by all probes that
-//! trust the same, so that the system's certificates are read and held once, not once per probe.
+//! TLS configuration for probes and actions. Probes that trust the same CAs share one configuration, so the system's
+//! certificates are loaded once and not per probe.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -17,24 +17,24 @@ use super::Failure;
 use super::watched_files::Watched;
 use crate::settings::text_file;
 
-/// How the server's certificate is checked.
+/// The extent to which a server's certificate is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Check {
-    /// Its chain and its name.
+pub enum VerifyMode {
+    /// Verifies the chain and the name.
     Full,
-    /// Its chain only (libpq's `verify-ca`).
+    /// Verifies only the chain (libpq's `verify-ca`).
     Chain,
-    /// Not at all (libpq's `require` without a CA): it encrypts, and stops no one in the middle.
+    /// Verifies nothing (libpq's `require` without a CA). Traffic is encrypted but open to a man in the middle.
     Nothing,
 }
 
-/// Why there is no TLS configuration. Never holds a secret.
+/// An error building a TLS configuration. It never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {reason}")]
 pub struct TlsError {
-    /// What has to be looked at: `ca_file`, or `tls` as a whole.
+    /// The offending setting: `ca_file`, or `tls` as a whole.
     pub field: &'static str,
-    /// What is wrong.
+    /// A description of the problem.
     pub reason: String,
 }
 
@@ -44,7 +44,7 @@ impl From<TlsError> for Failure {
     }
 }
 
-/// The bundles and the directory in which Linux distributions keep the system's authorities.
+/// The locations of the system's CA certificates in Linux distributions.
 const SYSTEM_AUTHORITIES: [&str; 5] = [
     "/etc/ssl/certs",
     "/etc/ssl/certs/ca-certificates.crt",
@@ -53,7 +53,7 @@ const SYSTEM_AUTHORITIES: [&str; 5] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// The files that change when the authorities of `ca_file`, or else the system's, change.
+/// Returns the files to watch for changes to the CAs of `ca_file`, or else of the system.
 pub(crate) fn authority_files(ca_file: Option<&Path>) -> Vec<PathBuf> {
     if let Some(path) = ca_file {
         return vec![path.to_owned()];
@@ -66,35 +66,36 @@ pub(crate) fn authority_files(ca_file: Option<&Path>) -> Vec<PathBuf> {
 
 /// The shared TLS configurations.
 #[derive(Default)]
-pub struct Trust {
+pub struct TrustStore {
     system: Arc<Authorities>,
     full: OnceLock<Arc<ClientConfig>>,
 }
 
-impl Trust {
-    /// The configuration for the given check, trusting the authorities of `ca_file`, or else the
-    /// system's. Each handshake uses the authorities that are on disk at that time.
+impl TrustStore {
+    /// Returns the client configuration for `mode`, trusting the CAs in `ca_file` or else the system's. Each handshake
+    /// uses the CAs that are on disk at that time.
     ///
     /// # Errors
-    /// Where the file holds no certificate, or the system has none.
-    pub fn config(&self, check: Check, ca_file: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
-        match (check, ca_file) {
-            (Check::Full, None) => {
+    /// Fails if the file or the system has no CA certificate.
+    pub fn config(&self, mode: VerifyMode, ca_file: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
+        match (mode, ca_file) {
+            (VerifyMode::Full, None) => {
                 if let Some(config) = self.full.get() {
                     return Ok(Arc::clone(config));
                 }
-                let config = build(check, Arc::clone(&self.system))?;
+                let config = build_client_config(mode, Arc::clone(&self.system))?;
                 Ok(Arc::clone(self.full.get_or_init(|| config)))
             }
-            (_, None) => build(check, Arc::clone(&self.system)),
-            (_, Some(path)) => {
-                build(check, Arc::new(Authorities { ca_file: Some(path.to_owned()), ..Default::default() }))
-            }
+            (_, None) => build_client_config(mode, Arc::clone(&self.system)),
+            (_, Some(path)) => build_client_config(
+                mode,
+                Arc::new(Authorities { ca_file: Some(path.to_owned()), ..Default::default() }),
+            ),
         }
     }
 }
 
-/// The authorities of a `ca_file`, or of the system.
+/// The CA certificates of a `ca_file` or of the system.
 #[derive(Default)]
 struct Authorities {
     ca_file: Option<PathBuf>,
@@ -104,7 +105,7 @@ struct Authorities {
 impl Authorities {
     fn verifier(&self) -> Result<Arc<WebPkiServerVerifier>, TlsError> {
         self.cache.get_or_build(authority_files(self.ca_file.as_deref()), || {
-            let roots = self.ca_file.as_deref().map_or_else(read_system, read_file)?;
+            let roots = self.ca_file.as_deref().map_or_else(load_system_roots, load_roots)?;
             let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
             let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
             verifier.map_err(|error| TlsError { field: "tls", reason: error.to_string() })
@@ -118,7 +119,7 @@ impl std::fmt::Debug for Authorities {
     }
 }
 
-fn read_system() -> Result<RootCertStore, TlsError> {
+fn load_system_roots() -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     let (added, _) = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if added == 0 {
@@ -128,7 +129,7 @@ fn read_system() -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
-fn read_file(path: &Path) -> Result<RootCertStore, TlsError> {
+fn load_roots(path: &Path) -> Result<RootCertStore, TlsError> {
     let error = |reason: String| TlsError { field: "ca_file", reason: format!("{}: {reason}", path.display()) };
     let mut roots = RootCertStore::empty();
     for certificate in
@@ -143,28 +144,28 @@ fn read_file(path: &Path) -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
-fn build(check: Check, authorities: Arc<Authorities>) -> Result<Arc<ClientConfig>, TlsError> {
-    if check != Check::Nothing {
+fn build_client_config(mode: VerifyMode, authorities: Arc<Authorities>) -> Result<Arc<ClientConfig>, TlsError> {
+    if mode != VerifyMode::Nothing {
         authorities.verifier()?;
     }
-    // The provider is named here, so that nothing depends on who installed a default one first.
+    // Name the provider explicitly, so that the process-wide default does not matter.
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| TlsError { field: "tls", reason: error.to_string() })?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Verifier { check, authorities, provider }))
+        .with_custom_certificate_verifier(Arc::new(Verifier { mode, authorities, provider }))
         .with_no_client_auth();
-    // A resumed session shows no certificate: one that expired in the meantime would go unseen.
+    // A resumed session presents no certificate, so an expiry would go unnoticed.
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
 
-/// The server's side, with a certificate of our own. Clients may show one that the authorities of `client_ca_file` issued.
+/// Builds a server configuration. Clients may present a certificate issued by a CA in `client_ca_file`.
 ///
 /// # Errors
-/// Where the files hold no certificate or no key, or do not belong together.
-pub fn server(
+/// Fails if the certificate or key is missing, or if they do not match.
+pub fn server_config(
     certificate_file: &Path,
     key_file: &Path,
     client_ca_file: Option<&Path>,
@@ -178,25 +179,26 @@ pub fn server(
     let key = PrivateKeyDer::from_pem_slice(read("key_file", key_file)?.as_bytes())
         .map_err(|e| error("key_file", key_file, e.to_string()))?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let clients = match client_ca_file {
+    let client_verifier = match client_ca_file {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(path) => {
-            let roots = read_file(path).map_err(|wrong| TlsError { field: "client_ca_file", ..wrong })?;
+            let roots = load_roots(path).map_err(|cause| TlsError { field: "client_ca_file", ..cause })?;
             let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
             builder.allow_unauthenticated().build().map_err(|e| error("client_ca_file", path, e.to_string()))?
         }
     };
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .and_then(|builder| builder.with_client_cert_verifier(clients).with_single_cert(chain, key))
+        .and_then(|builder| builder.with_client_cert_verifier(client_verifier).with_single_cert(chain, key))
         .map_err(|e| error("key_file", key_file, e.to_string()))?;
     Ok(Arc::new(config))
 }
 
-/// Checks a server's certificate as far as `check` asks. The server always has to hold the certificate's key.
+/// Verifies a server's certificate according to `mode`. The server must always prove that it holds the certificate's
+/// key.
 #[derive(Debug)]
 struct Verifier {
-    check: Check,
+    mode: VerifyMode,
     authorities: Arc<Authorities>,
     provider: Arc<CryptoProvider>,
 }
@@ -210,14 +212,14 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.check == Check::Nothing {
+        if self.mode == VerifyMode::Nothing {
             return Ok(ServerCertVerified::assertion());
         }
         let verifier = self.authorities.verifier().map_err(|error| Error::General(error.to_string()))?;
         match verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp, now) {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if self.check == Check::Chain => Ok(ServerCertVerified::assertion()),
+            )) if self.mode == VerifyMode::Chain => Ok(ServerCertVerified::assertion()),
             other => other,
         }
     }
@@ -256,14 +258,14 @@ mod tests {
 
     #[tokio::test]
     async fn replaced_ca_file_is_used_without_a_reload() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: String| {
-            std::fs::write(folder.path().join(name), text).unwrap();
-            folder.path().join(name)
+            std::fs::write(dir.path().join(name), text).unwrap();
+            dir.path().join(name)
         };
         let [old, new] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
         let (certificate, key) = (write("own.pem", new.cert.pem()), write("own.key", new.signing_key.serialize_pem()));
-        let acceptor = TlsAcceptor::from(server(&certificate, &key, None).unwrap());
+        let acceptor = TlsAcceptor::from(server_config(&certificate, &key, None).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
@@ -278,7 +280,8 @@ mod tests {
 
         let ca_file = write("ca.pem", old.cert.pem());
         let clients = Clients::new(&Default::default());
-        let configs = [Check::Full, Check::Chain].map(|check| Trust::default().config(check, Some(&ca_file)).unwrap());
+        let configs = [VerifyMode::Full, VerifyMode::Chain]
+            .map(|mode| TrustStore::default().config(mode, Some(&ca_file)).unwrap());
         for (authority, is_trusted) in [(&old, false), (&new, true), (&old, false)] {
             write("ca.pem", authority.cert.pem());
             for config in &configs {

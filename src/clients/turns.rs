@@ -1,5 +1,5 @@
-//! Who may call next, where an API limits the rate for all: a region that is lost has more to call than may be called
-//! at once, and what is most urgent goes first.
+//! A rate limiter with a priority queue. A regional outage causes more calls than an API allows at once, so the most
+//! urgent go first.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -14,79 +14,79 @@ use tokio::sync::Notify;
 use kernel::model::Urgency;
 
 tokio::task_local! {
-    /// That of the step that this task works for.
+    /// The urgency of the step that this task executes.
     static URGENCY: Urgency;
 }
 
-/// Does something for a step that is so urgent.
-pub async fn urgently<T>(urgency: Urgency, work: impl Future<Output = T>) -> T {
+/// Runs `work` with the given urgency for all of its rate-limited calls.
+pub async fn with_urgency<T>(urgency: Urgency, work: impl Future<Output = T>) -> T {
     URGENCY.scope(urgency, work).await
 }
 
-/// The turns of one API.
-pub(super) struct Turns<C: Clock = DefaultClock> {
+/// The priority rate limiter of one API.
+pub(super) struct PriorityLimiter<C: Clock = DefaultClock> {
     limiter: RateLimiter<NotKeyed, InMemoryState, C, NoOpMiddleware<C::Instant>>,
-    waiting: Mutex<Waiting>,
-    moved: Notify,
+    queue: Mutex<WaitQueue>,
+    queue_changed: Notify,
 }
 
-/// Those who wait, the most urgent first; of equal ones who came first.
+/// The waiting callers, ordered by urgency and then by arrival.
 #[derive(Default)]
-struct Waiting {
-    all: BTreeSet<(Urgency, u64)>,
-    numbers: u64,
+struct WaitQueue {
+    entries: BTreeSet<(Urgency, u64)>,
+    last_seq: u64,
 }
 
-/// A place among those who wait; given back when it is dropped, also by one who gave up.
-struct Place<'t, C: Clock> {
-    turns: &'t Turns<C>,
+/// A caller's entry in the queue. It is removed on drop, including on cancellation.
+struct Ticket<'t, C: Clock> {
+    owner: &'t PriorityLimiter<C>,
     key: (Urgency, u64),
 }
 
-impl<C: Clock> Drop for Place<'_, C> {
+impl<C: Clock> Drop for Ticket<'_, C> {
     fn drop(&mut self) {
-        self.turns.lock().all.remove(&self.key);
-        self.turns.moved.notify_waiters();
+        self.owner.lock().entries.remove(&self.key);
+        self.owner.queue_changed.notify_waiters();
     }
 }
 
-impl<C: Clock> Turns<C> {
+impl<C: Clock> PriorityLimiter<C> {
     pub(super) fn new(quota: Quota) -> Self
     where
         C: Default,
     {
         let limiter = RateLimiter::direct_with_clock(quota, C::default());
-        Self { limiter, waiting: Mutex::default(), moved: Notify::new() }
+        Self { limiter, queue: Mutex::default(), queue_changed: Notify::new() }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, WaitQueue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for a turn.
-    pub(super) async fn next(&self) {
-        // What works for no step (readiness, a dry run) comes last.
-        let last = Urgency { is_waited_for: true, due: kernel::model::WallTime(i64::MAX), severity: usize::MAX };
-        let urgency = URGENCY.try_with(|urgency| *urgency).unwrap_or(last);
-        let place = {
-            let mut waiting = self.lock();
-            waiting.numbers += 1;
-            let key = (urgency, waiting.numbers);
-            waiting.all.insert(key);
-            Place { turns: self, key }
+    /// Waits until this caller is first in the queue and the rate limit allows a call.
+    pub(super) async fn acquire(&self) {
+        // Calls outside a step (readiness, dry runs) have the lowest priority.
+        let lowest = Urgency { is_waited_for: true, due: kernel::model::WallTime(i64::MAX), severity: usize::MAX };
+        let urgency = URGENCY.try_with(|urgency| *urgency).unwrap_or(lowest);
+        let ticket = {
+            let mut queue = self.lock();
+            queue.last_seq += 1;
+            let key = (urgency, queue.last_seq);
+            queue.entries.insert(key);
+            Ticket { owner: self, key }
         };
         loop {
-            let moved = self.moved.notified();
-            let is_first = self.lock().all.first() == Some(&place.key);
+            let changed = self.queue_changed.notified();
+            let is_first = self.lock().entries.first() == Some(&ticket.key);
             if !is_first {
-                moved.await;
+                changed.await;
                 continue;
             }
             match self.limiter.check() {
                 Ok(()) => return,
-                // Somebody more urgent may come meanwhile.
-                Err(later) => {
-                    let wait = later.wait_time_from(self.limiter.clock().now());
+                // Check the queue again after sleeping: a more urgent caller may have arrived.
+                Err(not_until) => {
+                    let wait = not_until.wait_time_from(self.limiter.clock().now());
                     tokio::time::sleep(wait.max(Duration::from_millis(1))).await;
                 }
             }
@@ -105,26 +105,29 @@ mod tests {
     use super::*;
     use kernel::model::WallTime;
 
-    /// The limiter's clock moves only when the test moves it, so a machine that stalls grants no turn.
+    /// The limiter uses a fake clock, so a stalled machine grants no extra slot.
     #[tokio::test]
-    async fn the_most_urgent_goes_first_and_who_gives_up_is_in_nobody_s_way() {
+    async fn grants_by_urgency_and_skips_cancelled_callers() {
         let period = Duration::from_millis(20);
         let quota = Quota::with_period(period).expect("a period").allow_burst(NonZeroU32::MIN);
-        let turns = &Turns::<FakeRelativeClock>::new(quota);
-        turns.next().await;
+        let limiter = &PriorityLimiter::<FakeRelativeClock>::new(quota);
+        limiter.acquire().await;
         let urgency = |is_waited_for, due, severity| Urgency { is_waited_for, due: WallTime(due), severity };
-        let mut gives_up = Box::pin(urgently(urgency(false, 0, 0), turns.next()));
-        assert_eq!((&mut gives_up).now_or_never(), None, "the only turn is taken");
+        let mut cancelled = Box::pin(with_urgency(urgency(false, 0, 0), limiter.acquire()));
+        assert_eq!((&mut cancelled).now_or_never(), None, "the only turn is taken");
 
         let in_order = [urgency(false, 5, 0), urgency(false, 5, 1), urgency(false, 9, 0), urgency(true, 1, 0)];
-        let mut waiting: FuturesUnordered<_> =
-            in_order.iter().rev().map(|&urgency| urgently(urgency, turns.next()).map(move |()| urgency)).collect();
+        let mut waiting: FuturesUnordered<_> = in_order
+            .iter()
+            .rev()
+            .map(|&urgency| with_urgency(urgency, limiter.acquire()).map(move |()| urgency))
+            .collect();
         assert_eq!(waiting.next().now_or_never(), None, "the only turn is taken");
-        drop(gives_up);
+        drop(cancelled);
         for expected in in_order {
-            turns.limiter.clock().advance(period);
-            let went = tokio::time::timeout(Duration::from_secs(30), waiting.next()).await.expect("somebody goes");
-            assert_eq!(went, Some(expected));
+            limiter.limiter.clock().advance(period);
+            let granted = tokio::time::timeout(Duration::from_secs(30), waiting.next()).await.expect("somebody goes");
+            assert_eq!(granted, Some(expected));
             assert_eq!(waiting.next().now_or_never().flatten(), None, "one turn in a period");
         }
     }

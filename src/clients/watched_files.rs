@@ -1,7 +1,7 @@
-//! Values that are built from credential or certificate files, and built again when one of the files changes.
+//! Values that are built from credential or certificate files and rebuilt when one of the files changes.
 //!
-//! Changes are found with `stat` when the value is used, so there is no background task. Links are followed, which
-//! covers the way in which the kubelet replaces the files of a Secret.
+//! Changes are detected with `stat` when the value is used, so there is no background task. Symlinks are followed,
+//! which covers how the kubelet replaces the files of a Secret.
 
 use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -21,8 +21,8 @@ const TIMESTAMP_RESOLUTION: Duration = Duration::from_secs(2);
 pub(crate) struct Fingerprint(Vec<FileVersion>);
 
 impl Fingerprint {
-    /// A file that does not exist is included: its creation is a change.
-    pub(crate) fn of<P: AsRef<Path>>(paths: impl IntoIterator<Item = P>) -> Self {
+    /// Fingerprints `paths`. Missing files are included, so creating one counts as a change.
+    pub(crate) fn new<P: AsRef<Path>>(paths: impl IntoIterator<Item = P>) -> Self {
         let mut fingerprint = Self::default();
         fingerprint.extend(paths);
         fingerprint
@@ -30,7 +30,7 @@ impl Fingerprint {
 
     /// Adds files, such as those that the first ones refer to.
     pub(crate) fn extend<P: AsRef<Path>>(&mut self, paths: impl IntoIterator<Item = P>) {
-        self.0.extend(paths.into_iter().map(|path| FileVersion::of(path.as_ref())));
+        self.0.extend(paths.into_iter().map(|path| FileVersion::new(path.as_ref())));
     }
 
     /// True if no file was written, replaced, created or removed since.
@@ -48,17 +48,17 @@ struct FileVersion {
 }
 
 impl FileVersion {
-    fn of(path: &Path) -> Self {
+    fn new(path: &Path) -> Self {
         let metadata = std::fs::metadata(path).ok();
         let is_new = metadata.as_ref().filter(|metadata| metadata.is_file()).is_some_and(|metadata| {
-            metadata.modified().is_ok_and(|at| at.elapsed().is_ok_and(|age| age < TIMESTAMP_RESOLUTION))
+            metadata.modified().is_ok_and(|modified| modified.elapsed().is_ok_and(|age| age < TIMESTAMP_RESOLUTION))
         });
         let content_hash = is_new.then(|| content_hash(path));
-        Self { path: path.to_owned(), stat: metadata.as_ref().map(Stat::of), content_hash }
+        Self { path: path.to_owned(), stat: metadata.as_ref().map(Stat::from_metadata), content_hash }
     }
 
     fn is_current(&self) -> bool {
-        std::fs::metadata(&self.path).ok().as_ref().map(Stat::of) == self.stat
+        std::fs::metadata(&self.path).ok().as_ref().map(Stat::from_metadata) == self.stat
             && self.content_hash.is_none_or(|hash| hash == content_hash(&self.path))
     }
 }
@@ -74,12 +74,12 @@ struct Stat {
     device: u64,
     inode: u64,
     size: u64,
-    /// `ctime`, which unlike `mtime` cannot be set back.
+    /// The `ctime`, which unlike `mtime` cannot be set back.
     changed: (i64, i64),
 }
 
 impl Stat {
-    fn of(metadata: &std::fs::Metadata) -> Self {
+    fn from_metadata(metadata: &std::fs::Metadata) -> Self {
         let changed = (metadata.ctime(), metadata.ctime_nsec());
         Self { device: metadata.dev(), inode: metadata.ino(), size: metadata.size(), changed }
     }
@@ -114,7 +114,7 @@ impl<T: Clone> Watched<T> {
         if let Some(value) = self.current() {
             return Ok(value);
         }
-        let files = Fingerprint::of(paths);
+        let files = Fingerprint::new(paths);
         self.update(build().map(|value| (files, value)))
     }
 
@@ -149,8 +149,8 @@ mod tests {
 
     #[test]
     fn value_is_rebuilt_only_after_a_change() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("token");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("token");
         let watched = Watched::default();
         let get = || watched.get_or_build([&path], || fs::read_to_string(&path));
         assert!(get().is_err());
@@ -169,19 +169,19 @@ mod tests {
 
     #[test]
     fn swapped_secret_volume_and_created_file_are_changes() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let path_of = |name: &str| dir.path().join(name);
         for version in ["v1", "v2"] {
-            fs::create_dir(at(version)).unwrap();
-            fs::write(at(version).join("ca.crt"), "same").unwrap();
+            fs::create_dir(path_of(version)).unwrap();
+            fs::write(path_of(version).join("ca.crt"), "same").unwrap();
         }
-        symlink("v1", at("..data")).unwrap();
-        symlink("..data/ca.crt", at("ca.crt")).unwrap();
-        let (mounted, absent) = (Fingerprint::of([at("ca.crt")]), Fingerprint::of([at("absent")]));
+        symlink("v1", path_of("..data")).unwrap();
+        symlink("..data/ca.crt", path_of("ca.crt")).unwrap();
+        let (mounted, absent) = (Fingerprint::new([path_of("ca.crt")]), Fingerprint::new([path_of("absent")]));
         assert!(mounted.is_current() && absent.is_current());
-        symlink("v2", at("..data_tmp")).unwrap();
-        fs::rename(at("..data_tmp"), at("..data")).unwrap();
-        fs::write(at("absent"), "").unwrap();
+        symlink("v2", path_of("..data_tmp")).unwrap();
+        fs::rename(path_of("..data_tmp"), path_of("..data")).unwrap();
+        fs::write(path_of("absent"), "").unwrap();
         assert!(!mounted.is_current());
         assert!(!absent.is_current());
     }

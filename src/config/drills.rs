@@ -1,182 +1,181 @@
-//! Drills are written out before the file is read, each as a plan of its own with the stand-ins in their
-//! places: so that it is checked like the plan itself, and a fault is shown where it was written.
+//! Expands each drill into a plan of its own, with the substitutes applied, before the file is deserialized. The drill
+//! is then validated like any plan, and diagnostics point at its definition.
 
 use serde_json::{Map, Value, json};
 
-use super::expand::{Order, child_plan};
+use super::expand::{Order, expand_run_plan};
 use super::role;
 use crate::services::registry::actions::FAMILIES;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::suggest;
 
-/// What stands between the plan and the target in the name of a drill's plan; no name has it.
-const AT: char = '@';
-/// The step that cleans up, and what the names of its steps begin with.
+/// Separates the plan from the target in the name of a drill plan. Not allowed in user-defined names.
+const TARGET_SEPARATOR: char = '@';
+/// The name of the cleanup step, and the prefix of its child steps.
 pub const CLEANUP: &str = "cleanup";
-/// What of a step a stand-in may replace, beside its action.
-const BESIDE: [&str; 6] = ["timeout", "estimate", "retry", "role_arn", "external_id", "profile"];
-/// The actions that are no family.
-const OWN: [&str; 4] = ["verify", "approval", "task", "wait"];
+/// Step keys, other than the action, that a substitute may override.
+const OVERRIDABLE_KEYS: [&str; 6] = ["timeout", "estimate", "retry", "role_arn", "external_id", "profile"];
+/// Actions that belong to no family.
+const BUILTIN_ACTIONS: [&str; 4] = ["verify", "approval", "task", "wait"];
 
-/// The name of a drill's plan.
-fn name_of(plan: &str, target: &str) -> String {
-    format!("{plan}{AT}{target}")
+fn drill_plan_name(plan: &str, target: &str) -> String {
+    format!("{plan}{TARGET_SEPARATOR}{target}")
 }
 
-/// The plan and the target, where this is the name of a drill's plan.
-pub fn parts(name: &str) -> Option<(&str, &str)> {
-    name.split_once(AT)
+/// Splits the name of a drill plan into plan and target. Returns `None` for any other name.
+pub fn split_plan_name(name: &str) -> Option<(&str, &str)> {
+    name.split_once(TARGET_SEPARATOR)
 }
 
-/// Writes them out among the plans. `whole` are the plans as they are written, with their lists written
-/// out.
-pub fn write_out(
+/// Adds a plan for each drill to `plans`. `source_plans` holds the plans as defined, with `for_each` expanded.
+pub fn expand(
     plans: &mut Map<String, Value>,
-    whole: &Map<String, Value>,
+    source_plans: &Map<String, Value>,
     order: &mut Order,
     report: &mut Report<'_>,
 ) {
-    let wrong: Vec<String> = plans.keys().filter(|name| name.contains(AT)).cloned().collect();
-    for name in wrong {
-        crate::settings::common::plain_name(report, &Path::of(&["plans", &name]), &name);
+    let invalid_names: Vec<String> = plans.keys().filter(|name| name.contains(TARGET_SEPARATOR)).cloned().collect();
+    for name in invalid_names {
+        crate::settings::common::validate_name_key(report, &Path::from_keys(&["plans", &name]), &name);
         plans.remove(&name);
         order.remove(&name);
     }
-    let mut made = Map::new();
+    let mut drill_plans = Map::new();
     for (plan, table) in plans.iter() {
         let Some(drills) = table.get("drills").and_then(Value::as_object) else { continue };
         for (target, drill) in drills {
             let Some(drill) = drill.as_object() else { continue };
-            let writer = Writer { plan, target, drill };
-            let (own, steps) = writer.plan(table, whole, order.get(plan).cloned().unwrap_or_default(), report);
-            order.insert(name_of(plan, target), steps);
-            made.insert(name_of(plan, target), own);
+            let expander = DrillExpander { plan, target, drill };
+            let (drill_plan, steps) =
+                expander.build_plan(table, source_plans, order.get(plan).cloned().unwrap_or_default(), report);
+            order.insert(drill_plan_name(plan, target), steps);
+            drill_plans.insert(drill_plan_name(plan, target), drill_plan);
         }
     }
-    plans.extend(made);
+    plans.extend(drill_plans);
 }
 
-struct Writer<'a> {
+struct DrillExpander<'a> {
     plan: &'a str,
     target: &'a str,
     drill: &'a Map<String, Value>,
 }
 
-impl Writer<'_> {
-    /// Where the drill is written.
-    fn written(&self) -> Path {
-        Path::of(&["plans", self.plan, "drills", self.target])
+impl DrillExpander<'_> {
+    /// Returns the path of the drill's definition.
+    fn source_path(&self) -> Path {
+        Path::from_keys(&["plans", self.plan, "drills", self.target])
     }
 
-    /// The drill's plan, and its steps in their order.
-    fn plan(
+    /// Returns the drill plan and its step names in display order.
+    fn build_plan(
         &self,
         table: &Value,
-        whole: &Map<String, Value>,
+        source_plans: &Map<String, Value>,
         mut order: Vec<String>,
         report: &mut Report<'_>,
     ) -> (Value, Vec<String>) {
-        let at = Path::of(&["plans", &name_of(self.plan, self.target)]);
-        let mut own = table.as_object().cloned().unwrap_or_default();
-        own.remove("drills");
-        own.remove("drill_every");
-        self.parameters(&mut own, &at, report);
-        let mut steps = own.get("steps").and_then(Value::as_object).cloned().unwrap_or_default();
-        self.stand_ins(&mut steps, &at.key("steps"), report);
+        let at = Path::from_keys(&["plans", &drill_plan_name(self.plan, self.target)]);
+        let mut drill_plan = table.as_object().cloned().unwrap_or_default();
+        drill_plan.remove("drills");
+        drill_plan.remove("drill_every");
+        self.apply_parameters(&mut drill_plan, &at, report);
+        let mut steps = drill_plan.get("steps").and_then(Value::as_object).cloned().unwrap_or_default();
+        self.apply_substitutes(&mut steps, &at.key("steps"), report);
         if let Some(cleanup) = self.drill.get(CLEANUP).filter(|cleanup| cleanup.is_object()) {
             let steps_at = at.key("steps");
             if steps.keys().any(|step| step == CLEANUP || step.starts_with("cleanup.")) {
                 let message = "a step of the plan is named `cleanup`, as what cleans up after a drill is";
-                report.error("ambiguous_name", &self.written().key(CLEANUP), message, "give the step another name");
+                report.error("ambiguous_name", &self.source_path().key(CLEANUP), message, "give the step another name");
             } else {
                 let after: Vec<&String> = steps.keys().collect();
                 let step = json!({ "after": after, "post_recovery": true, "run_plan": cleanup });
                 steps.insert(CLEANUP.into(), step);
-                report.alias(steps_at.key(CLEANUP).key("run_plan"), self.written().key(CLEANUP));
-                report.alias(steps_at.key(CLEANUP), self.written().key(CLEANUP));
-                order.extend(child_plan(&steps_at, &mut steps, CLEANUP, whole, report));
+                report.alias(steps_at.key(CLEANUP).key("run_plan"), self.source_path().key(CLEANUP));
+                report.alias(steps_at.key(CLEANUP), self.source_path().key(CLEANUP));
+                order.extend(expand_run_plan(&steps_at, &mut steps, CLEANUP, source_plans, report));
                 order.push(CLEANUP.into());
             }
         }
-        own.insert("steps".into(), Value::Object(steps));
-        report.alias(at, Path::of(&["plans", self.plan]));
-        (Value::Object(own), order)
+        drill_plan.insert("steps".into(), Value::Object(steps));
+        report.alias(at, Path::from_keys(&["plans", self.plan]));
+        (Value::Object(drill_plan), order)
     }
 
-    /// What the drill gives to the plan stands for the defaults of its parameters.
-    fn parameters(&self, own: &mut Map<String, Value>, at: &Path, report: &mut Report<'_>) {
-        let with = self.drill.get("with").and_then(Value::as_object).cloned().unwrap_or_default();
-        let mut parameters = own.get("parameters").and_then(Value::as_object).cloned().unwrap_or_default();
-        for (name, value) in with {
-            let written = self.written().key("with").key(&name);
+    /// Replaces the defaults of the plan's parameters with the drill's `with` values.
+    fn apply_parameters(&self, drill_plan: &mut Map<String, Value>, at: &Path, report: &mut Report<'_>) {
+        let arguments = self.drill.get("with").and_then(Value::as_object).cloned().unwrap_or_default();
+        let mut parameters = drill_plan.get("parameters").and_then(Value::as_object).cloned().unwrap_or_default();
+        for (name, value) in arguments {
+            let source = self.source_path().key("with").key(&name);
             match parameters.get_mut(&name).and_then(Value::as_object_mut) {
                 Some(parameter) => {
                     parameter.insert("default".into(), value);
-                    report.alias(at.key("parameters").key(&name).key("default"), written);
+                    report.alias(at.key("parameters").key(&name).key("default"), source);
                 }
                 None => {
                     let fix = suggest::fix(&name, "parameter", parameters.keys().map(String::as_str));
-                    report.error_at_key("unknown_name", &written, format!("the plan has no parameter `{name}`"), fix);
+                    report.error_at_key("unknown_name", &source, format!("the plan has no parameter `{name}`"), fix);
                 }
             }
         }
         if !parameters.is_empty() {
-            own.insert("parameters".into(), Value::Object(parameters));
+            drill_plan.insert("parameters".into(), Value::Object(parameters));
         }
     }
 
-    /// Puts the stand-ins into their places.
-    fn stand_ins(&self, steps: &mut Map<String, Value>, at: &Path, report: &mut Report<'_>) {
-        let all = self.drill.get("steps").and_then(Value::as_object).cloned().unwrap_or_default();
-        for (name, stand_in) in all {
-            let written = self.written().key("steps").key(&name);
-            let Some(stand_in) = stand_in.as_object() else { continue };
-            let known: Vec<String> = steps.keys().cloned().collect();
+    /// Applies the drill's substitutes to `steps`.
+    fn apply_substitutes(&self, steps: &mut Map<String, Value>, at: &Path, report: &mut Report<'_>) {
+        let substitutes = self.drill.get("steps").and_then(Value::as_object).cloned().unwrap_or_default();
+        for (name, substitute) in substitutes {
+            let source = self.source_path().key("steps").key(&name);
+            let Some(substitute) = substitute.as_object() else { continue };
+            let step_names: Vec<String> = steps.keys().cloned().collect();
             let Some(step) = steps.get_mut(&name).and_then(Value::as_object_mut) else {
-                let fix = suggest::fix(&name, "step", known.iter().map(String::as_str));
-                report.error_at_key("unknown_name", &written, format!("the plan has no step `{name}`"), fix);
+                let fix = suggest::fix(&name, "step", step_names.iter().map(String::as_str));
+                report.error_at_key("unknown_name", &source, format!("the plan has no step `{name}`"), fix);
                 continue;
             };
-            // Another action does without the role of the one that was there: it brings its own.
-            let mut keys: Vec<_> = stand_in.iter().collect();
-            keys.sort_by_key(|(key, _)| BESIDE.contains(&key.as_str()));
+            // Apply the action first: a different action drops the original's role, and the substitute may set its own.
+            let mut keys: Vec<_> = substitute.iter().collect();
+            keys.sort_by_key(|(key, _)| OVERRIDABLE_KEYS.contains(&key.as_str()));
             for (key, value) in keys {
-                if BESIDE.contains(&key.as_str()) {
+                if OVERRIDABLE_KEYS.contains(&key.as_str()) {
                     step.insert(key.clone(), value.clone());
-                } else if FAMILIES.contains(&key.as_str()) || OWN.contains(&key.as_str()) {
-                    replace(step, key, value);
+                } else if FAMILIES.contains(&key.as_str()) || BUILTIN_ACTIONS.contains(&key.as_str()) {
+                    override_action(step, key, value);
                 } else {
-                    let fix = format!("write an action, or one of {}", suggest::list(&BESIDE));
+                    let fix = format!("write an action, or one of {}", suggest::format_alternatives(&OVERRIDABLE_KEYS));
                     let message = format!("a stand-in has no key {key:?}");
-                    report.error_at_key("unknown_key", &written.key(key), message, fix);
+                    report.error_at_key("unknown_key", &source.key(key), message, fix);
                     continue;
                 }
-                report.alias(at.key(&name).key(key), written.key(key));
+                report.alias(at.key(&name).key(key), source.key(key));
             }
         }
     }
 }
 
-/// Puts the parameters of a stand-in into the action of a step; another action takes the place of the
-/// one that is there. A parameter is replaced whole: half of a secret's place is none.
-fn replace(step: &mut Map<String, Value>, family: &str, stand_in: &Value) {
-    let same = step.get(family).is_some_and(|action| verb(action).is_some() && verb(action) == verb(stand_in));
-    if !same {
-        FAMILIES.iter().chain(&OWN).chain(&role::KEYS).for_each(|other| drop(step.remove(*other)));
-        step.insert(family.to_owned(), stand_in.clone());
+/// Merges a substitute's parameters into the step's action, or replaces the action if it is a different one. Each
+/// parameter is replaced as a whole, because a partly merged secret reference would be invalid.
+fn override_action(step: &mut Map<String, Value>, family: &str, substitute: &Value) {
+    let same_action = step.get(family).is_some_and(|action| verb(action).is_some() && verb(action) == verb(substitute));
+    if !same_action {
+        FAMILIES.iter().chain(&BUILTIN_ACTIONS).chain(&role::KEYS).for_each(|other| drop(step.remove(*other)));
+        step.insert(family.to_owned(), substitute.clone());
         return;
     }
-    let Some(verb) = verb(stand_in).map(str::to_owned) else { return };
-    let given = stand_in.get(&verb).and_then(Value::as_object).cloned().unwrap_or_default();
+    let Some(verb) = verb(substitute).map(str::to_owned) else { return };
+    let overrides = substitute.get(&verb).and_then(Value::as_object).cloned().unwrap_or_default();
     if let Some(parameters) =
         step.get_mut(family).and_then(|action| action.get_mut(&verb)).and_then(Value::as_object_mut)
     {
-        parameters.extend(given);
+        parameters.extend(overrides);
     }
 }
 
-/// The verb of an action: the one key of its table, where what stands there is a table as well.
+/// Returns the verb of an action: the only key of its table, if that key's value is also a table.
 fn verb(action: &Value) -> Option<&str> {
     let table = action.as_object()?;
     let (verb, parameters) = table.iter().next()?;

@@ -1,5 +1,5 @@
-//! Tables for many services that are alike: written once, and written out before the file is read, so that everything
-//! behind it knows plain tables only.
+//! Expands `[each]` templates, which define tables for many similar services at once. Expansion runs before
+//! deserialization, so later stages see only plain tables.
 
 use serde_json::{Map, Value};
 
@@ -7,20 +7,21 @@ use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::suggest;
 
-/// What can be written so.
+/// Sections that a template may define.
 const SECTIONS: [&str; 6] = ["probes", "groups", "services", "scenarios", "plans", "notify"];
-/// So many may be alike.
-const MOST: usize = 10_000;
+/// Maximum number of names for one template.
+const MAX_TEMPLATE_ITEMS: usize = 10_000;
 
-/// Writes them out in the tree, and tells what is wrong with them. What is written for one by itself goes first.
-pub fn write_out(tree: &mut Value, report: &mut Report<'_>) {
+/// Expands the templates in `tree` and reports invalid ones. Explicitly defined values take precedence over templated
+/// ones.
+pub fn expand(tree: &mut Value, report: &mut Report<'_>) {
     let Some(root) = tree.as_object_mut() else { return };
-    let Some(Value::Object(all)) = root.remove("each") else { return };
-    for (name, template) in &all {
-        let at = Path::of(&["each", name]);
-        let word = name.to_uppercase().replace('-', "_");
+    let Some(Value::Object(templates)) = root.remove("each") else { return };
+    for (name, template) in &templates {
+        let at = Path::from_keys(&["each", name]);
+        let placeholder = name.to_uppercase().replace('-', "_");
         let items: Vec<&str> = match template.get("of") {
-            Some(Value::Array(items)) if (1..=MOST).contains(&items.len()) => {
+            Some(Value::Array(items)) if (1..=MAX_TEMPLATE_ITEMS).contains(&items.len()) => {
                 items.iter().filter_map(Value::as_str).collect()
             }
             _ => {
@@ -38,17 +39,20 @@ pub fn write_out(tree: &mut Value, report: &mut Report<'_>) {
             }
             for (key, table) in tables.as_object().into_iter().flatten() {
                 let at = at.key(key);
-                if items.len() > 1 && filled(key, &word, "") == *key {
+                if items.len() > 1 && substitute_in_str(key, &placeholder, "") == *key {
                     let message = format!("each of the names would write the same table `{section}.{key}`");
-                    report.error_at_key("written_twice", &at, message, format!("put {word} into its name"));
+                    report.error_at_key("written_twice", &at, message, format!("put {placeholder} into its name"));
                     continue;
                 }
                 for item in &items {
-                    let own = filled(key, &word, item);
-                    report.alias(Path::of(&[section, &own]), at.clone());
-                    let into = root.entry(section.clone()).or_insert_with(|| Value::Object(Map::new()));
-                    if let Some(into) = into.as_object_mut() {
-                        lay_under(into.entry(own).or_insert(Value::Null), fill(table, &word, item));
+                    let expanded_key = substitute_in_str(key, &placeholder, item);
+                    report.alias(Path::from_keys(&[section, &expanded_key]), at.clone());
+                    let section_tables = root.entry(section.clone()).or_insert_with(|| Value::Object(Map::new()));
+                    if let Some(section_tables) = section_tables.as_object_mut() {
+                        merge_defaults(
+                            section_tables.entry(expanded_key).or_insert(Value::Null),
+                            substitute(table, &placeholder, item),
+                        );
                     }
                 }
             }
@@ -56,40 +60,43 @@ pub fn write_out(tree: &mut Value, report: &mut Report<'_>) {
     }
 }
 
-/// The word where it stands by itself: in `SERVICE-api`, not in `MICROSERVICES`.
-fn filled(text: &str, word: &str, item: &str) -> String {
-    let mut all = String::with_capacity(text.len());
+/// Replaces `placeholder` where it is a whole word: in `SERVICE-api`, but not in `MICROSERVICES`.
+fn substitute_in_str(text: &str, placeholder: &str, item: &str) -> String {
+    let mut output = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(at) = rest.find(word) {
-        let (before, after) = (&rest[..at], &rest[at + word.len()..]);
+    while let Some(at) = rest.find(placeholder) {
+        let (before, after) = (&rest[..at], &rest[at + placeholder.len()..]);
         let is_part = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
-        let is_word =
-            !is_part(before.chars().next_back().or_else(|| all.chars().next_back())) && !is_part(after.chars().next());
-        all.push_str(before);
-        all.push_str(if is_word { item } else { word });
+        let is_word = !is_part(before.chars().next_back().or_else(|| output.chars().next_back()))
+            && !is_part(after.chars().next());
+        output.push_str(before);
+        output.push_str(if is_word { item } else { placeholder });
         rest = after;
     }
-    all + rest
+    output + rest
 }
 
-fn fill(value: &Value, word: &str, item: &str) -> Value {
+fn substitute(value: &Value, placeholder: &str, item: &str) -> Value {
     match value {
-        Value::String(text) => filled(text, word, item).into(),
-        Value::Array(all) => all.iter().map(|one| fill(one, word, item)).collect(),
-        Value::Object(all) => all.iter().map(|(key, one)| (filled(key, word, item), fill(one, word, item))).collect(),
+        Value::String(text) => substitute_in_str(text, placeholder, item).into(),
+        Value::Array(entries) => entries.iter().map(|entry| substitute(entry, placeholder, item)).collect(),
+        Value::Object(entries) => entries
+            .iter()
+            .map(|(key, entry)| (substitute_in_str(key, placeholder, item), substitute(entry, placeholder, item)))
+            .collect(),
         other => other.clone(),
     }
 }
 
-/// What is there already stays.
-fn lay_under(there: &mut Value, under: Value) {
-    match (there, under) {
-        (Value::Object(there), Value::Object(under)) => {
-            for (key, value) in under {
-                lay_under(there.entry(key).or_insert(Value::Null), value);
+/// Merges `defaults` into `target`, keeping existing values.
+fn merge_defaults(target: &mut Value, defaults: Value) {
+    match (target, defaults) {
+        (Value::Object(target), Value::Object(defaults)) => {
+            for (key, value) in defaults {
+                merge_defaults(target.entry(key).or_insert(Value::Null), value);
             }
         }
-        (there @ Value::Null, under) => *there = under,
+        (target @ Value::Null, defaults) => *target = defaults,
         _ => {}
     }
 }
@@ -99,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_is_replaced_where_it_stands_by_itself() {
+    fn placeholder_is_replaced_only_as_whole_word() {
         for (text, expected) in [
             ("SERVICE-api", "auth-api"),
             ("https://SERVICE.shop.example/SERVICE", "https://auth.shop.example/auth"),
@@ -107,7 +114,7 @@ mod tests {
             ("SERVICE_URL", "auth_URL"),
             ("SERVICESERVICE", "SERVICESERVICE"),
         ] {
-            assert_eq!(filled(text, "SERVICE", "auth"), expected);
+            assert_eq!(substitute_in_str(text, "SERVICE", "auth"), expected);
         }
     }
 }

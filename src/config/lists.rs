@@ -1,7 +1,7 @@
-//! Lists that stand where a table belongs.
+//! Detects lists where a table is expected.
 //!
-//! serde takes a list for a table, its elements for the keys in their order. Our schema does not,
-//! and a person who wrote one did not mean it so.
+//! serde accepts a list for a struct and assigns the elements to the fields in order. The schema does not allow this,
+//! and it is never what the author meant.
 
 use std::sync::LazyLock;
 
@@ -10,37 +10,37 @@ use serde_json::Value;
 use crate::settings::path::Path;
 
 /// The paths of the lists that no branch of the schema allows.
-pub fn in_place_of_tables(tree: &Value) -> Vec<Path> {
+pub fn find_misplaced(tree: &Value) -> Vec<Path> {
     static SCHEMA: LazyLock<Value> = LazyLock::new(super::schema::schema);
-    let mut found = Vec::new();
-    find(&SCHEMA, &SCHEMA, tree, &Path::default(), &mut found);
-    found
+    let mut misplaced = Vec::new();
+    collect_misplaced(&SCHEMA, &SCHEMA, tree, &Path::default(), &mut misplaced);
+    misplaced
 }
 
-fn find(root: &Value, schema: &Value, value: &Value, path: &Path, found: &mut Vec<Path>) {
+fn collect_misplaced(root: &Value, schema: &Value, value: &Value, path: &Path, misplaced: &mut Vec<Path>) {
     let branches = branches(root, schema);
     match value {
         Value::Array(items) => {
             let allowed = branches.iter().any(|branch| is_of_type(branch, "array") || branch.get("type").is_none());
             if !allowed {
-                // Where a table is not expected either, serde says in its own words what is.
+                // If a table is not expected either, serde's own error describes the expected type.
                 if branches.iter().any(|branch| is_of_type(branch, "object")) {
-                    found.push(path.clone());
+                    misplaced.push(path.clone());
                 }
-            } else if let Some(of) = branches.iter().find_map(|branch| branch.get("items")) {
-                for (place, item) in items.iter().enumerate() {
-                    find(root, of, item, &path.index(place), found);
+            } else if let Some(item_schema) = branches.iter().find_map(|branch| branch.get("items")) {
+                for (index, item) in items.iter().enumerate() {
+                    collect_misplaced(root, item_schema, item, &path.index(index), misplaced);
                 }
             }
         }
         Value::Object(table) => {
             for (key, value) in table {
-                let below = branches.iter().find_map(|branch| {
+                let child_schema = branches.iter().find_map(|branch| {
                     let property = branch.get("properties").and_then(|properties| properties.get(key));
-                    property.or_else(|| branch.get("additionalProperties").filter(|more| more.is_object()))
+                    property.or_else(|| branch.get("additionalProperties").filter(|additional| additional.is_object()))
                 });
-                if let Some(below) = below {
-                    find(root, below, value, &path.key(key), found);
+                if let Some(child_schema) = child_schema {
+                    collect_misplaced(root, child_schema, value, &path.key(key), misplaced);
                 }
             }
         }
@@ -48,7 +48,7 @@ fn find(root: &Value, schema: &Value, value: &Value, path: &Path, found: &mut Ve
     }
 }
 
-/// The schemas that this one stands for, references and alternatives resolved.
+/// Returns the alternatives of `schema`, with `$ref`, `anyOf` and `oneOf` resolved.
 fn branches<'s>(root: &'s Value, schema: &'s Value) -> Vec<&'s Value> {
     if let Some(target) = schema.get("$ref").and_then(Value::as_str) {
         return root.pointer(target.trim_start_matches('#')).map(|schema| branches(root, schema)).unwrap_or_default();
@@ -61,10 +61,10 @@ fn branches<'s>(root: &'s Value, schema: &'s Value) -> Vec<&'s Value> {
     alternatives.into_iter().flat_map(|alternative| branches(root, alternative)).collect()
 }
 
-fn is_of_type(schema: &Value, wanted: &str) -> bool {
+fn is_of_type(schema: &Value, expected: &str) -> bool {
     match schema.get("type") {
-        Some(Value::String(one)) => one == wanted,
-        Some(Value::Array(of)) => of.iter().any(|one| one == wanted),
+        Some(Value::String(name)) => name == expected,
+        Some(Value::Array(types)) => types.iter().any(|name| name == expected),
         _ => false,
     }
 }
@@ -75,7 +75,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_lists_in_place_of_tables_are_found() {
+    fn finds_only_lists_in_place_of_tables() {
         let tree = json!({
             "anchors": ["1.1.1.1:443"],
             "probes": { "a": { "tcp": ["x:1"] }, "b": { "http": { "url": ["x"], "status": [200] } } },
@@ -83,7 +83,7 @@ mod tests {
             "plans": { "p": { "steps": { "s": { "http": { "request": { "url": "x", "json": [1, [2]] } } } } } },
             "daemon": { "name": ["x"] },
         });
-        let found: Vec<String> = in_place_of_tables(&tree).iter().map(ToString::to_string).collect();
-        assert_eq!(found, ["anchors", "probes.a.tcp", "probes.b.http.url", "scenarios.s.when.all[1]"]);
+        let misplaced: Vec<String> = find_misplaced(&tree).iter().map(ToString::to_string).collect();
+        assert_eq!(misplaced, ["anchors", "probes.a.tcp", "probes.b.http.url", "scenarios.s.when.all[1]"]);
     }
 }

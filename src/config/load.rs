@@ -1,4 +1,4 @@
-//! Files and environment → [`Loaded`], or all faults at once.
+//! Builds a [`Loaded`] configuration from files and the environment, or reports all diagnostics at once.
 
 use std::collections::BTreeMap;
 use std::path::{Path as FilePath, PathBuf};
@@ -8,41 +8,41 @@ use sha2::{Digest, Sha256};
 use super::shape::File;
 use super::{beginnings, check, each, expand, read, references, renamed, role};
 use crate::services::ProbeKind;
-use crate::settings::fault::{Fault, Faults, Level};
+use crate::settings::fault::{ConfigDiagnostic, Diagnostics, Level};
 use crate::settings::layers::{EMBEDDED, Layers, PREFIX, Variable};
 use crate::settings::path::Path;
-use crate::settings::report::{Report, file_fault, text_faults};
+use crate::settings::report::{Report, file_diagnostic, syntax_diagnostics};
 use crate::settings::text_file;
 use crate::settings::{layers, suggest, trust};
 use kernel::model::{ProbeName, ProbeSettings, Settings};
 
-/// Where the configuration is found unless something else is said.
+/// The default path of the configuration file.
 pub const DEFAULT_FILE: &str = "/etc/failoverd/failoverd.toml";
 
-/// A check that needs what this room does not know, such as the adapters: told of faults by the report.
+/// Additional validation that depends on code outside this module, such as the adapters. It adds its diagnostics to the
+/// report.
 pub type FurtherCheck = fn(&File, &Settings, &[LoadedProbe], &mut Report<'_>);
 
-/// What is loaded.
+/// Options for loading the configuration.
 #[derive(Clone, Debug)]
 pub struct LoadOptions {
-    /// The file; `conf.d/*.toml` beside it is read too.
+    /// The main file. `conf.d/*.toml` in the same directory is also read.
     pub file: PathBuf,
-    /// The environment; only `FAILOVERD__…` counts.
+    /// Environment variables. Only `FAILOVERD__…` variables are used.
     pub environment: BTreeMap<String, String>,
-    /// Are the files and variables looked at that the configuration refers to (secrets,
-    /// certificates), and who may write them? Off where a configuration is checked on another
-    /// machine than its own.
+    /// True to inspect the files and variables that the configuration refers to (secrets, certificates), and their
+    /// write permissions. False when the configuration is validated on a machine other than its target.
     pub inspect: bool,
-    /// The user that the daemon runs as; `None` where the file is only checked, maybe by somebody else.
+    /// The user that the daemon runs as. `None` if the file is only being validated, possibly by another user.
     pub user: Option<u32>,
-    /// Asked at the end of the checks.
+    /// Runs after the built-in validation.
     pub further: Option<FurtherCheck>,
-    /// Set above all layers: what would be if somebody wrote this. As a variable's text is read.
+    /// Values that override all layers, for what-if evaluation. Each is parsed like an environment variable.
     pub overrides: Vec<(Path, String)>,
 }
 
 impl LoadOptions {
-    /// This file, with the environment of this process.
+    /// Returns options that load `file` with this process's environment.
     pub fn new(file: impl Into<PathBuf>) -> Self {
         let environment = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -51,7 +51,7 @@ impl LoadOptions {
         Self { file: file.into(), environment, inspect: true, user: None, further: None, overrides: Vec::new() }
     }
 
-    /// This file alone, without the environment, and without a look at what it refers to.
+    /// Returns options that load only `file`, without the environment and without inspecting referenced files.
     pub fn file_only(file: impl Into<PathBuf>) -> Self {
         let environment = BTreeMap::new();
         Self { file: file.into(), environment, inspect: false, user: None, further: None, overrides: Vec::new() }
@@ -61,55 +61,55 @@ impl LoadOptions {
 /// A probe, ready to be built.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LoadedProbe {
-    /// Its name; anchors are named `anchor:HOST:PORT`.
+    /// The probe's name. Anchors are named `anchor:HOST:PORT`.
     pub name: ProbeName,
-    /// What it asks.
+    /// The probe's kind and parameters.
     pub kind: ProbeKind,
-    /// Whom AWS takes it for; `None`: the daemon.
+    /// The AWS identity that the probe uses. `None` means the daemon's own.
     pub role: Option<kernel::model::AwsRole>,
-    /// Its timing, resolved.
+    /// The resolved timing settings.
     pub settings: ProbeSettings,
 }
 
 /// A configuration without errors.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// What the brain decides by.
+    /// The settings that the engine decides by.
     pub settings: Settings,
-    /// What is asked: the probes, then the anchors; as many as in `settings.probes`.
+    /// The probes, followed by the anchors. Has the same length as `settings.probes`.
     pub probes: Vec<LoadedProbe>,
-    /// All that was written, layers merged and defaults in: what the adapters are built from.
+    /// The raw configuration with layers merged and defaults applied. Adapters are built from it.
     pub file: File,
-    /// The files that were read, in their order.
+    /// The files that were read, in order.
     pub sources: Vec<PathBuf>,
-    /// What somebody should look at.
-    pub warnings: Faults,
-    /// SHA-256 of what was written, in hexadecimal: equal configurations have equal hashes.
+    /// Diagnostics that do not prevent loading.
+    pub warnings: Diagnostics,
+    /// SHA-256 of the raw configuration, in hexadecimal. Equal configurations have equal hashes.
     pub hash: String,
 }
 
-/// Reads, merges and checks the configuration. Blocking: it reads files.
+/// Reads, merges and validates the configuration. Blocks on file I/O.
 ///
 /// # Errors
-/// [`Faults`]: everything that is wrong, warnings among them, in the order of files and lines.
-pub fn load(options: &LoadOptions) -> Result<Loaded, Faults> {
-    let mut found = Faults::default();
-    let mut layers = read_layers(options, &mut found);
-    // What was not read is missing from everything else, so that nothing true could be said of that.
-    if found.iter().any(|fault| matches!(fault.code, "syntax" | "file_not_readable")) {
-        found.sort();
-        return Err(found);
+/// Returns [`Diagnostics`] with all errors and warnings, sorted by file and line.
+pub fn load(options: &LoadOptions) -> Result<Loaded, Diagnostics> {
+    let mut diagnostics = Diagnostics::default();
+    let mut layers = read_layers(options, &mut diagnostics);
+    // Stop here: with a file missing from the merge, further diagnostics would be misleading.
+    if diagnostics.iter().any(|diagnostic| matches!(diagnostic.code, "syntax" | "file_not_readable")) {
+        diagnostics.sort();
+        return Err(diagnostics);
     }
-    layers.take_environment(&options.environment);
+    layers.add_environment(&options.environment);
     layers.variables.extend(options.overrides.iter().map(|(path, text)| Variable {
         name: path.to_string(),
         text: text.clone(),
         path: path.clone(),
     }));
-    let earlier_names = renamed::apply(&mut layers);
+    let deprecated_keys = renamed::apply(&mut layers);
     let mut report = Report::new(&layers, options.inspect).for_user(options.user);
-    renamed::tell(&earlier_names, &mut report);
-    unreachable_keys(&layers, &mut report);
+    renamed::report_uses(&deprecated_keys, &mut report);
+    validate_root_keys(&layers, &mut report);
     let mut tree = match layers.merge() {
         Ok(tree) => tree,
         Err(error) => {
@@ -117,60 +117,60 @@ pub fn load(options: &LoadOptions) -> Result<Loaded, Faults> {
             return Err(report.finish());
         }
     };
-    each::write_out(&mut tree, &mut report);
-    role::lift(&mut tree, &mut report);
+    each::expand(&mut tree, &mut report);
+    role::hoist_keys(&mut tree, &mut report);
     let order = expand::expand(&mut tree, &mut report);
-    beginnings::write_out(&mut tree);
-    let references = references::take(&mut tree, &mut report);
-    let made = read::read(&mut tree, &mut report).map(|file| {
-        // What stands for a value that is not known yet is not looked at.
-        references.values().flatten().for_each(|taken| report.set_open(&taken.path));
-        let (settings, probes) = check::all(&file, &order, &references, &mut report);
+    beginnings::expand(&mut tree);
+    let references = references::extract(&mut tree, &mut report);
+    let validated = read::read(&mut tree, &mut report).map(|file| {
+        // Placeholders for values that are only known at run time are not validated.
+        references.values().flatten().for_each(|extracted| report.set_deferred(&extracted.path));
+        let (settings, probes) = check::validate(&file, &order, &references, &mut report);
         if let Some(further) = options.further {
             further(&file, &settings, &probes, &mut report);
         }
         (file, settings, probes)
     });
-    found.0.extend(report.finish().0);
-    found.sort();
-    match made {
-        Some((file, settings, probes)) if !found.has_errors() => {
+    diagnostics.0.extend(report.finish().0);
+    diagnostics.sort();
+    match validated {
+        Some((file, settings, probes)) if !diagnostics.has_errors() => {
             let sources = layers.texts.into_iter().filter_map(|layer| layer.file).collect();
-            let hash = hash(&file);
-            Ok(Loaded { settings, probes, file, sources, warnings: found, hash })
+            let hash = hash_config(&file);
+            Ok(Loaded { settings, probes, file, sources, warnings: diagnostics, hash })
         }
-        _ => Err(found),
+        _ => Err(diagnostics),
     }
 }
 
-fn hash(file: &File) -> String {
+fn hash_config(file: &File) -> String {
     let json = serde_json::to_vec(file).unwrap_or_default();
     Sha256::digest(&json).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The embedded default, the file, and what is beside it.
-fn read_layers(options: &LoadOptions, found: &mut Faults) -> Layers {
+/// Reads the embedded defaults, the main file and `conf.d`.
+fn read_layers(options: &LoadOptions, diagnostics: &mut Diagnostics) -> Layers {
     let mut layers = Layers::default();
-    take_text(&mut layers, None, EMBEDDED, found);
-    read_file(&mut layers, &options.file, options, found);
-    let folder = options.file.parent().map(|parent| parent.join("conf.d")).unwrap_or_default();
+    add_layer(&mut layers, None, EMBEDDED, diagnostics);
+    read_file(&mut layers, &options.file, options, diagnostics);
+    let dir = options.file.parent().map(|parent| parent.join("conf.d")).unwrap_or_default();
     if options.inspect {
-        found.0.extend(trust::of_the_configuration(&folder, options.user));
-        found.0.extend(trust::of_the_environment(options.user));
+        diagnostics.0.extend(trust::inspect_config_file(&dir, options.user));
+        diagnostics.0.extend(trust::inspect_environment_files(options.user));
     }
-    for file in fragments(&folder, found) {
-        read_file(&mut layers, &file, options, found);
+    for file in list_fragments(&dir, diagnostics) {
+        read_file(&mut layers, &file, options, diagnostics);
     }
     layers
 }
 
-/// `*.toml` in the folder, by name. Hidden ones are left out: editors keep their copies so.
-fn fragments(folder: &FilePath, found: &mut Faults) -> Vec<PathBuf> {
-    let entries = match std::fs::read_dir(folder) {
+/// Lists `*.toml` in `dir`, sorted by name. Skips hidden files, which editors use for backups.
+fn list_fragments(dir: &FilePath, diagnostics: &mut Diagnostics) -> Vec<PathBuf> {
+    let entries = match std::fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Vec::new(),
         Err(error) => {
-            found.0.push(unreadable(folder, &error));
+            diagnostics.0.push(unreadable_file_error(dir, &error));
             return Vec::new();
         }
     };
@@ -183,40 +183,40 @@ fn fragments(folder: &FilePath, found: &mut Faults) -> Vec<PathBuf> {
     files
 }
 
-fn read_file(layers: &mut Layers, file: &FilePath, options: &LoadOptions, found: &mut Faults) {
+fn read_file(layers: &mut Layers, file: &FilePath, options: &LoadOptions, diagnostics: &mut Diagnostics) {
     if options.inspect {
-        found.0.extend(trust::of_the_configuration(file, options.user));
+        diagnostics.0.extend(trust::inspect_config_file(file, options.user));
     }
     match text_file::read(file) {
-        Ok(text) => take_text(layers, Some(file), &text, found),
-        Err(error) => found.0.push(unreadable(file, &error)),
+        Ok(text) => add_layer(layers, Some(file), &text, diagnostics),
+        Err(error) => diagnostics.0.push(unreadable_file_error(file, &error)),
     }
 }
 
-fn take_text(layers: &mut Layers, file: Option<&FilePath>, text: &str, found: &mut Faults) {
+fn add_layer(layers: &mut Layers, file: Option<&FilePath>, text: &str, diagnostics: &mut Diagnostics) {
     match layers::parse(file, text) {
         Ok(layer) => layers.texts.push(layer),
-        Err(wrong) => {
-            let layer = layers.texts.len() + found.0.len();
-            found.0.extend(text_faults(file, text, layer, wrong));
+        Err(errors) => {
+            let layer = layers.texts.len() + diagnostics.0.len();
+            diagnostics.0.extend(syntax_diagnostics(file, text, layer, errors));
         }
     }
 }
 
-fn unreadable(file: &FilePath, error: &std::io::Error) -> Fault {
+fn unreadable_file_error(file: &FilePath, error: &std::io::Error) -> ConfigDiagnostic {
     let fix = match error.kind() {
         std::io::ErrorKind::NotFound => format!("name another file with --config, or create {}", file.display()),
         std::io::ErrorKind::PermissionDenied => "make it readable for the user that failoverd runs as".to_owned(),
         std::io::ErrorKind::InvalidData => "write it in UTF-8".to_owned(),
         _ => String::new(),
     };
-    file_fault(file, 1, "file_not_readable", Level::Error, format!("this cannot be read: {error}"), fix)
+    file_diagnostic(file, 1, "file_not_readable", Level::Error, format!("this cannot be read: {error}"), fix)
 }
 
-/// Keys at the root that the `config` crate would take for a path of its own and split: none of
-/// ours looks so. They are left out of the merge.
-fn unreachable_keys(layers: &Layers, report: &mut Report<'_>) {
-    let roots = layers.texts.iter().flat_map(|layer| layer.root.table.keys().map(|key| Path::of(&[key])));
+/// Reports root keys that the `config` crate would split as a path. No valid key has that form, and such keys are left
+/// out of the merge.
+fn validate_root_keys(layers: &Layers, report: &mut Report<'_>) {
+    let roots = layers.texts.iter().flat_map(|layer| layer.root.table.keys().map(|key| Path::from_keys(&[key])));
     let variables = layers.variables.iter().map(|variable| Path(variable.path.0.iter().take(1).cloned().collect()));
     for path in roots.chain(variables) {
         if let Some(crate::settings::path::Segment::Key(key)) = path.0.first()

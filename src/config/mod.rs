@@ -1,8 +1,7 @@
-//! Text → checked settings.
+//! Loads and validates the configuration.
 //!
-//! Lives here: the shape of the file as types (with their JSON Schema), references between its parts,
-//! lints. Does not live here: how a single value is read ([`crate::settings`]), and what is decided by the
-//! settings.
+//! This module holds the raw types of the file (with their JSON Schema), the references between its sections, and the
+//! lints. Parsing of individual values is in [`crate::settings`]. Decisions based on the settings are made elsewhere.
 
 mod beginnings;
 pub mod check;

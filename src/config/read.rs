@@ -1,8 +1,8 @@
-//! The merged tree → [`File`], with every fault of its shape told at once.
+//! Deserializes the merged tree into a [`File`] and reports all structural errors at once.
 //!
-//! serde stops at its first error. So what is wrong is told, put aside, and the rest is read
-//! again, until all of it could be read. What was put aside is remembered ([`Report::set_broken`]),
-//! so that nothing that follows from it is told as a fault of its own.
+//! serde stops at its first error. Each invalid value is therefore reported and removed or replaced, and
+//! deserialization is retried until it succeeds. The value's path is marked ([`Report::set_broken`]) to suppress
+//! follow-on diagnostics.
 
 use std::collections::BTreeMap;
 
@@ -15,29 +15,28 @@ use crate::settings::path::{Path, Segment};
 use crate::settings::report::Report;
 use crate::settings::suggest;
 
-/// So many faults of the shape are told; a file with more is another kind of file.
-const MOST: usize = 200;
+/// Maximum number of structural errors to report. A file with more is probably not a configuration file.
+const MAX_ERRORS: usize = 200;
 
-/// Reads the tree. `None` where it could not be read even after what is wrong was put aside; then
-/// there is a fault that says so.
+/// Deserializes `tree`. Returns `None`, and reports an error, if that fails even after invalid values were discarded.
 pub fn read(tree: &mut Value, report: &mut Report<'_>) -> Option<File> {
-    let mut stand_ins: BTreeMap<Path, usize> = BTreeMap::new();
-    for path in lists::in_place_of_tables(tree) {
+    let mut attempts: BTreeMap<Path, usize> = BTreeMap::new();
+    for path in lists::find_misplaced(tree) {
         report.error("wrong_value", &path, "a list where a table is expected", "write a table: { … }");
-        if let Some(secret) = sensitive(&path) {
+        if let Some(secret) = sensitive_prefix(&path) {
             report.hide(&secret);
         }
-        put_aside(tree, &path, &mut stand_ins, report);
+        discard_invalid(tree, &path, &mut attempts, report);
     }
-    // Each fault may need every stand-in to be tried.
-    for _ in 0..MOST * stand_in_count() {
+    // Each error may require trying every placeholder.
+    for _ in 0..MAX_ERRORS * max_attempts_per_error() {
         let error = match serde_path_to_error::deserialize::<_, File>(&*tree) {
             Ok(file) => return Some(file),
             Err(error) => error,
         };
-        let path = existing(&Path::from(error.path()), tree);
-        let problem = Problem::of(&error.inner().to_string());
-        repair(tree, &path, problem, &mut stand_ins, report);
+        let path = existing_prefix(&Path::from(error.path()), tree);
+        let problem = SerdeError::parse(&error.inner().to_string());
+        report_and_repair(tree, &path, problem, &mut attempts, report);
     }
     report.error(
         "too_many_faults",
@@ -48,125 +47,125 @@ pub fn read(tree: &mut Value, report: &mut Report<'_>) -> Option<File> {
     None
 }
 
-/// What serde says is wrong.
+/// A classified serde error.
 #[derive(Debug, PartialEq)]
-enum Problem {
-    /// A key that is not allowed, and those that are.
+enum SerdeError {
+    /// An unknown key, and the allowed keys.
     UnknownKey(String, Vec<String>),
-    /// A key that must be there.
+    /// A required key is missing.
     MissingKey(String),
-    /// One of a fixed set was expected.
+    /// An unknown value, and the allowed values.
     UnknownVariant(String, Vec<String>),
-    /// Anything else, in words.
+    /// Any other error, with its message.
     Other(String),
 }
 
-impl Problem {
-    /// serde tells its errors as text only; these four have kept their words for years, and a
-    /// test holds them.
-    fn of(message: &str) -> Self {
+impl SerdeError {
+    /// Classifies a serde error message. serde exposes errors only as strings; these wordings have been stable for
+    /// years, and a test pins them.
+    fn parse(message: &str) -> Self {
         let quoted = |text: &str| -> Vec<String> {
             text.split('`').skip(1).step_by(2).map(str::to_owned).filter(|name| !name.is_empty()).collect()
         };
         let first = |rest: &str| quoted(rest).into_iter().next().unwrap_or_default();
-        // The unknown name itself may contain a backtick; what follows it is told by the comma.
-        let named = |rest: &str| {
+        // The unknown name may contain a backtick, so split at the comma that follows it.
+        let split_name = |rest: &str| {
             let (name, expected) = rest.split_once("`, ").unwrap_or((rest, ""));
             (name.trim_end_matches('`').to_owned(), quoted(expected))
         };
         if let Some(rest) = message.strip_prefix("unknown field `") {
-            let (name, expected) = named(rest);
+            let (name, expected) = split_name(rest);
             return Self::UnknownKey(name, expected);
         }
         if let Some(rest) = message.strip_prefix("missing field ") {
             return Self::MissingKey(first(rest));
         }
         if let Some(rest) = message.strip_prefix("unknown variant `") {
-            let (name, expected) = named(rest);
+            let (name, expected) = split_name(rest);
             return Self::UnknownVariant(name, expected);
         }
         Self::Other(message.to_owned())
     }
 }
 
-/// The path as far as the tree has it, and one segment more: serde's path may name a key twice
-/// (as the table's and as the variant's).
-fn existing(path: &Path, tree: &Value) -> Path {
-    let mut known = Path::default();
+/// Returns the longest prefix of `path` that exists in `tree`. serde's path may contain a key twice, as the table key
+/// and as the variant name.
+fn existing_prefix(path: &Path, tree: &Value) -> Path {
+    let mut prefix = Path::default();
     for segment in &path.0 {
-        let mut longer = known.clone();
-        longer.0.push(segment.clone());
-        if longer.find(tree).is_none() {
+        let mut candidate = prefix.clone();
+        candidate.0.push(segment.clone());
+        if candidate.find(tree).is_none() {
             break;
         }
-        known = longer;
+        prefix = candidate;
     }
-    known
+    prefix
 }
 
-fn repair(
+fn report_and_repair(
     tree: &mut Value,
     path: &Path,
-    problem: Problem,
-    stand_ins: &mut BTreeMap<Path, usize>,
+    problem: SerdeError,
+    attempts: &mut BTreeMap<Path, usize>,
     report: &mut Report<'_>,
 ) {
-    if let Some(secret) = sensitive(path) {
+    if let Some(secret) = sensitive_prefix(path) {
         report.hide(&secret);
     }
     match problem {
-        Problem::UnknownKey(name, allowed) => unknown_key(tree, path, &name, &allowed, report),
-        Problem::MissingKey(name) => missing_key(tree, path, &name, stand_ins, report),
-        Problem::UnknownVariant(name, allowed) => {
-            // In the file it is a text (`mode = "atuo"`) or the key of a table (`rds.promot = …`).
+        SerdeError::UnknownKey(name, allowed) => handle_unknown_key(tree, path, &name, &allowed, report),
+        SerdeError::MissingKey(name) => handle_missing_key(tree, path, &name, attempts, report),
+        SerdeError::UnknownVariant(name, allowed) => {
+            // In the file, the variant is either a string (`mode = "atuo"`) or a table key (`rds.promot = …`).
             let at = if path.find(tree).is_some_and(Value::is_object) { path.key(&name) } else { path.clone() };
             let allowed: Vec<&str> = allowed.iter().map(String::as_str).collect();
             let fix = suggest::fix(&name, "value", allowed.iter().copied());
             let message = match allowed.as_slice() {
                 [only] => format!("`{name}` is not `{only}`"),
-                several => format!("`{name}` is none of {}", suggest::list(several)),
+                several => format!("`{name}` is none of {}", suggest::format_alternatives(several)),
             };
             if at == *path {
                 report.error("unknown_value", &at, message, fix);
             } else {
                 report.error_at_key("unknown_value", &at, message, fix);
             }
-            put_aside(tree, path, stand_ins, report);
+            discard_invalid(tree, path, attempts, report);
         }
-        Problem::Other(message) => {
-            if !as_text(tree, path, &message, report) {
-                let (what, fix) = in_words(&message);
-                // The value is quoted in it.
-                let hidden = sensitive(path).is_some() || wants_secret(path, &message);
+        SerdeError::Other(message) => {
+            if !coerce_to_string(tree, path, &message, report) {
+                let (description, fix) = translate_error(&message);
+                // The message quotes the value.
+                let hidden = sensitive_prefix(path).is_some() || expects_secret(path, &message);
                 if hidden {
                     report.error_in_secret("wrong_value", path, "this is not what is expected here", fix);
                 } else {
-                    report.error("wrong_value", path, what, fix);
+                    report.error("wrong_value", path, description, fix);
                 }
-                put_aside(tree, path, stand_ins, report);
+                discard_invalid(tree, path, attempts, report);
             }
         }
     }
 }
 
-/// Does a secret belong here? Then what stands here by mistake may be the secret itself.
-fn wants_secret(path: &Path, message: &str) -> bool {
+/// Returns true if a secret reference is expected at `path`, in which case the invalid value may be the secret itself.
+fn expects_secret(path: &Path, message: &str) -> bool {
     let is_key = matches!(path.0.last(), Some(Segment::Key(key)) if key == "key");
     message.contains("expected where the secret is") || (is_key && message.contains("{ credential = "))
 }
 
-/// The part of the path that a secret may be written at by mistake: an address, a header, or
-/// whatever is called like a secret. It is not shown.
-fn sensitive(path: &Path) -> Option<Path> {
-    let place = path.0.iter().position(|segment| match segment {
+/// Returns the prefix of `path` under which a secret may have been written by mistake: a URL, a header, or a key named
+/// like a secret. Its value is never displayed.
+fn sensitive_prefix(path: &Path) -> Option<Path> {
+    let index = path.0.iter().position(|segment| match segment {
         Segment::Key(key) => matches!(key.as_str(), "url" | "headers") || is_secret_key(key),
         Segment::Index(_) => false,
     })?;
-    Some(Path(path.0[..=place].to_vec()))
+    Some(Path(path.0[..=index].to_vec()))
 }
 
-fn unknown_key(tree: &mut Value, path: &Path, name: &str, allowed: &[String], report: &mut Report<'_>) {
-    // serde's path ends at the table, or at the key itself.
+fn handle_unknown_key(tree: &mut Value, path: &Path, name: &str, allowed: &[String], report: &mut Report<'_>) {
+    // serde's path ends at either the table or the key.
     let at = match path.find(tree) {
         Some(Value::Object(table)) if table.contains_key(name) => path.key(name),
         _ => path.clone(),
@@ -176,32 +175,32 @@ fn unknown_key(tree: &mut Value, path: &Path, name: &str, allowed: &[String], re
     remove(tree, &at);
 }
 
-fn missing_key(
+fn handle_missing_key(
     tree: &mut Value,
     path: &Path,
     name: &str,
-    stand_ins: &mut BTreeMap<Path, usize>,
+    attempts: &mut BTreeMap<Path, usize>,
     report: &mut Report<'_>,
 ) {
     let at = path.key(name);
     if !report.is_broken(&at) {
         let fix = format!(
             "add `{name} = …`{}",
-            example(path, name).map(|text| format!(", for example `{name} = {text}`")).unwrap_or_default()
+            example_value(path, name).map(|text| format!(", for example `{name} = {text}`")).unwrap_or_default()
         );
-        // The table has a place in the text, the missing key has none.
+        // Report at the table, because a missing key has no source location.
         report.error("missing_key", path, format!("`{name}` is missing"), fix);
         report.set_broken(&at);
     }
-    stand_in(tree, &at, stand_ins);
+    insert_placeholder(tree, &at, attempts);
 }
 
-/// What a required key may look like.
-fn example(table: &Path, name: &str) -> Option<&'static str> {
-    let within = |kind: &str| table.0.iter().any(|segment| *segment == Segment::Key(kind.to_owned()));
+/// Returns an example value for a required key.
+fn example_value(table: &Path, name: &str) -> Option<&'static str> {
+    let is_under = |kind: &str| table.0.iter().any(|segment| *segment == Segment::Key(kind.to_owned()));
     Some(match name {
-        "url" if within("postgres") => "{ file = \"/etc/failoverd/database.url\" }",
-        "url" if within("redis") => "\"redis://cache.example:6379\"",
+        "url" if is_under("postgres") => "{ file = \"/etc/failoverd/database.url\" }",
+        "url" if is_under("redis") => "\"redis://cache.example:6379\"",
         "severity" => "\"P1\"",
         "confirm_for" => "\"30s\"",
         "rto" => "\"15m\"",
@@ -217,14 +216,15 @@ fn example(table: &Path, name: &str) -> Option<&'static str> {
     })
 }
 
-/// An environment variable has no quotes: `FAILOVERD__DAEMON__NAME=1` may be the text `1`.
-fn as_text(tree: &mut Value, path: &Path, message: &str, report: &Report<'_>) -> bool {
-    let wants_text = ["expected a string", "expected a duration", "expected path string"]
+/// Retries an environment variable's value as a string, and returns true if it did. Variables have no quotes, so
+/// `FAILOVERD__DAEMON__NAME=1` may mean the string `1`.
+fn coerce_to_string(tree: &mut Value, path: &Path, message: &str, report: &Report<'_>) -> bool {
+    let expects_string = ["expected a string", "expected a duration", "expected path string"]
         .iter()
         .any(|expected| message.contains(expected));
     let Some(variable) = report.layers().variable(path).filter(|variable| variable.path == *path) else { return false };
     match path.find_mut(tree) {
-        Some(value) if wants_text && !value.is_string() => {
+        Some(value) if expects_string && !value.is_string() => {
             *value = Value::String(variable.text.clone());
             true
         }
@@ -232,17 +232,17 @@ fn as_text(tree: &mut Value, path: &Path, message: &str, report: &Report<'_>) ->
     }
 }
 
-/// Takes the wrong value out, or puts something readable in its place where it has to be there.
-fn put_aside(tree: &mut Value, path: &Path, stand_ins: &mut BTreeMap<Path, usize>, report: &mut Report<'_>) {
+/// Removes an invalid value, or replaces it with a placeholder if it is required.
+fn discard_invalid(tree: &mut Value, path: &Path, attempts: &mut BTreeMap<Path, usize>, report: &mut Report<'_>) {
     if path.0.is_empty() {
         *tree = json!({});
         return;
     }
-    let again = report.is_broken(path);
+    let already_broken = report.is_broken(path);
     report.set_broken(path);
-    // An element that is taken out would move those after it, and their places in the text.
-    if again || matches!(path.0.last(), Some(Segment::Index(_))) {
-        stand_in(tree, path, stand_ins);
+    // Removing an array element would shift later elements away from their source locations.
+    if already_broken || matches!(path.0.last(), Some(Segment::Index(_))) {
+        insert_placeholder(tree, path, attempts);
     } else {
         remove(tree, path);
     }
@@ -256,21 +256,19 @@ fn remove(tree: &mut Value, path: &Path) {
     }
 }
 
-fn stand_in_values() -> [Value; 8] {
-    // A text that is also a duration; a number; an empty list and table; and the enumerations
-    // that have to be there.
+fn placeholder_values() -> [Value; 8] {
+    // A string that is also a duration, a number, an empty list, an empty table, and values of the required enums.
     [json!("1s"), json!(1), json!([]), json!({}), json!(true), json!("auto"), json!("primary"), json!(200)]
 }
 
-fn stand_in_count() -> usize {
-    stand_in_values().len() + 2
+fn max_attempts_per_error() -> usize {
+    placeholder_values().len() + 2
 }
 
-/// Puts the next readable value in the place of a wrong or missing one. Where none is left, what
-/// contains it is put aside.
-fn stand_in(tree: &mut Value, path: &Path, tried: &mut BTreeMap<Path, usize>) {
-    let count = tried.entry(path.clone()).or_insert(0);
-    let value = stand_in_values().into_iter().nth(*count);
+/// Replaces an invalid or missing value with the next placeholder. When all have been tried, discards the parent.
+fn insert_placeholder(tree: &mut Value, path: &Path, attempts: &mut BTreeMap<Path, usize>) {
+    let count = attempts.entry(path.clone()).or_insert(0);
+    let value = placeholder_values().into_iter().nth(*count);
     *count += 1;
     let Some((parent, last)) = path.split_last() else { return };
     match (value, parent.find_mut(tree), last) {
@@ -286,15 +284,15 @@ fn stand_in(tree: &mut Value, path: &Path, tried: &mut BTreeMap<Path, usize>) {
     }
 }
 
-/// serde's words for types → words of the file, and what to do.
-fn in_words(message: &str) -> (String, String) {
+/// Translates a serde type error into the file's terms. Returns the message and the suggested fix.
+fn translate_error(message: &str) -> (String, String) {
     let split = message.strip_prefix("invalid ").and_then(|rest| rest.split_once(", expected "));
-    let Some((got, expected)) = split else {
-        let (what, fix) = message.split_once("; ").unwrap_or((message, ""));
-        return (what.to_owned(), fix.to_owned());
+    let Some((actual, expected)) = split else {
+        let (description, fix) = message.split_once("; ").unwrap_or((message, ""));
+        return (description.to_owned(), fix.to_owned());
     };
-    let got = got.trim_start_matches("type: ").trim_start_matches("value: ");
-    let renamed = [
+    let actual = actual.trim_start_matches("type: ").trim_start_matches("value: ");
+    let translations = [
         ("string ", "the text "),
         ("boolean ", ""),
         ("integer ", "the number "),
@@ -303,11 +301,11 @@ fn in_words(message: &str) -> (String, String) {
         ("map", "a table"),
         ("null", "nothing"),
     ];
-    let got = renamed
+    let actual = translations
         .iter()
-        .find_map(|(theirs, ours)| got.strip_prefix(theirs).map(|rest| format!("{ours}{rest}")))
-        .unwrap_or_else(|| got.to_owned());
-    let wanted = match expected {
+        .find_map(|(serde_term, toml_term)| actual.strip_prefix(serde_term).map(|rest| format!("{toml_term}{rest}")))
+        .unwrap_or_else(|| actual.to_owned());
+    let expected_type = match expected {
         "a string" | "path string" => "a text in quotes",
         "a boolean" => "true or false",
         "u16" | "u32" | "u64" | "usize" => "a whole number, 0 or more",
@@ -319,7 +317,7 @@ fn in_words(message: &str) -> (String, String) {
         other if other.starts_with("enum ") || other == "string or map" => "a table with the name of the action",
         other => other,
     };
-    (format!("{got} where {wanted} is expected"), format!("write {wanted}"))
+    (format!("{actual} where {expected_type} is expected"), format!("write {expected_type}"))
 }
 
 #[cfg(test)]
@@ -342,28 +340,28 @@ mod tests {
         Two,
     }
 
-    fn problem(value: Value) -> Problem {
-        Problem::of(&serde_json::from_value::<Sample>(value).unwrap_err().to_string())
+    fn classify(value: Value) -> SerdeError {
+        SerdeError::parse(&serde_json::from_value::<Sample>(value).unwrap_err().to_string())
     }
 
     #[test]
-    fn the_words_of_serde_are_still_those_that_are_read() {
+    fn serde_error_wording_is_unchanged() {
         assert_eq!(
-            problem(json!({ "numbr": 1 })),
-            Problem::UnknownKey("numbr".into(), vec!["number".into(), "kind".into()])
+            classify(json!({ "numbr": 1 })),
+            SerdeError::UnknownKey("numbr".into(), vec!["number".into(), "kind".into()])
         );
-        assert_eq!(problem(json!({})), Problem::MissingKey("number".into()));
+        assert_eq!(classify(json!({})), SerdeError::MissingKey("number".into()));
         assert_eq!(
-            problem(json!({ "number": 1, "kind": "three" })),
-            Problem::UnknownVariant("three".into(), vec!["one".into(), "two".into()])
+            classify(json!({ "number": 1, "kind": "three" })),
+            SerdeError::UnknownVariant("three".into(), vec!["one".into(), "two".into()])
         );
-        assert!(matches!(problem(json!({ "number": "x" })), Problem::Other(_)));
+        assert!(matches!(classify(json!({ "number": "x" })), SerdeError::Other(_)));
     }
 
     #[test]
-    fn types_are_told_in_the_words_of_the_file() {
-        let (what, fix) = in_words("invalid type: string \"x\", expected u32");
-        assert_eq!(what, "the text \"x\" where a whole number, 0 or more is expected");
+    fn type_errors_use_toml_terms() {
+        let (description, fix) = translate_error("invalid type: string \"x\", expected u32");
+        assert_eq!(description, "the text \"x\" where a whole number, 0 or more is expected");
         assert_eq!(fix, "write a whole number, 0 or more");
     }
 }

@@ -1,5 +1,5 @@
-//! References in the parameters of actions: taken out before the file is read, with a sample in their
-//! place, so that the types need not know of them; put back into the plans afterwards.
+//! Handles references in action parameters. Each is replaced with a sample value before deserialization, so the
+//! parameter types need not support references, and is restored in the plans afterwards.
 
 use std::collections::BTreeMap;
 
@@ -12,76 +12,81 @@ use crate::settings::suggest;
 use kernel::model::reference::Reference;
 use kernel::model::{ActionSpec, ParameterKind, Syntax};
 
-/// A reference that was taken out.
+/// A reference that was extracted from an action's parameters.
 #[derive(Clone, Debug)]
-pub struct Taken {
-    /// Where it is in the parameters, as a JSON pointer.
+pub struct ExtractedReference {
+    /// The location in the parameters, as a JSON pointer.
     pub pointer: String,
-    /// The same as a path of the file.
+    /// The same location as a configuration path.
     pub path: Path,
-    /// What it is.
+    /// The parsed reference.
     pub reference: Reference,
-    /// What stood in its place meanwhile.
+    /// The sample value that replaced the reference.
     pub sample: Value,
 }
 
-/// All of them, by plan and step.
-pub type References = BTreeMap<(String, String), Vec<Taken>>;
+/// Extracted references, by plan and step.
+pub type References = BTreeMap<(String, String), Vec<ExtractedReference>>;
 
-/// Takes them out of the tree.
-pub fn take(tree: &mut Value, report: &mut Report<'_>) -> References {
-    let mut all = References::new();
-    let Some(plans) = tree.get_mut("plans").and_then(Value::as_object_mut) else { return all };
+/// Replaces the references in `tree` with sample values and returns them.
+pub fn extract(tree: &mut Value, report: &mut Report<'_>) -> References {
+    let mut references = References::new();
+    let Some(plans) = tree.get_mut("plans").and_then(Value::as_object_mut) else { return references };
     for (plan, table) in plans {
-        let kinds = kinds(table);
+        let parameters = plan_parameters(table);
         let Some(steps) = table.get_mut("steps").and_then(Value::as_object_mut) else { continue };
         for (step, table) in steps {
-            let at = Path::of(&["plans", plan, "steps", step]);
-            let mut taken = Vec::new();
+            let at = Path::from_keys(&["plans", plan, "steps", step]);
+            let mut extracted = Vec::new();
             for family in FAMILIES {
                 let Some(action) = table.get_mut(family) else { continue };
-                for (pointer, reference) in Reference::all_in(action) {
-                    let place = all.values().map(Vec::len).sum::<usize>() + taken.len();
+                for (pointer, reference) in Reference::find_all(action) {
+                    let index = references.values().map(Vec::len).sum::<usize>() + extracted.len();
                     let path = pointer_path(&at.key(family), &pointer);
-                    let sample = sample(&reference, &kinds, place, &path, report);
+                    let sample = sample_value(&reference, &parameters, index, &path, report);
                     if let Some(value) = action.pointer_mut(&pointer) {
                         *value = sample.clone();
                     }
-                    taken.push(Taken { pointer: format!("/{family}{pointer}"), path, reference, sample });
+                    extracted.push(ExtractedReference {
+                        pointer: format!("/{family}{pointer}"),
+                        path,
+                        reference,
+                        sample,
+                    });
                 }
             }
-            if !taken.is_empty() {
-                all.insert((plan.clone(), step.clone()), taken);
+            if !extracted.is_empty() {
+                references.insert((plan.clone(), step.clone()), extracted);
             }
         }
     }
-    all
+    references
 }
 
-/// The kinds of a plan's parameters.
-fn kinds(plan: &Value) -> Map<String, Value> {
+/// Returns a plan's parameter definitions.
+fn plan_parameters(plan: &Value) -> Map<String, Value> {
     plan.get("parameters").and_then(Value::as_object).cloned().unwrap_or_default()
 }
 
-fn kind_of(kinds: &Map<String, Value>, name: &str) -> Option<ParameterKind> {
-    let kind = kinds.get(name)?.get("type").cloned().unwrap_or_else(|| json!("text"));
+fn parameter_kind(parameters: &Map<String, Value>, name: &str) -> Option<ParameterKind> {
+    let kind = parameters.get(name)?.get("type").cloned().unwrap_or_else(|| json!("text"));
     serde_json::from_value(kind).ok()
 }
 
-/// A value that nobody else writes, so that it can be found in what is made of it.
-fn sample(
+/// Returns a unique sample value that can be recognized in anything derived from it.
+fn sample_value(
     reference: &Reference,
-    kinds: &Map<String, Value>,
-    place: usize,
+    parameters: &Map<String, Value>,
+    index: usize,
     path: &Path,
     report: &mut Report<'_>,
 ) -> Value {
-    let text = Value::String(format!("sample-{place}"));
+    let text = Value::String(format!("sample-{index}"));
     if let Reference::Join(parts) = reference {
-        // What is fixed of it is checked as it stands: the statement's first word, the address's scheme.
-        let part = |part: &Value| match Reference::of(part) {
-            Some(_) => format!("sample-{place}"),
-            None => kernel::model::reference::shown(part),
+        // Keep the literal parts, so that a statement's first word or a URL's scheme is still validated.
+        let part = |part: &Value| match Reference::from_value(part) {
+            Some(_) => format!("sample-{index}"),
+            None => kernel::model::reference::format_value(part),
         };
         return Value::String(parts.iter().map(part).collect());
     }
@@ -92,18 +97,18 @@ fn sample(
         }
         return text;
     };
-    match kind_of(kinds, name) {
-        None if kinds.contains_key(name) => text,
+    match parameter_kind(parameters, name) {
+        None if parameters.contains_key(name) => text,
         None => {
-            let fix = match suggest::fix(name, "parameter", kinds.keys().map(String::as_str)) {
-                fix if kinds.is_empty() => format!("{fix}: add [plans.NAME.parameters.{name}]"),
+            let fix = match suggest::fix(name, "parameter", parameters.keys().map(String::as_str)) {
+                fix if parameters.is_empty() => format!("{fix}: add [plans.NAME.parameters.{name}]"),
                 fix => fix,
             };
             report.error("unknown_name", path, format!("the plan has no parameter `{name}`"), fix);
             text
         }
         Some(ParameterKind::Text) => text,
-        Some(ParameterKind::Integer) => json!(60_001 + place),
+        Some(ParameterKind::Integer) => json!(60_001 + index),
         Some(other) => other.sample(),
     }
 }
@@ -118,17 +123,21 @@ fn pointer_path(at: &Path, pointer: &str) -> Path {
     })
 }
 
-/// Puts the references of a step back into its action.
+/// Restores a step's references in its action.
 ///
 /// # Errors
-/// What of the action may not be left open, in one line.
-pub fn put_back(spec: &mut ActionSpec, taken: &[Taken], syntax: impl Fn(&str) -> Option<Syntax>) -> Result<(), String> {
-    for one in taken {
-        if let Some(syntax) = syntax(&one.pointer).filter(|_| matches!(one.reference, Reference::Join(_))) {
-            spec.syntax.insert(one.pointer.clone(), syntax);
+/// Returns a one-line message if a reference is used where the value must be known before a run.
+pub fn restore(
+    spec: &mut ActionSpec,
+    extracted: &[ExtractedReference],
+    syntax: impl Fn(&str) -> Option<Syntax>,
+) -> Result<(), String> {
+    for entry in extracted {
+        if let Some(syntax) = syntax(&entry.pointer).filter(|_| matches!(entry.reference, Reference::Join(_))) {
+            spec.syntax.insert(entry.pointer.clone(), syntax);
         }
-        let sample = kernel::model::reference::shown(&one.sample);
-        let shown = one.reference.to_string();
+        let sample = kernel::model::reference::format_value(&entry.sample);
+        let shown = entry.reference.to_string();
         let fixed = [&spec.service.as_ref().map(ToString::to_string), &spec.region.as_ref().map(ToString::to_string)];
         if fixed.iter().any(|text| text.as_ref().is_some_and(|text| text.contains(&sample))) {
             return Err(format!(
@@ -136,8 +145,8 @@ pub fn put_back(spec: &mut ActionSpec, taken: &[Taken], syntax: impl Fn(&str) ->
             ));
         }
         spec.target = spec.target.replace(&sample, &shown);
-        match spec.params.pointer_mut(&one.pointer) {
-            Some(value) => *value = one.reference.to_value(),
+        match spec.params.pointer_mut(&entry.pointer) {
+            Some(value) => *value = entry.reference.to_value(),
             None => return Err(format!("{shown} cannot stand here")),
         }
     }

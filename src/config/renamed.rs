@@ -1,5 +1,4 @@
-//! Keys that have a better name now. The old name keeps working: it is read as the new one, layer by
-//! layer, so that a later layer may use either.
+//! Aliases for renamed keys. The old name is rewritten to the new one in each layer, so a later layer may use either.
 
 use std::sync::Arc;
 
@@ -9,18 +8,18 @@ use crate::settings::layers::{Layers, Node};
 use crate::settings::path::{Path, Segment};
 use crate::settings::report::Report;
 
-/// One key, below tables of which `*` is any.
+/// A renamed key.
 #[derive(Clone, Copy, Debug)]
 pub struct Renamed {
-    /// Where it is.
+    /// The path of the containing table. `*` matches any key.
     pub table: &'static [&'static str],
-    /// What it was called.
+    /// The deprecated name.
     pub old: &'static str,
-    /// What it is called.
+    /// The current name.
     pub new: &'static str,
 }
 
-/// All of them.
+/// All renamed keys.
 pub const RENAMED: &[Renamed] = &[
     Renamed { table: &["scenarios", "*"], old: "ask_replicas", new: "replica_veto" },
     Renamed { table: &["scenarios", "*"], old: "lower_layers_first", new: "local_failover_first" },
@@ -29,74 +28,81 @@ pub const RENAMED: &[Renamed] = &[
     Renamed { table: &[], old: "links", new: "console" },
 ];
 
-/// An old name that was found, at the path of the new one.
+/// A use of a deprecated name, located at the path of the new name.
 #[derive(Debug)]
-pub struct Found {
-    of: Renamed,
-    at: Path,
-    /// The new name is in the same text.
-    twice: bool,
+pub struct DeprecatedKeyUse {
+    rename: Renamed,
+    path: Path,
+    /// True if the same layer also sets the new name.
+    conflicts: bool,
 }
 
-/// Gives every old name its new one.
-pub fn apply(layers: &mut Layers) -> Vec<Found> {
-    let mut found = Vec::new();
-    for of in RENAMED {
-        for text in &mut layers.texts {
-            if text.root.table.contains_key(*of.table.first().unwrap_or(&of.old)) {
-                let values = Arc::make_mut(&mut text.values);
+/// Rewrites deprecated keys to their new names and returns each use.
+pub fn apply(layers: &mut Layers) -> Vec<DeprecatedKeyUse> {
+    let mut uses = Vec::new();
+    for rename in RENAMED {
+        for layer in &mut layers.texts {
+            if layer.root.table.contains_key(*rename.table.first().unwrap_or(&rename.old)) {
+                let values = Arc::make_mut(&mut layer.values);
                 let mut root = std::mem::take(values).into_iter().collect();
-                in_table(of, &Path::of(&[]), of.table, &mut root, &mut text.root, &mut found);
+                rename_in_table(rename, &Path::from_keys(&[]), rename.table, &mut root, &mut layer.root, &mut uses);
                 values.extend(root);
             }
         }
         for variable in &mut layers.variables {
-            let at = of.table.len();
-            let within = |(segment, wanted): (&Segment, &&str)| *wanted == "*" || is_key(segment, wanted);
-            if variable.path.0.get(at).is_some_and(|segment| is_key(segment, of.old))
-                && variable.path.0.iter().zip(of.table).all(within)
+            let depth = rename.table.len();
+            let segment_matches =
+                |(segment, expected): (&Segment, &&str)| *expected == "*" || is_key(segment, expected);
+            if variable.path.0.get(depth).is_some_and(|segment| is_key(segment, rename.old))
+                && variable.path.0.iter().zip(rename.table).all(segment_matches)
             {
-                variable.path.0[at] = Segment::Key(of.new.to_owned());
-                found.push(Found { of: *of, at: Path(variable.path.0[..=at].to_vec()), twice: false });
+                variable.path.0[depth] = Segment::Key(rename.new.to_owned());
+                uses.push(DeprecatedKeyUse {
+                    rename: *rename,
+                    path: Path(variable.path.0[..=depth].to_vec()),
+                    conflicts: false,
+                });
             }
         }
     }
-    found
+    uses
 }
 
-/// Tells the new name, once for each key.
-pub fn tell(found: &[Found], report: &mut Report<'_>) {
-    for (place, Found { of: Renamed { old, new, .. }, at, twice }) in found.iter().enumerate() {
+/// Warns once for each deprecated key, and reports an error where both names are set.
+pub fn report_uses(uses: &[DeprecatedKeyUse], report: &mut Report<'_>) {
+    for (index, DeprecatedKeyUse { rename: Renamed { old, new, .. }, path: at, conflicts: twice }) in
+        uses.iter().enumerate()
+    {
         if *twice {
             let message = format!("{old} is the earlier name of {new}, and both are written here");
             report.error_at_key("written_twice", at, message, format!("keep {new}"));
-        } else if !found[..place].iter().any(|other| other.of.old == *old) {
+        } else if !uses[..index].iter().any(|other| other.rename.old == *old) {
             let message = format!("{old} is called {new} now; the earlier name keeps working");
             report.warn_at_key("renamed", at, message, format!("write {new}"));
         }
     }
 }
 
-fn is_key(segment: &Segment, wanted: &str) -> bool {
-    matches!(segment, Segment::Key(key) if key == wanted)
+fn is_key(segment: &Segment, expected: &str) -> bool {
+    matches!(segment, Segment::Key(key) if key == expected)
 }
 
-fn in_table(
-    of: &Renamed,
+fn rename_in_table(
+    rename: &Renamed,
     at: &Path,
-    below: &[&str],
+    remaining: &[&str],
     values: &mut config::Map<String, Value>,
     node: &mut Node,
-    found: &mut Vec<Found>,
+    uses: &mut Vec<DeprecatedKeyUse>,
 ) {
-    let Some((next, below)) = below.split_first() else {
-        if let Some(known) = node.table.remove(of.old) {
-            let twice = node.table.contains_key(of.new);
-            if let (false, Some(value)) = (twice, values.remove(of.old)) {
-                node.table.insert(of.new.to_owned(), known);
-                values.insert(of.new.to_owned(), value);
+    let Some((next, remaining)) = remaining.split_first() else {
+        if let Some(old_node) = node.table.remove(rename.old) {
+            let conflicts = node.table.contains_key(rename.new);
+            if let (false, Some(value)) = (conflicts, values.remove(rename.old)) {
+                node.table.insert(rename.new.to_owned(), old_node);
+                values.insert(rename.new.to_owned(), value);
             }
-            found.push(Found { of: *of, at: at.key(of.new), twice });
+            uses.push(DeprecatedKeyUse { rename: *rename, path: at.key(rename.new), conflicts });
         }
         return;
     };
@@ -104,7 +110,7 @@ fn in_table(
     for name in names {
         let inner = values.get_mut(&name).map(|value| &mut value.kind);
         if let (Some(node), Some(ValueKind::Table(values))) = (node.table.get_mut(&name), inner) {
-            in_table(of, &at.key(&name), below, values, node, found);
+            rename_in_table(rename, &at.key(&name), remaining, values, node, uses);
         }
     }
 }

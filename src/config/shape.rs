@@ -1,4 +1,4 @@
-//! The shape of the file: what `toml` is read into, before anything is checked across it.
+//! The raw types that the TOML file is deserialized into, before cross-section validation.
 
 mod console;
 mod counts;
@@ -164,8 +164,8 @@ pub struct Each {
 }
 
 impl File {
-    /// The file of this daemon: the state itself where it is alone, else its own copy of it. `None` where
-    /// `daemon.state` names no state.
+    /// Returns the path of this daemon's database: the state itself when standalone, or its local copy in a cluster.
+    /// `None` if `daemon.state` is invalid.
     pub fn local_state(&self) -> Option<PathBuf> {
         match StateAddress::parse(&self.daemon.state)? {
             StateAddress::Sqlite(path) => Some(path),
@@ -173,16 +173,20 @@ impl File {
         }
     }
 
-    /// The clients of a daemon with this file. Its region is that of its failure domain, else `AWS_REGION`.
+    /// Builds the API clients for this configuration. The home region comes from the failure domain, or else from
+    /// `AWS_REGION`.
     pub fn clients(&self) -> crate::clients::Clients {
-        let said = [self.daemon.failure_domain.clone(), std::env::var("AWS_REGION").ok()];
-        let region =
-            said.iter().flatten().find_map(|name| crate::settings::arn::region_of_name(name)).map(str::to_owned);
+        let candidates = [self.daemon.failure_domain.clone(), std::env::var("AWS_REGION").ok()];
+        let region = candidates
+            .iter()
+            .flatten()
+            .find_map(|name| crate::settings::arn::region_from_name(name))
+            .map(str::to_owned);
         let capacity = self.local_state().map(|state| state.with_added_extension("capacity"));
-        crate::clients::Clients::new(&self.limits).at(crate::clients::Home { region, capacity })
+        crate::clients::Clients::new(&self.limits).with_home(crate::clients::Home { region, capacity })
     }
 
-    /// The tables that a file can have.
+    /// Returns the names of all top-level tables.
     pub fn keys() -> [&'static str; 31] {
         [
             "daemon",
@@ -315,7 +319,7 @@ pub enum RegionRole {
     Witness,
 }
 
-/// Declares a probe: what all have, and the parameters of each kind.
+/// Declares the `Probe` struct: the common fields, plus one field for each probe kind.
 macro_rules! probe {
     (
         { $(#[$about:meta])* pub struct Probe { $($own:tt)* } }
@@ -333,7 +337,7 @@ macro_rules! probe {
         }
 
         impl Probe {
-            /// What it asks: it should be one thing.
+            /// Returns the kinds that are set. A valid probe has exactly one.
             pub fn kinds(&self) -> Vec<ProbeKind> {
                 [$( self.$key.as_deref().cloned().map(ProbeKind::$kind), )+].into_iter().flatten().collect()
             }
@@ -395,7 +399,7 @@ pub struct Anchors {
     /// The endpoints, each as `host:port`.
     pub tcp: Vec<String>,
     /// Number of endpoints that must be up (default 1).
-    #[serde(default = "one")]
+    #[serde(default = "default_one")]
     pub at_least: u32,
     /// Time from the start of one check to the start of the next (default: that of `[defaults.probe]`).
     #[serde(default)]
@@ -405,7 +409,7 @@ pub struct Anchors {
     pub timeout: Option<HumanDuration>,
 }
 
-fn one() -> u32 {
+fn default_one() -> u32 {
     1
 }
 

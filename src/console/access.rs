@@ -1,4 +1,4 @@
-//! Who is at a page, for how long, and how often they may ask.
+//! Authentication of console visitors: identity, session lifetime and rate limits.
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;
@@ -19,21 +19,21 @@ use crate::control::Role;
 use crate::control::caller::{Caller, Identity, token_hash};
 use kernel::model::{Notice, WallTime};
 
-/// Who gets in, by the configuration.
+/// The console's authentication settings.
 pub struct Access {
     pub(super) signer: Signer,
     pub(super) url: String,
     pub(super) oidc: Option<Oidc>,
     pub(super) session: Duration,
-    /// Can people get in without a signed link or a token?
+    /// True if users can sign in without a signed link or a token.
     pub signs_people_in: bool,
 }
 
 impl Access {
-    /// By this table and its key.
+    /// Creates the settings from the `[console]` table and its signing key.
     ///
     /// # Errors
-    /// Where the key is too short.
+    /// Returns an error if the key is too short.
     pub fn new(key: &str, table: &shape::Console) -> Result<Self, String> {
         Ok(Self {
             signer: Signer::new(key)?,
@@ -44,9 +44,9 @@ impl Access {
         })
     }
 
-    /// The line of a notice that leads to its page; with a signed link where an approver is needed.
-    pub fn invitation(&self, notice: &Notice, approver: Option<&str>) -> Option<String> {
-        match approver.and_then(|person| Claim::of(notice, person)) {
+    /// Returns the line of a notice that links to its page. The link is signed if the notice needs an approver.
+    pub fn link_line(&self, notice: &Notice, approver: Option<&str>) -> Option<String> {
+        match approver.and_then(|approver_name| Claim::for_notice(notice, approver_name)) {
             Some(claim) => {
                 Some(format!("Answer as {}: {}/answer/{}", claim.person, self.url, self.signer.sign(&claim)))
             }
@@ -57,16 +57,16 @@ impl Access {
         }
     }
 
-    /// Over TLS a browser lets no other host set it.
+    /// Over TLS, the `__Host-` prefix keeps other hosts from setting the cookie.
     fn cookie_name<T: Signed>(&self) -> String {
         let prefix = if self.url.starts_with("https:") { "__Host-" } else { "" };
         format!("{prefix}failoverd-{}", T::PURPOSE.trim_end_matches(':'))
     }
 
-    /// The header that sets a cookie, or with `None` removes it.
+    /// Returns the header that sets a cookie, or removes it if `value` is `None`.
     pub(super) fn set_cookie<T: Signed>(&self, value: Option<(&T, Duration)>) -> (header::HeaderName, String) {
         let (value, seconds) =
-            value.map(|(value, lasts)| (self.signer.sign(value), lasts.as_secs())).unwrap_or_default();
+            value.map(|(value, lifetime)| (self.signer.sign(value), lifetime.as_secs())).unwrap_or_default();
         let secure = if self.url.starts_with("https:") { "; Secure" } else { "" };
         let name = self.cookie_name::<T>();
         (header::SET_COOKIE, format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}"))
@@ -76,12 +76,12 @@ impl Access {
         let name = self.cookie_name::<T>();
         let lines =
             headers.get_all(header::COOKIE).into_iter().filter_map(|line| std::str::from_utf8(line.as_bytes()).ok());
-        let mut all = lines.flat_map(|line| line.split(';'));
-        all.find_map(|cookie| self.signer.read(cookie.trim().strip_prefix(&name)?.strip_prefix('=')?))
+        let mut cookies = lines.flat_map(|line| line.split(';'));
+        cookies.find_map(|cookie| self.signer.verify(cookie.trim().strip_prefix(&name)?.strip_prefix('=')?))
     }
 }
 
-/// A sign-in.
+/// A signed-in session.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Session {
     pub(super) caller: Caller,
@@ -92,40 +92,40 @@ impl Signed for Session {
     const PURPOSE: &'static str = "session:";
 }
 
-/// In each form: proof that the page was rendered here, for this person, not long ago.
+/// A CSRF token: proof that this console recently rendered the form for this user.
 #[derive(Serialize, Deserialize)]
-struct Form {
+struct CsrfToken {
     by: String,
     hour: i64,
 }
 
-impl Signed for Form {
+impl Signed for CsrfToken {
     const PURPOSE: &'static str = "form:";
 }
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// How somebody came.
+/// The method by which a visitor authenticated.
 #[derive(Clone)]
-pub(super) enum Way {
+pub(super) enum AuthMethod {
     Link(Claim),
     Session(Session),
-    /// With a credential in each request.
+    /// A token or certificate sent with each request.
     Direct(Session),
 }
 
-/// Somebody who may look.
+/// An authenticated user with at least the viewer role.
 #[derive(Clone)]
 pub(super) struct Visitor {
-    pub(super) who: Identity,
-    pub(super) way: Way,
+    pub(super) identity: Identity,
+    pub(super) method: AuthMethod,
 }
 
 impl Visitor {
     pub(super) fn link(&self) -> Option<&Claim> {
-        match &self.way {
-            Way::Link(claim) => Some(claim),
-            Way::Session(_) | Way::Direct(_) => None,
+        match &self.method {
+            AuthMethod::Link(claim) => Some(claim),
+            AuthMethod::Session(_) | AuthMethod::Direct(_) => None,
         }
     }
 }
@@ -134,30 +134,30 @@ impl FromRequestParts<Arc<Console>> for Visitor {
     type Rejection = Response;
 
     async fn from_request_parts(request: &mut request::Parts, console: &Arc<Console>) -> Result<Self, Response> {
-        let (access, connection) = (console.access(), Connection::of(&request.extensions));
-        let link = request.uri.path().strip_prefix("/answer/").map(|link| access.signer.read::<Claim>(link));
-        let direct = bearer(&request.headers).or_else(|| connection.caller());
-        let direct = direct.map(|caller| Way::Direct(Session { caller, until: console.now() + access.session }));
+        let (access, connection) = (console.access(), Connection::from_extensions(&request.extensions));
+        let link = request.uri.path().strip_prefix("/answer/").map(|link| access.signer.verify::<Claim>(link));
+        let direct = bearer_caller(&request.headers).or_else(|| connection.caller());
+        let direct = direct.map(|caller| AuthMethod::Direct(Session { caller, until: console.now() + access.session }));
         let visitor = match link.clone() {
-            Some(claim) => claim.and_then(|claim| console.admit(Way::Link(claim))),
+            Some(claim) => claim.and_then(|claim| console.authenticate(AuthMethod::Link(claim))),
             None => access
                 .cookie(&request.headers)
-                .map(Way::Session)
+                .map(AuthMethod::Session)
                 .into_iter()
                 .chain(direct)
-                .find_map(|way| console.admit(way)),
+                .find_map(|method| console.authenticate(method)),
         };
-        if !console.limits.allows(visitor.as_ref().map(|visitor| &visitor.who), connection.address) {
-            return Err(render::too_many());
+        if !console.limits.allows(visitor.as_ref().map(|visitor| &visitor.identity), connection.address) {
+            return Err(render::too_many_requests());
         }
         visitor.ok_or_else(|| match link {
-            Some(claim) => console.refuse_link(claim, connection.address),
+            Some(claim) => console.reject_link(claim, connection.address),
             None => render::login(StatusCode::UNAUTHORIZED, access.oidc.is_some(), request.uri.path(), ""),
         })
     }
 }
 
-pub(super) fn bearer(headers: &HeaderMap) -> Option<Caller> {
+pub(super) fn bearer_caller(headers: &HeaderMap) -> Option<Caller> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| Caller::Token(token_hash(token.trim())))
 }
@@ -167,79 +167,81 @@ impl Console {
         caller.identify(&self.parts.gate, &*self.parts.handle)
     }
 
-    /// `None` where their time is over, or they have no role any more.
-    pub(super) fn admit(&self, way: Way) -> Option<Visitor> {
-        let (who, until) = match &way {
-            // The run that follows from an answer is watched past the question's deadline.
-            Way::Link(claim) => {
-                let by = self.parts.gate.linked(&claim.person)?;
+    /// Returns the visitor, or `None` if the credential has expired or no longer has a role.
+    pub(super) fn authenticate(&self, method: AuthMethod) -> Option<Visitor> {
+        let (identity, until) = match &method {
+            // A link stays valid past the approval deadline, so that the approver can watch the resulting run.
+            AuthMethod::Link(claim) => {
+                let by = self.parts.gate.link_approver(&claim.person)?;
                 (Identity { by, role: Role::Approver }, claim.until + self.access().session)
             }
-            Way::Session(session) | Way::Direct(session) => (self.identify(&session.caller)?, session.until),
+            AuthMethod::Session(session) | AuthMethod::Direct(session) => {
+                (self.identify(&session.caller)?, session.until)
+            }
         };
-        (self.now() <= until).then_some(Visitor { who, way })
+        (self.now() <= until).then_some(Visitor { identity, method })
     }
 
-    fn refuse_link(&self, claim: Option<Claim>, from: IpAddr) -> Response {
-        let (status, why) = match claim {
+    fn reject_link(&self, claim: Option<Claim>, address: IpAddr) -> Response {
+        let (status, reason) = match claim {
             None => {
                 (StatusCode::NOT_FOUND, "It is no link of this daemon, or is not whole: copy all of it.".to_owned())
             }
-            Some(Claim { person, .. }) if self.parts.gate.linked(&person).is_none() => {
-                (StatusCode::FORBIDDEN, format!("{person} is no approver any more. Ask somebody who is."))
+            Some(Claim { person: approver_name, .. }) if self.parts.gate.link_approver(&approver_name).is_none() => {
+                (StatusCode::FORBIDDEN, format!("{approver_name} is no approver any more. Ask somebody who is."))
             }
             Some(_) => (StatusCode::GONE, "It has expired. Sign in, or run failoverd status.".to_owned()),
         };
-        self.audit_stranger(from, &format!("answer by a link: {why}"));
-        render::message(status, "This link does not work", &why)
+        self.audit_rejection(address, &format!("answer by a link: {reason}"));
+        render::message(status, "This link does not work", &reason)
     }
 
-    pub(super) fn audit_stranger(&self, from: IpAddr, what: &str) {
+    pub(super) fn audit_rejection(&self, address: IpAddr, action: &str) {
         if self.limits.audits.check().is_ok() {
-            self.parts.handle.audit_refused(format!("somebody at {from}"), what.to_owned());
+            self.parts.handle.audit_refused(format!("somebody at {address}"), action.to_owned());
         }
     }
 
-    pub(super) fn form_token(&self, visitor: &Visitor) -> String {
-        self.access().signer.sign(&Form { by: visitor.who.by.clone(), hour: self.now().0 / HOUR_MS })
+    pub(super) fn csrf_token(&self, visitor: &Visitor) -> String {
+        self.access().signer.sign(&CsrfToken { by: visitor.identity.by.clone(), hour: self.now().0 / HOUR_MS })
     }
 
-    /// A link needs none: no other site knows its address.
-    pub(super) fn is_own_form(&self, visitor: &Visitor, token: &str) -> bool {
-        let is_own = |form: Form| form.by == visitor.who.by && self.now().0 / HOUR_MS <= form.hour + 1;
-        visitor.link().is_some() || self.access().signer.read(token).is_some_and(is_own)
+    /// Verifies a CSRF token. A signed link needs none, because no other site knows its URL.
+    pub(super) fn verify_csrf(&self, visitor: &Visitor, token: &str) -> bool {
+        let is_valid = |form: CsrfToken| form.by == visitor.identity.by && self.now().0 / HOUR_MS <= form.hour + 1;
+        visitor.link().is_some() || self.access().signer.verify(token).is_some_and(is_valid)
     }
 }
 
-/// Strangers are counted apart, so that they cannot lock out a person behind the same proxy.
-pub(super) struct Limits {
-    known: DefaultKeyedRateLimiter<String>,
-    strangers: DefaultKeyedRateLimiter<IpAddr>,
-    /// Nobody fills the disk with the record of their refusals.
+/// Rate limits. Anonymous clients are limited separately, so that they cannot lock out a user behind the same proxy.
+pub(super) struct RateLimits {
+    authenticated: DefaultKeyedRateLimiter<String>,
+    anonymous: DefaultKeyedRateLimiter<IpAddr>,
+    /// Limits audit records of rejected requests, so that they cannot fill the disk.
     audits: DefaultDirectRateLimiter,
 }
 
-/// So many strangers are told apart.
-const STRANGERS: usize = 10_000;
+/// Maximum number of anonymous addresses tracked.
+const MAX_ANONYMOUS_CLIENTS: usize = 10_000;
 
-impl Limits {
+impl RateLimits {
     pub(super) fn new() -> Self {
-        let many = |count| NonZeroU32::new(count).unwrap_or(NonZeroU32::MIN);
+        let non_zero = |count| NonZeroU32::new(count).unwrap_or(NonZeroU32::MIN);
         Self {
-            // A command for a region makes a few requests for each service.
-            known: RateLimiter::keyed(Quota::per_second(many(50)).allow_burst(many(5_000))),
-            strangers: RateLimiter::keyed(Quota::per_second(many(5)).allow_burst(many(100))),
-            audits: RateLimiter::direct(Quota::per_hour(many(10)).allow_burst(many(200))),
+            // A command for a whole region makes a few requests for each service.
+            authenticated: RateLimiter::keyed(Quota::per_second(non_zero(50)).allow_burst(non_zero(5_000))),
+            anonymous: RateLimiter::keyed(Quota::per_second(non_zero(5)).allow_burst(non_zero(100))),
+            audits: RateLimiter::direct(Quota::per_hour(non_zero(10)).allow_burst(non_zero(200))),
         }
     }
 
-    pub(super) fn allows(&self, who: Option<&Identity>, from: IpAddr) -> bool {
-        if let Some(who) = who {
-            return self.known.check_key(&who.by).is_ok();
+    pub(super) fn allows(&self, identity: Option<&Identity>, address: IpAddr) -> bool {
+        if let Some(identity) = identity {
+            return self.authenticated.check_key(&identity.by).is_ok();
         }
-        if self.strangers.len() >= STRANGERS {
-            self.strangers.retain_recent();
+        if self.anonymous.len() >= MAX_ANONYMOUS_CLIENTS {
+            self.anonymous.retain_recent();
         }
-        self.strangers.len() < STRANGERS && self.strangers.check_key(&from).is_ok()
+        self.anonymous.len() < MAX_ANONYMOUS_CLIENTS && self.anonymous.check_key(&address).is_ok()
     }
 }

@@ -1,5 +1,5 @@
-//! What a button does. A form names a button and carries no command: it counts only if the page of this moment has the same
-//! one for this person.
+//! Handles form submissions. A form names a button and carries no command, so it only takes effect if the current page
+//! has the same button for this user.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ use axum::response::Response;
 use super::access::Visitor;
 use super::live::{Live, Loss};
 use super::{Console, Shared, render};
-use crate::control::api::carry_out;
+use crate::control::api::execute_command;
 use kernel::Command;
 use kernel::model::HumanDuration;
 
-/// Up to so many answers are given, and told, one by one.
-const SINGLY: usize = 3;
+/// Up to this many responses are submitted and reported individually. More are sent as one batch.
+const MAX_UNBATCHED: usize = 3;
 
 #[derive(Default)]
 struct Form {
     csrf: String,
     button: Option<String>,
     approves: Option<bool>,
-    /// The question, and the others that were ticked, as the page had them.
+    /// The approval request as shown on the page. `also` holds the other requests that were ticked.
     about: Option<String>,
     also: Vec<String>,
     allow_loss: String,
@@ -32,8 +32,8 @@ struct Form {
 type Outcome = (StatusCode, String);
 
 impl Form {
-    /// `None` where no page of ours can have sent it.
-    fn read(body: &[u8]) -> Option<Self> {
+    /// Parses a form body. Returns `None` if no console page could have sent it.
+    fn parse(body: &[u8]) -> Option<Self> {
         let mut form = Self::default();
         for (name, value) in url::form_urlencoded::parse(body).into_owned() {
             match name.as_str() {
@@ -56,79 +56,86 @@ impl Form {
             let button = live.buttons().find(|button| Some(&button.key) == self.button.as_ref());
             return button.map(|button| vec![button.command.clone()]).ok_or_else(outdated);
         };
-        let Some(question) = live.question.as_ref().filter(|question| question.may_answer) else {
+        let Some(request) = live.question.as_ref().filter(|request| request.may_answer) else {
             return Err((StatusCode::GONE, format!("Nothing was done: {}.", live.no_question)));
         };
-        let shown = self.about.as_deref().map(|mark| question.first.epoch_in(mark).ok_or_else(outdated)).transpose()?;
-        let epoch = visitor.link().and_then(|claim| claim.epoch).or(shown).ok_or_else(outdated)?;
-        let allowed = if approves { self.allowed(question.first.loss)? } else { None };
-        let ticked = question
+        let shown_epoch =
+            self.about.as_deref().map(|mark| request.first.epoch_in(mark).ok_or_else(outdated)).transpose()?;
+        let epoch = visitor.link().and_then(|claim| claim.epoch).or(shown_epoch).ok_or_else(outdated)?;
+        let allowed = if approves { self.allowed_loss(request.first.loss)? } else { None };
+        let ticked = request
             .others
             .iter()
             .filter_map(|other| Some((other, self.also.iter().find_map(|mark| other.epoch_in(mark))?, None)));
-        let all: Vec<_> = [(&question.first, epoch, allowed)].into_iter().chain(ticked).collect();
-        if all.len() > SINGLY {
-            let questions =
-                all.iter().map(|(asked, epoch, _)| (asked.incident.clone(), asked.plan_hash.clone(), *epoch));
-            return Ok(vec![Command::AnswerMany { approve: approves, questions: questions.collect() }]);
+        let responses: Vec<_> = [(&request.first, epoch, allowed)].into_iter().chain(ticked).collect();
+        if responses.len() > MAX_UNBATCHED {
+            let requests =
+                responses.iter().map(|(item, epoch, _)| (item.incident.clone(), item.plan_hash.clone(), *epoch));
+            return Ok(vec![Command::AnswerMany { approve: approves, questions: requests.collect() }]);
         }
-        let all = all.into_iter().map(|(asked, epoch, allow_data_loss)| {
-            let (incident, plan_hash) = (asked.incident.clone(), Some(asked.plan_hash.clone()));
+        let responses = responses.into_iter().map(|(item, epoch, allow_data_loss)| {
+            let (incident, plan_hash) = (item.incident.clone(), Some(item.plan_hash.clone()));
             if approves {
                 Command::Approve { incident, plan_hash, epoch: Some(epoch), allow_data_loss }
             } else {
                 Command::Deny { incident }
             }
         });
-        Ok(all.collect())
+        Ok(responses.collect())
     }
 
-    fn allowed(&self, loss: Loss) -> Result<Option<HumanDuration>, Outcome> {
+    fn allowed_loss(&self, loss: Loss) -> Result<Option<HumanDuration>, Outcome> {
         let typed = self.allow_loss.trim().to_lowercase();
-        let why = match (loss, typed.parse::<HumanDuration>()) {
+        let reason = match (loss, typed.parse::<HumanDuration>()) {
             (Loss::Within, allowed) => return Ok(allowed.ok()),
             (Loss::Above(predicted), Ok(allowed)) if allowed >= predicted => return Ok(Some(allowed)),
             (Loss::Above(predicted), _) => {
                 format!("{predicted} of writes would be lost. Type at least that, with its unit")
             }
-            // While nobody knows the loss, any allowance accepts it; this one accepts no larger loss that becomes known.
+            // Any allowance accepts an unknown loss. This small one does not accept a larger loss that becomes known
+            // later.
             (Loss::Unknown, _) if typed == "unknown" => return Ok(Some(HumanDuration::secs(1))),
             (Loss::Unknown, _) => "the loss is not known. Type unknown to accept that".to_owned(),
         };
-        Err((StatusCode::CONFLICT, format!("Nothing was done: {why}.")))
+        Err((StatusCode::CONFLICT, format!("Nothing was done: {reason}.")))
     }
 }
 
 pub(super) async fn submit(State(console): Shared, visitor: Visitor, uri: Uri, body: Bytes) -> Response {
-    let Some(form) = Form::read(&body) else {
+    let Some(form) = Form::parse(&body) else {
         return render::message(StatusCode::BAD_REQUEST, "Nothing was done", "Go back and press a button.");
     };
-    let commands = match console.is_own_form(&visitor, &form.csrf) {
-        true => form.commands(&visitor, &console.live(&visitor, uri.path(), true).await),
+    let commands = match console.verify_csrf(&visitor, &form.csrf) {
+        true => form.commands(&visitor, &console.live_view(&visitor, uri.path(), true).await),
         false => Err((StatusCode::FORBIDDEN, "Nothing was done: the form had expired. Look again.".to_owned())),
     };
-    let (status, said) = match commands {
-        // On a task of its own: a phone that goes away must not leave half a region unanswered.
-        Ok(commands) => tokio::spawn(give(Arc::clone(&console), visitor.clone(), commands))
+    let (status, message) = match commands {
+        // Run on a separate task, so that a client that disconnects does not leave half a region unanswered.
+        Ok(commands) => tokio::spawn(execute_commands(Arc::clone(&console), visitor.clone(), commands))
             .await
             .unwrap_or_else(|_| (StatusCode::INTERNAL_SERVER_ERROR, "The daemon failed on it.".to_owned())),
-        Err(refused) => refused,
+        Err(rejection) => rejection,
     };
-    console.page(&visitor, uri.path(), &console.live(&visitor, uri.path(), true).await, (status, &said))
+    console.render_page(&visitor, uri.path(), &console.live_view(&visitor, uri.path(), true).await, (status, &message))
 }
 
-async fn give(console: Arc<Console>, visitor: Visitor, commands: Vec<Command>) -> Outcome {
-    let (mut done, mut refused) = (Vec::new(), Vec::new());
+async fn execute_commands(console: Arc<Console>, visitor: Visitor, commands: Vec<Command>) -> Outcome {
+    let (mut done, mut rejected) = (Vec::new(), Vec::new());
     for command in commands {
-        match carry_out(Arc::clone(&console.parts.handle), console.parts.metrics.clone(), visitor.who.clone(), command)
-            .await
+        match execute_command(
+            Arc::clone(&console.parts.handle),
+            console.parts.metrics.clone(),
+            visitor.identity.clone(),
+            command,
+        )
+        .await
         {
-            Ok(answer) => done.push(answer.text),
-            Err(refusal) => refused.push(format!("refused: {refusal}")),
+            Ok(reply) => done.push(reply.text),
+            Err(refusal) => rejected.push(format!("refused: {refusal}")),
         }
     }
-    let said = [&refused[..], &done].concat().join("; ");
-    (if refused.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT }, said)
+    let message = [&rejected[..], &done].concat().join("; ");
+    (if rejected.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT }, message)
 }
 
 #[cfg(test)]
@@ -136,8 +143,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loss_is_accepted_by_typing_it() {
-        let allowed = |typed: &str, loss| Form { allow_loss: typed.into(), ..Form::default() }.allowed(loss).ok();
+    fn data_loss_must_be_typed_to_be_accepted() {
+        let allowed = |typed: &str, loss| Form { allow_loss: typed.into(), ..Form::default() }.allowed_loss(loss).ok();
         let above = Loss::Above(HumanDuration::secs(167));
         assert_eq!(allowed(" 3 Min", above), Some(Some(HumanDuration::secs(180))));
         assert!(allowed("Unknown", Loss::Unknown).is_some());

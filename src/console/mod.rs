@@ -1,7 +1,7 @@
-//! The live console and the API over the network.
+//! The live console and the network API.
 //!
-//! Lives here: who gets in (signed links, OpenID Connect, client certificates, tokens), and pages that are rendered from
-//! snapshots. Does not live here: what a command does, or which role it needs.
+//! This module handles authentication (signed links, OpenID Connect, client certificates, tokens) and renders pages
+//! from snapshots. The effect of a command and the role it requires are defined elsewhere.
 
 mod access;
 mod backtest;
@@ -31,25 +31,25 @@ pub use self::access::Access;
 pub use self::source::CertifiedSource;
 use crate::clients::Clients;
 use crate::config::LoadOptions;
-use crate::control::api::{self, Handle, Problem};
-use crate::control::serve::Bounds;
+use crate::control::api::{self, ApiError, Handle};
+use crate::control::serve::ConnectionLimits;
 use crate::control::{Gate, Metrics};
 use kernel::model::WallTime;
 
-/// Behind a proxy everybody has one address.
-pub const BOUNDS: Bounds = Bounds {
+/// Connection limits. The per-caller limit is high because all clients behind a proxy share one address.
+pub const BOUNDS: ConnectionLimits = ConnectionLimits {
     connections: 384,
     per_caller: 192,
     head: Duration::from_secs(10),
     unread: Duration::from_secs(30),
     grace: Duration::from_millis(200),
 };
-/// So many pages are kept live; the other connections are left for answers.
-const STREAMS: usize = 100;
-const LONGEST_FORM: usize = 256 * 1024;
-/// Longer than the API's own bound, so that its words arrive.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
-const HEADERS: [(header::HeaderName, &str); 5] = [
+/// Maximum number of live page streams. The remaining connections are reserved for other requests.
+const MAX_STREAMS: usize = 100;
+const MAX_FORM_BYTES: usize = 256 * 1024;
+/// Timeout for a request. It is longer than the API's own timeout, so that the API's error reaches the client.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const SECURITY_HEADERS: [(header::HeaderName, &str); 5] = [
     (
         header::CONTENT_SECURITY_POLICY,
         "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; form-action 'self'; \
@@ -61,19 +61,19 @@ const HEADERS: [(header::HeaderName, &str); 5] = [
     (header::X_FRAME_OPTIONS, "DENY"),
 ];
 
-/// What the console works with.
+/// The console's dependencies.
 pub struct Parts {
-    /// The daemon.
+    /// The handle to the daemon.
     pub handle: Arc<dyn Handle>,
-    /// Who gets in; a reload changes it.
+    /// The authentication settings, updated on reload.
     pub access: watch::Receiver<Arc<Access>>,
-    /// Who has which role.
+    /// Maps callers to roles.
     pub gate: Arc<Gate>,
     /// Counts commands.
     pub metrics: Metrics,
-    /// Reaches the identity provider.
+    /// The clients used to reach the identity provider.
     pub clients: Arc<Clients>,
-    /// What a backtest is made of.
+    /// The options for loading the configuration for a backtest.
     pub configuration: Option<LoadOptions>,
     /// The wall clock.
     pub now: Box<dyn Fn() -> WallTime + Send + Sync>,
@@ -81,7 +81,7 @@ pub struct Parts {
 
 struct Console {
     parts: Parts,
-    limits: access::Limits,
+    limits: access::RateLimits,
     snapshots: snapshot::Cache,
     backtests: backtest::Cache,
     streams: Arc<Semaphore>,
@@ -99,17 +99,17 @@ impl Console {
     }
 }
 
-/// Every page, and `/v1`. Each request carries what `control::serve` knows of its caller.
+/// Builds the router for all pages and `/v1`. Each request carries the caller information from `control::serve`.
 pub fn router(parts: Parts) -> Router {
     let api = api::router(Arc::clone(&parts.handle), Arc::clone(&parts.gate), parts.metrics.clone());
     let console = Arc::new(Console {
         parts,
-        limits: access::Limits::new(),
+        limits: access::RateLimits::new(),
         snapshots: snapshot::Cache::default(),
         backtests: backtest::Cache::default(),
-        streams: Arc::new(Semaphore::new(STREAMS)),
+        streams: Arc::new(Semaphore::new(MAX_STREAMS)),
     });
-    let file =
+    let asset =
         |kind: &'static str, text: &'static str| get(move || async move { ([(header::CONTENT_TYPE, kind)], text) });
     Router::new()
         .route("/", get(pages::show).post(forms::submit))
@@ -122,38 +122,39 @@ pub fn router(parts: Parts) -> Router {
         .route("/matrix", get(records::matrix))
         .route("/drills", get(records::drills))
         .route("/backtest", get(backtest::show))
-        .route("/login", get(login::begin).post(login::with_token))
-        .route("/login/callback", get(login::finish))
-        .route("/logout", post(login::leave))
-        .route("/console.css", file("text/css", include_str!("assets/console.css")))
-        .route("/console.js", file("text/javascript", include_str!("assets/console.js")))
+        .route("/login", get(login::start).post(login::with_token))
+        .route("/login/callback", get(login::callback))
+        .route("/logout", post(login::logout))
+        .route("/console.css", asset("text/css", include_str!("assets/console.css")))
+        .route("/console.js", asset("text/javascript", include_str!("assets/console.js")))
         .route("/favicon.ico", get(async || StatusCode::NO_CONTENT))
         .with_state(Arc::clone(&console))
-        .fallback_service(api.layer(from_fn_with_state(console, admit_program)))
-        .layer(DefaultBodyLimit::max(LONGEST_FORM))
-        .layer(from_fn(protect))
+        .fallback_service(api.layer(from_fn_with_state(console, authenticate_api)))
+        .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
+        .layer(from_fn(security_middleware))
 }
 
-/// Around every route, so that none can forget it.
-async fn protect(request: Request, next: Next) -> Response {
-    let is_foreign = request.headers().get("sec-fetch-site").is_some_and(|site| site != "same-origin");
-    let mut response = if is_foreign && !request.method().is_safe() {
+/// Middleware for every route: rejects cross-site writes, applies the timeout and adds the security headers.
+async fn security_middleware(request: Request, next: Next) -> Response {
+    let is_cross_site = request.headers().get("sec-fetch-site").is_some_and(|site| site != "same-origin");
+    let mut response = if is_cross_site && !request.method().is_safe() {
         render::message(StatusCode::FORBIDDEN, "Nothing was done", "The request came from another site.")
     } else {
-        tokio::time::timeout(ANSWER_TIME, next.run(request)).await.unwrap_or_else(|_| {
+        tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
             let text =
                 "If you pressed a button, it may still have worked. Open the page again, or run failoverd status.";
             render::message(StatusCode::GATEWAY_TIMEOUT, "The daemon does not answer", text)
         })
     };
-    for (name, value) in HEADERS {
+    for (name, value) in SECURITY_HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     response
 }
 
-/// `/v1` takes no cookie, and nothing that a web page sends: a browser shows its client certificate for any site.
-async fn admit_program(State(console): Shared, mut request: Request, next: Next) -> Response {
+/// Authenticates `/v1` requests. Cookies are not accepted, nor is a certificate on a request from a web page, because a
+/// browser presents its client certificate for any site.
+async fn authenticate_api(State(console): Shared, mut request: Request, next: Next) -> Response {
     if !request.uri().path().starts_with("/v1/") {
         return render::message(
             StatusCode::NOT_FOUND,
@@ -161,24 +162,25 @@ async fn admit_program(State(console): Shared, mut request: Request, next: Next)
             "If you followed a link, copy all of it.",
         );
     }
-    let connection = source::Connection::of(request.extensions());
+    let connection = source::Connection::from_extensions(request.extensions());
     let certificate = || connection.caller().filter(|_| !request.headers().contains_key(header::ORIGIN));
-    let caller = access::bearer(request.headers()).or_else(certificate);
-    let who = caller.as_ref().and_then(|caller| console.identify(caller));
-    if !console.limits.allows(who.as_ref(), connection.address) {
-        let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, "rate", "too many requests: wait a second");
+    let caller = access::bearer_caller(request.headers()).or_else(certificate);
+    let identity = caller.as_ref().and_then(|caller| console.identify(caller));
+    if !console.limits.allows(identity.as_ref(), connection.address) {
+        let problem = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate", "too many requests: wait a second");
         return ([(header::RETRY_AFTER, "1")], problem).into_response();
     }
-    match (caller, who) {
+    match (caller, identity) {
         (Some(caller), Some(_)) => {
             request.extensions_mut().insert(caller);
             next.run(request).await
         }
-        (shown, _) => {
-            if shown.is_some() {
-                console.audit_stranger(connection.address, "use the API with a token or certificate that is not valid");
+        (credential, _) => {
+            if credential.is_some() {
+                console
+                    .audit_rejection(connection.address, "use the API with a token or certificate that is not valid");
             }
-            ([(header::WWW_AUTHENTICATE, "Bearer")], Problem::unknown()).into_response()
+            ([(header::WWW_AUTHENTICATE, "Bearer")], ApiError::unauthenticated()).into_response()
         }
     }
 }

@@ -1,5 +1,5 @@
-//! OpenID Connect: the authorization code flow with PKCE. The provider is asked at each sign-in and at no other time, so that
-//! a session outlives its outage and a new signing key is known at once.
+//! OpenID Connect: the authorization code flow with PKCE. The provider is contacted at each sign-in and at no other
+//! time, so sessions survive a provider outage and a new signing key is picked up at once.
 //! <https://openid.net/specs/openid-connect-core-1_0.html#CodeFlowAuth>
 
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use url::{Url, form_urlencoded};
 use crate::clients::{Clients, http};
 use crate::config::shape::Oidc;
 
-/// For each request to the provider.
+/// Timeout for each request to the provider.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Provider<'a> {
@@ -26,11 +26,11 @@ pub(super) struct Provider<'a> {
 }
 
 impl<'a> Provider<'a> {
-    /// `url`: that of the console.
+    /// Fetches the provider's metadata. `url` is the console's public URL.
     pub(super) async fn discover(settings: &'a Oidc, url: &str, clients: &Clients) -> Result<Self, String> {
         let http = clients.http(settings.ca_file.as_deref()).map_err(|failure| failure.reason)?;
         let address = format!("{}/.well-known/openid-configuration", settings.issuer.trim_end_matches('/'));
-        let metadata = fetch("its configuration", http.get(address)).await?;
+        let metadata = fetch_json("its configuration", http.get(address)).await?;
         if metadata["issuer"] != settings.issuer {
             return Err(format!("it calls itself {}: write that as console.oidc.issuer", metadata["issuer"]));
         }
@@ -39,11 +39,11 @@ impl<'a> Provider<'a> {
 
     fn endpoint(&self, name: &str) -> Result<Url, String> {
         let url = self.metadata[name].as_str().and_then(|url| Url::parse(url).ok());
-        url.filter(http::is_private).ok_or_else(|| format!("its {name} is not an https URL"))
+        url.filter(http::is_confidential).ok_or_else(|| format!("its {name} is not an https URL"))
     }
 
-    /// Where the browser goes to sign in.
-    pub(super) fn authorization(&self, nonce: &str, verifier: &str) -> Result<Url, String> {
+    /// Returns the URL that the browser is redirected to for sign-in.
+    pub(super) fn authorization_url(&self, nonce: &str, verifier: &str) -> Result<Url, String> {
         let mut url = self.endpoint("authorization_endpoint")?;
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
@@ -58,29 +58,30 @@ impl<'a> Provider<'a> {
         Ok(url)
     }
 
-    /// The name and the groups of who came back with this code.
-    pub(super) async fn person(
+    /// Exchanges an authorization code for the user's name and groups.
+    pub(super) async fn fetch_user(
         &self,
         code: &str,
         nonce: &str,
         verifier: &str,
     ) -> Result<(String, Vec<String>), String> {
-        let tokens = fetch("its token endpoint", self.token_request(code, verifier)?).await?;
-        let keys = fetch("its keys", self.http.get(self.endpoint("jwks_uri")?)).await?;
-        let mut claims = verify(self.settings, tokens["id_token"].as_str().unwrap_or_default(), &keys, nonce)?;
+        let tokens = fetch_json("its token endpoint", self.token_request(code, verifier)?).await?;
+        let keys = fetch_json("its keys", self.http.get(self.endpoint("jwks_uri")?)).await?;
+        let mut claims = verify_id_token(self.settings, tokens["id_token"].as_str().unwrap_or_default(), &keys, nonce)?;
         let Oidc { name_claim, groups_claim, .. } = self.settings;
-        // By section 5.4, what scopes ask for is at the UserInfo endpoint; many providers put it into the token too.
+        // Section 5.4 puts the claims requested by scopes at the UserInfo endpoint. Many providers also put them in the
+        // token.
         if (claims[name_claim].is_null() || claims[groups_claim].is_null())
             && let Ok(endpoint) = self.endpoint("userinfo_endpoint")
         {
             let request = self.http.get(endpoint).bearer_auth(tokens["access_token"].as_str().unwrap_or_default());
-            let more = fetch("its UserInfo endpoint", request).await?;
-            if more["sub"] != claims["sub"] {
+            let user_info = fetch_json("its UserInfo endpoint", request).await?;
+            if user_info["sub"] != claims["sub"] {
                 return Err("its UserInfo endpoint describes another person".into());
             }
             for claim in [name_claim, groups_claim, "email_verified"] {
                 if claims[claim].is_null() {
-                    claims[claim] = more[claim].clone();
+                    claims[claim] = user_info[claim].clone();
                 }
             }
         }
@@ -105,7 +106,8 @@ impl<'a> Provider<'a> {
             ("code_verifier", verifier),
         ]);
         match &self.settings.client_secret {
-            // Every server has to take this form, with both parts encoded: RFC 6749, section 2.3.1.
+            // Every server must support HTTP Basic authentication with both parts form-encoded: RFC 6749, section
+            // 2.3.1.
             Some(secret) => {
                 let secret = secret.read().map_err(|error| format!("console.oidc.client_secret: {error}"))?;
                 let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
@@ -119,25 +121,30 @@ impl<'a> Provider<'a> {
     }
 }
 
-async fn fetch(what: &str, request: reqwest::RequestBuilder) -> Result<Value, String> {
-    let answer = http::send(what, Instant::now() + TIMEOUT, request).await.map_err(|failure| failure.reason)?;
-    let body: Value = serde_json::from_str(&answer.body).unwrap_or_default();
-    if answer.is_success() && body.is_object() {
+async fn fetch_json(description: &str, request: reqwest::RequestBuilder) -> Result<Value, String> {
+    let response =
+        http::send(description, Instant::now() + TIMEOUT, request).await.map_err(|failure| failure.reason)?;
+    let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
+    if response.is_success() && body.is_object() {
         return Ok(body);
     }
-    Err(format!("{what}: status {}: {:.40}", answer.status, body["error"].as_str().unwrap_or("no JSON object")))
+    Err(format!(
+        "{description}: status {}: {:.40}",
+        response.status,
+        body["error"].as_str().unwrap_or("no JSON object")
+    ))
 }
 
-/// The claims of an ID token that is for us and for this sign-in: section 3.1.3.7.
-fn verify(settings: &Oidc, token: &str, keys: &Value, nonce: &str) -> Result<Value, String> {
+/// Verifies that an ID token was issued for this client and this sign-in (section 3.1.3.7), and returns its claims.
+fn verify_id_token(settings: &Oidc, token: &str, keys: &Value, nonce: &str) -> Result<Value, String> {
     let invalid = |error: jsonwebtoken::errors::Error| format!("its ID token is not valid: {error}");
     let header = jsonwebtoken::decode_header(token).map_err(invalid)?;
     let keys = keys["keys"].as_array().into_iter().flatten().filter(|key| key["use"] != "enc");
     let keys = keys.filter_map(|key| serde_json::from_value::<Jwk>(key.clone()).ok());
-    let mut named = keys.filter(|key| header.kid.is_none() || key.common.key_id == header.kid);
-    // A secret key that is published proves nothing.
+    let mut candidates = keys.filter(|key| header.kid.is_none() || key.common.key_id == header.kid);
+    // Ignore HMAC keys: a published symmetric key proves nothing.
     let key =
-        named.find_map(|key| DecodingKey::from_jwk(&key).ok().filter(|key| key.family() != AlgorithmFamily::Hmac));
+        candidates.find_map(|key| DecodingKey::from_jwk(&key).ok().filter(|key| key.family() != AlgorithmFamily::Hmac));
     let key = key.ok_or("its ID token is signed with none of its public keys")?;
     let mut validation = Validation::new_for_family(key.family());
     validation.set_issuer(&[&settings.issuer]);
@@ -160,24 +167,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_token_of_this_provider_for_us_and_for_this_sign_in_counts() {
+    fn id_token_must_match_issuer_audience_and_nonce() {
         let settings = serde_json::from_value(json!({ "issuer": "https://id.example", "client_id": "us" })).unwrap();
-        let [own, foreign] =
+        let [provider_key, other_key] =
             [(); 2].map(|()| EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der()));
-        let keys = json!({ "keys": [{ "kty": "unknown" }, Jwk::from_encoding_key(&own, Algorithm::ES256).unwrap()] });
-        let good =
+        let keys =
+            json!({ "keys": [{ "kty": "unknown" }, Jwk::from_encoding_key(&provider_key, Algorithm::ES256).unwrap()] });
+        let valid =
             json!({ "iss": "https://id.example", "aud": "us", "sub": "1", "nonce": "n", "exp": 99_999_999_999_u64 });
         let check = |claims: &Value, key| {
-            verify(&settings, &jsonwebtoken::encode(&Header::new(Algorithm::ES256), claims, key).unwrap(), &keys, "n")
+            verify_id_token(
+                &settings,
+                &jsonwebtoken::encode(&Header::new(Algorithm::ES256), claims, key).unwrap(),
+                &keys,
+                "n",
+            )
         };
-        assert_eq!(check(&good, &own), Ok(good.clone()));
-        assert!(check(&good, &foreign).is_err());
+        assert_eq!(check(&valid, &provider_key), Ok(valid.clone()));
+        assert!(check(&valid, &other_key).is_err());
         for (claim, value) in
             [("iss", json!("x")), ("aud", json!("x")), ("azp", json!("x")), ("nonce", json!("x")), ("exp", json!(1))]
         {
-            let mut claims = good.clone();
+            let mut claims = valid.clone();
             claims[claim] = value;
-            assert!(check(&claims, &own).is_err(), "{claim}");
+            assert!(check(&claims, &provider_key).is_err(), "{claim}");
         }
     }
 }

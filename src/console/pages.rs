@@ -1,4 +1,4 @@
-//! The live page, and the server-sent events that keep it so.
+//! The live page, and the server-sent events that update it.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,64 +11,69 @@ use axum::response::{IntoResponse, Response};
 use minijinja::value::Serde;
 use minijinja::{Value, context};
 
-use super::access::{Visitor, Way};
-use super::live::{Live, Scene};
+use super::access::{AuthMethod, Visitor};
+use super::live::{Live, ViewBuilder};
 use super::{Console, Shared, render};
 use crate::control::Role;
 use kernel::model::IncidentId;
-use kernel::model::access::person;
+use kernel::model::access::user_name;
 
-const EVERY: Duration = Duration::from_secs(1);
-/// A page takes at most one part in so many of a core.
-const SHARE: u32 = 100;
-const SLOWEST: Duration = Duration::from_secs(4);
+const MIN_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+/// A stream uses at most one part in this many of a CPU core.
+const CPU_BUDGET_DIVISOR: u32 = 100;
+const MAX_UPDATE_INTERVAL: Duration = Duration::from_secs(4);
 
-/// What is around every page of somebody who is let in.
-pub(super) fn frame(visitor: &Visitor, path: &str) -> Value {
+/// Returns the template context for the frame around an authenticated visitor's pages.
+pub(super) fn frame_context(visitor: &Visitor, path: &str) -> Value {
     context! {
         path,
-        person => person(&visitor.who.by),
-        role => visitor.who.role.to_string(),
+        person => user_name(&visitor.identity.by),
+        role => visitor.identity.role.to_string(),
         menu => visitor.link().is_none() && path != "/wall",
-        signed_in => matches!(visitor.way, Way::Session(_)),
+        signed_in => matches!(visitor.method, AuthMethod::Session(_)),
     }
 }
 
 impl Console {
-    /// What this visitor sees at this path now.
-    pub(super) async fn live(&self, visitor: &Visitor, path: &str, exact: bool) -> Live {
+    /// Builds the live view for this visitor and path.
+    pub(super) async fn live_view(&self, visitor: &Visitor, path: &str, fresh: bool) -> Live {
         let (handle, link) = (&*self.parts.handle, visitor.link());
-        let only =
+        let incident_filter =
             link.map(|claim| claim.incident.clone()).or_else(|| path.strip_prefix("/incidents/").map(IncidentId::from));
-        let mut snapshot = self.snapshots.get(handle, exact).await;
-        if let Some(id) = &only {
+        let mut snapshot = self.snapshots.get(handle, fresh).await;
+        if let Some(id) = &incident_filter {
             snapshot.include(handle, id).await;
         }
-        let mut who = visitor.who.clone();
+        let mut identity = visitor.identity.clone();
         if path == "/wall" {
-            who.role = Role::Viewer;
+            identity.role = Role::Viewer;
         }
-        let asked = Scene::new(&snapshot, self.now(), &who, only.as_ref(), link).first_asked();
-        if let Some(id) = &asked {
+        let pending =
+            ViewBuilder::new(&snapshot, self.now(), &identity, incident_filter.as_ref(), link).first_pending_incident();
+        if let Some(id) = &pending {
             snapshot.include(handle, id).await;
         }
-        Scene::new(&snapshot, self.now(), &who, only.as_ref(), link).live()
+        ViewBuilder::new(&snapshot, self.now(), &identity, incident_filter.as_ref(), link).build()
     }
 
-    fn main(&self, visitor: &Visitor, path: &str, live: &Live) -> String {
-        render::part("live", context! { live => Serde(live), csrf => self.form_token(visitor), ..frame(visitor, path) })
+    fn render_main(&self, visitor: &Visitor, path: &str, live: &Live) -> String {
+        render::fragment(
+            "live",
+            context! { live => Serde(live), csrf => self.csrf_token(visitor), ..frame_context(visitor, path) },
+        )
     }
 
-    /// `said`: what came of a button.
-    pub(super) fn page(
+    /// Renders the full live page. `said` is the result of a form submission, if any.
+    pub(super) fn render_page(
         &self,
         visitor: &Visitor,
         path: &str,
         live: &Live,
         (status, said): (StatusCode, &str),
     ) -> Response {
-        let around = context! { said, refused => !status.is_success(), live => true, ..frame(visitor, path) };
-        render::page(status, &live.headline, self.main(visitor, path, live), around)
+        let outer_context =
+            context! { said, refused => !status.is_success(), live => true, ..frame_context(visitor, path) };
+        render::page(status, &live.headline, self.render_main(visitor, path, live), outer_context)
     }
 }
 
@@ -76,29 +81,34 @@ pub(super) async fn show(State(console): Shared, visitor: Visitor, uri: Uri) -> 
     if uri.query() == Some("live") {
         return stream(console, visitor, uri);
     }
-    let mut live = console.live(&visitor, uri.path(), false).await;
+    let mut live = console.live_view(&visitor, uri.path(), false).await;
     if visitor.link().is_some() && live.question.is_none() {
-        // The notice may have been quicker than the snapshot.
-        live = console.live(&visitor, uri.path(), true).await;
+        // The notice may have arrived before the cached snapshot was refreshed.
+        live = console.live_view(&visitor, uri.path(), true).await;
     }
     let status = if live.is_missing { StatusCode::NOT_FOUND } else { StatusCode::OK };
-    console.page(&visitor, uri.path(), &live, (status, ""))
+    console.render_page(&visitor, uri.path(), &live, (status, ""))
 }
 
-/// Ends when the visitor's time or role does, and at a reload: the browser then asks again, under the new key.
+/// Streams page updates. The stream ends when the visitor's session or role does, and on reload; the browser then
+/// reconnects and is authenticated with the new key.
 fn stream(console: Arc<Console>, visitor: Visitor, uri: Uri) -> Response {
-    let Ok(place) = Arc::clone(&console.streams).try_acquire_owned() else { return render::too_many() };
-    let fixed = Arc::new((console.access(), console, visitor, uri, place));
+    let Ok(permit) = Arc::clone(&console.streams).try_acquire_owned() else { return render::too_many_requests() };
+    let shared = Arc::new((console.access(), console, visitor, uri, permit));
     let events = futures::stream::unfold((Duration::ZERO, String::new()), move |(pause, sent)| {
-        let fixed = Arc::clone(&fixed);
+        let shared = Arc::clone(&shared);
         async move {
-            let (access, console, visitor, uri, _place) = &*fixed;
+            let (access, console, visitor, uri, _permit) = &*shared;
             tokio::time::sleep(pause).await;
-            let visitor = console.admit(visitor.way.clone()).filter(|_| Arc::ptr_eq(access, &console.access()))?;
-            let began = Instant::now();
-            let main = console.main(&visitor, uri.path(), &console.live(&visitor, uri.path(), false).await);
+            let visitor =
+                console.authenticate(visitor.method.clone()).filter(|_| Arc::ptr_eq(access, &console.access()))?;
+            let started = Instant::now();
+            let main = console.render_main(&visitor, uri.path(), &console.live_view(&visitor, uri.path(), false).await);
             let event = Event::default().data(if main == sent { "same" } else { &main });
-            Some((Ok::<_, Infallible>(event), ((began.elapsed() * SHARE).clamp(EVERY, SLOWEST), main)))
+            Some((
+                Ok::<_, Infallible>(event),
+                ((started.elapsed() * CPU_BUDGET_DIVISOR).clamp(MIN_UPDATE_INTERVAL, MAX_UPDATE_INTERVAL), main),
+            ))
         }
     });
     ([("x-accel-buffering", "no")], Sse::new(events)).into_response()

@@ -1,4 +1,4 @@
-//! The pages for all day: incidents and their reports, readiness, the recovery-time matrix, drills.
+//! The console's other pages: incidents and their reports, readiness, the recovery-time matrix, and drills.
 
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -10,12 +10,12 @@ use serde::Serialize;
 use super::access::Visitor;
 use super::live::Tone;
 use super::{Shared, pages, render};
-use kernel::model::said::{clock, span};
-use kernel::model::{DrillVerdict, HumanDuration, Looked, Readiness};
-use kernel::report::matrix::Standing;
+use kernel::model::said::{format_clock, format_span};
+use kernel::model::{DrillVerdict, HumanDuration, Readiness, StepCheck};
+use kernel::report::matrix::Compliance;
 use kernel::report::view::Page;
 
-const INCIDENTS: usize = 50;
+const INCIDENTS_PER_PAGE: usize = 50;
 
 #[derive(Serialize)]
 struct Table {
@@ -24,7 +24,7 @@ struct Table {
     rows: Vec<Row>,
 }
 
-/// The first cell has the link, the last one the tone.
+/// A table row. The link applies to the first cell and the tone to the last.
 #[derive(Serialize)]
 struct Row {
     link: Option<String>,
@@ -40,58 +40,64 @@ fn table(title: &str, columns: &'static [&'static str], rows: impl Iterator<Item
     Table { title: title.to_owned(), columns, rows: rows.collect() }
 }
 
-fn page(
+fn render_tables(
     visitor: &Visitor,
     (path, title, text): (&str, &str, &str),
     tables: &[Table],
     older: Option<String>,
 ) -> Response {
-    let main = render::part("tables", context! { title, text, older, tables => Serde(tables) });
-    render::page(StatusCode::OK, title, main, pages::frame(visitor, path))
+    let main = render::fragment("tables", context! { title, text, older, tables => Serde(tables) });
+    render::page(StatusCode::OK, title, main, pages::frame_context(visitor, path))
 }
 
 fn or_dash(text: Option<String>) -> String {
     text.unwrap_or_else(|| "–".into())
 }
 
-fn length(time: Option<HumanDuration>) -> String {
-    or_dash(time.map(|time| span(time.get())))
+fn format_duration(time: Option<HumanDuration>) -> String {
+    or_dash(time.map(|time| format_span(time.get())))
 }
 
-fn ending() -> Response {
+fn shutting_down() -> Response {
     render::message(StatusCode::SERVICE_UNAVAILABLE, "The daemon is shutting down", "Try again in a moment.")
 }
 
-pub(super) async fn incidents(State(console): Shared, visitor: Visitor, Query(wanted): Query<Page>) -> Response {
-    let all = console.parts.handle.incidents(Page { limit: Some(INCIDENTS), ..wanted }).await;
-    let rows = all.iter().map(|one| {
-        let ended = one.closed.map(|at| (Tone::Plain, format!("ended after {}", span(at.since(one.outage_start)))));
+pub(super) async fn incidents(State(console): Shared, visitor: Visitor, Query(query): Query<Page>) -> Response {
+    let incidents = console.parts.handle.incidents(Page { limit: Some(INCIDENTS_PER_PAGE), ..query }).await;
+    let rows = incidents.iter().map(|entry| {
+        let ended =
+            entry.closed.map(|at| (Tone::Plain, format!("ended after {}", format_span(at.since(entry.outage_start)))));
         let (tone, state) = ended.unwrap_or((Tone::Bad, "open".into()));
         let cells = [
-            one.id.to_string(),
-            format!("{} {}", one.severity, one.scenario),
-            clock(console.now(), one.outage_start),
+            entry.id.to_string(),
+            format!("{} {}", entry.severity, entry.scenario),
+            format_clock(console.now(), entry.outage_start),
             state,
         ];
-        Row { link: Some(format!("/incidents/{}", one.id)), ..row(tone, cells) }
+        Row { link: Some(format!("/incidents/{}", entry.id)), ..row(tone, cells) }
     });
     let tables = [table("", &["Incident", "Scenario", "Began", "State"], rows)];
-    let older = all.get(INCIDENTS - 1).map(|last| format!("/incidents?before={}", last.id));
-    page(&visitor, ("/incidents", "Incidents", "The page of each incident links to its report."), &tables, older)
+    let older = incidents.get(INCIDENTS_PER_PAGE - 1).map(|last| format!("/incidents?before={}", last.id));
+    render_tables(
+        &visitor,
+        ("/incidents", "Incidents", "The page of each incident links to its report."),
+        &tables,
+        older,
+    )
 }
 
 pub(super) async fn report(State(console): Shared, _signed_in: Visitor, Path(id): Path<String>) -> Response {
-    let (status, why) =
+    let (status, reason) =
         match console.parts.handle.report(&id.into()).await.map(|report| crate::reports::page::html(&report)) {
             Ok(Ok(html)) => return render::document(&html),
             Ok(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
             Err(refusal) if refusal.code == "not_found" => (StatusCode::NOT_FOUND, refusal.message),
             Err(refusal) => (StatusCode::SERVICE_UNAVAILABLE, refusal.message),
         };
-    render::message(status, "There is no report", &why)
+    render::message(status, "There is no report", &reason)
 }
 
-fn verdict(verdict: &Readiness) -> (Tone, &'static str) {
+fn readiness_label(verdict: &Readiness) -> (Tone, &'static str) {
     match verdict {
         Readiness::Ready => (Tone::Good, "ready"),
         Readiness::NotReady { .. } => (Tone::Bad, "NOT READY"),
@@ -101,46 +107,51 @@ fn verdict(verdict: &Readiness) -> (Tone, &'static str) {
 
 pub(super) async fn readiness(State(console): Shared, visitor: Visitor) -> Response {
     let mut view = console.parts.handle.readiness().await;
-    view.plans.sort_by_key(|plan| verdict(&plan.verdict).0);
+    view.plans.sort_by_key(|plan| readiness_label(&plan.verdict).0);
     let tables = view.plans.iter().map(|plan| {
-        let found = plan.findings().map(|(step, finding)| {
-            let (tone, word) = verdict(&finding.verdict);
-            let result = format!("{word}: {}", finding.verdict.reason()).trim_end_matches(": ").to_owned();
+        let findings = plan.findings().map(|(step, finding)| {
+            let (tone, label) = readiness_label(&finding.verdict);
+            let result = format!("{label}: {}", finding.verdict.reason()).trim_end_matches(": ").to_owned();
             row(
                 tone,
                 [or_dash(step.map(ToString::to_string)), format!("{} ({})", finding.subject, finding.aspect), result],
             )
         });
-        let later = plan.steps.iter().filter_map(|step| match &step.looked {
-            Looked::Later { why } => {
-                Some(row(Tone::Plain, [step.step.to_string(), step.kind.to_string(), format!("not checked: {why}")]))
+        let unchecked = plan.steps.iter().filter_map(|step| match &step.looked {
+            StepCheck::Later { why: reason } => {
+                Some(row(Tone::Plain, [step.step.to_string(), step.kind.to_string(), format!("not checked: {reason}")]))
             }
             _ => None,
         });
-        let title = format!("Plan {}: {} at {}", plan.plan, verdict(&plan.verdict).1, clock(console.now(), plan.at));
-        table(&title, &["Step", "Check", "Result"], found.chain(later))
+        let title = format!(
+            "Plan {}: {} at {}",
+            plan.plan,
+            readiness_label(&plan.verdict).1,
+            format_clock(console.now(), plan.at)
+        );
+        table(&title, &["Step", "Check", "Result"], findings.chain(unchecked))
     });
     let text = if view.rounds == 0 { "No plan has been checked yet." } else { "Could each plan be carried out now?" };
-    page(&visitor, ("/readiness", "Readiness", text), &tables.collect::<Vec<_>>(), None)
+    render_tables(&visitor, ("/readiness", "Readiness", text), &tables.collect::<Vec<_>>(), None)
 }
 
 pub(super) async fn matrix(State(console): Shared, visitor: Visitor) -> Response {
-    let Some(view) = console.parts.handle.evidence().await else { return ending() };
-    let rows = view.rows.iter().map(|one| {
-        let tone = match one.verdict {
-            Standing::Meets => Tone::Good,
-            Standing::Misses { .. } => Tone::Bad,
-            Standing::NoEvidence | Standing::Overdue { .. } => Tone::Warn,
-            Standing::NoPlan => Tone::Plain,
+    let Some(view) = console.parts.handle.evidence().await else { return shutting_down() };
+    let rows = view.rows.iter().map(|entry| {
+        let tone = match entry.verdict {
+            Compliance::Meets => Tone::Good,
+            Compliance::Misses { .. } => Tone::Bad,
+            Compliance::NoEvidence | Compliance::Overdue { .. } => Tone::Warn,
+            Compliance::NoPlan => Tone::Plain,
         };
-        let (p50, p95) = one.measured.map(|measured| (measured.times.p50, measured.times.p95)).unzip();
-        let [rto, p50, p95, rpo, loss] = [Some(one.rto), p50, p95, one.rpo, one.loss].map(length);
-        row(tone, [format!("{} {}", one.tier, one.scenario), rto, p50, p95, rpo, loss, one.verdict.to_string()])
+        let (p50, p95) = entry.measured.map(|measured| (measured.times.p50, measured.times.p95)).unzip();
+        let [rto, p50, p95, rpo, loss] = [Some(entry.rto), p50, p95, entry.rpo, entry.loss].map(format_duration);
+        row(tone, [format!("{} {}", entry.tier, entry.scenario), rto, p50, p95, rpo, loss, entry.verdict.to_string()])
     });
     let services = console.parts.handle.watch().borrow().services.clone();
     let budgets = services.iter().map(|level| {
-        let [window, down, budget] = [level.window, level.down, level.budget].map(|time| span(time.get()));
-        let tone = if level.left() > 0.0 { Tone::Good } else { Tone::Bad };
+        let [window, down, budget] = [level.window, level.down, level.budget].map(|time| format_span(time.get()));
+        let tone = if level.remaining() > 0.0 { Tone::Good } else { Tone::Bad };
         row(
             tone,
             [
@@ -148,7 +159,7 @@ pub(super) async fn matrix(State(console): Shared, visitor: Visitor) -> Response
                 format!("{} in {window}", level.target),
                 down,
                 budget,
-                format!("{:.0} %", level.left() * 100.0),
+                format!("{:.0} %", level.remaining() * 100.0),
             ],
         )
     });
@@ -156,7 +167,7 @@ pub(super) async fn matrix(State(console): Shared, visitor: Visitor) -> Response
         table("", &["Scenario", "RTO", "p50", "p95", "RPO", "Loss", "Verdict"], rows),
         table("Error budgets", &["Service", "Objective", "Down", "Budget", "Left"], budgets),
     ];
-    page(
+    render_tables(
         &visitor,
         ("/matrix", "Recovery times", "The objectives, beside what runs and drills have measured."),
         &tables,
@@ -165,22 +176,33 @@ pub(super) async fn matrix(State(console): Shared, visitor: Visitor) -> Response
 }
 
 pub(super) async fn drills(State(console): Shared, visitor: Visitor) -> Response {
-    let Some(view) = console.parts.handle.evidence().await else { return ending() };
-    let when = |at| clock(view.at, at);
+    let Some(view) = console.parts.handle.evidence().await else { return shutting_down() };
+    let format_time = |at| format_clock(view.at, at);
     let rows = view.drills.iter().map(|drill| {
         let (tone, last) = drill.last.as_ref().map_or((Tone::Warn, "none yet".into()), |last| {
             let tone = if last.verdict == DrillVerdict::Passed && last.is_clean { Tone::Good } else { Tone::Bad };
             (
                 tone,
-                format!("{}: {}{}", when(last.at), last.verdict, if last.is_clean { "" } else { ", not cleaned up" }),
+                format!(
+                    "{}: {}{}",
+                    format_time(last.at),
+                    last.verdict,
+                    if last.is_clean { "" } else { ", not cleaned up" }
+                ),
             )
         });
-        let missed = drill.missed.as_ref().map(|(at, why)| format!("{}: {why}", when(*at)));
+        let missed = drill.missed.as_ref().map(|(at, reason)| format!("{}: {reason}", format_time(*at)));
         row(
             tone,
-            [drill.plan.to_string(), drill.target.to_string(), or_dash(drill.next.map(when)), or_dash(missed), last],
+            [
+                drill.plan.to_string(),
+                drill.target.to_string(),
+                or_dash(drill.next.map(format_time)),
+                or_dash(missed),
+                last,
+            ],
         )
     });
     let tables = [table("", &["Plan", "Target", "Next", "Missed", "Last"], rows)];
-    page(&visitor, ("/drills", "Drills", "To start one now: failoverd drill PLAN."), &tables, None)
+    render_tables(&visitor, ("/drills", "Drills", "To start one now: failoverd drill PLAN."), &tables, None)
 }

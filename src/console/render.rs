@@ -1,4 +1,4 @@
-//! Pages from templates. Every value is escaped.
+//! Renders pages from templates. Every value is escaped.
 
 use std::sync::LazyLock;
 
@@ -10,9 +10,9 @@ use crate::outside::markup;
 
 static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut templates = Environment::new();
-    templates.set_formatter(markup::value);
+    templates.set_formatter(markup::format_value);
     templates.set_auto_escape_callback(|_| AutoEscape::Html);
-    templates.add_filter("button", |button: Value| Value::from_safe_string(part("button", button)));
+    templates.add_filter("button", |button: Value| Value::from_safe_string(fragment("button", button)));
     for (name, text) in [
         ("button", include_str!("assets/button.html")),
         ("frame", include_str!("assets/frame.html")),
@@ -27,33 +27,34 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     templates
 });
 
-/// A part of a page.
-pub(super) fn part(template: &str, values: Value) -> String {
+/// Renders a page fragment.
+pub(super) fn fragment(template: &str, values: Value) -> String {
     TEMPLATES.get_template(template).and_then(|template| template.render(values)).unwrap_or_else(|error| {
         tracing::error!("a page of the console cannot be made: {error:#}");
         "<p>The page cannot be shown: run failoverd status.</p>".to_owned()
     })
 }
 
-/// A whole page around what [`part`] has made.
+/// Renders a full page around a fragment from [`fragment`].
 pub(super) fn page(status: StatusCode, title: &str, main: String, frame: Value) -> Response {
-    (status, Html(part("frame", context! { title, main => Value::from_safe_string(main), ..frame }))).into_response()
+    (status, Html(fragment("frame", context! { title, main => Value::from_safe_string(main), ..frame })))
+        .into_response()
 }
 
 pub(super) fn message(status: StatusCode, title: &str, text: &str) -> Response {
-    page(status, title, part("tables", context! { title, text }), context! {})
+    page(status, title, fragment("tables", context! { title, text }), context! {})
 }
 
-pub(super) fn too_many() -> Response {
+pub(super) fn too_many_requests() -> Response {
     let page = message(StatusCode::TOO_MANY_REQUESTS, "Too many requests", "Wait a second, then try again.");
     ([(header::RETRY_AFTER, "1")], page).into_response()
 }
 
 pub(super) fn login(status: StatusCode, oidc: bool, next: &str, said: &str) -> Response {
-    page(status, "Sign in", part("login", context! { oidc, next }), context! { said, refused => true })
+    page(status, "Sign in", fragment("login", context! { oidc, next }), context! { said, refused => true })
 }
 
-/// A document that brings its own style, and no script.
+/// Serves a standalone document with inline styles and no scripts.
 pub(super) fn document(html: &str) -> Response {
     let policy =
         "default-src 'none'; style-src 'unsafe-inline'; form-action 'none'; frame-ancestors 'none'; base-uri 'none'";

@@ -1,7 +1,7 @@
-//! The users and groups of this host, as `/etc/passwd` and `/etc/group` have them.
+//! The users and groups of this host, from `/etc/passwd` and `/etc/group`.
 //!
-//! Read directly and not through the C library: a directory service that hangs must not hang the
-//! socket during an outage. Users and groups that only a directory knows are named by number.
+//! The files are read directly, not through the C library, so that a hanging directory service cannot block the socket
+//! during an outage. Users and groups known only to a directory service are identified by number.
 
 use std::path::Path;
 use std::time::SystemTime;
@@ -9,28 +9,28 @@ use std::time::SystemTime;
 const PASSWD: &str = "/etc/passwd";
 const GROUP: &str = "/etc/group";
 
-/// No host needs a longer file, and a wrong one must not eat the memory.
-const LONGEST: u64 = 16 * 1024 * 1024;
+/// No host needs a larger file, and a bad one must not exhaust memory.
+const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
 
-/// One user.
+/// An entry of `/etc/passwd`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// The name.
+    /// The user name.
     pub name: String,
-    /// The number.
+    /// The user ID.
     pub uid: u32,
-    /// The number of the primary group.
+    /// The primary group ID.
     pub gid: u32,
 }
 
-/// One group.
+/// An entry of `/etc/group`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// The name.
+    /// The group name.
     pub name: String,
-    /// The number.
+    /// The group ID.
     pub gid: u32,
-    /// The names of its members; those whose primary group it is are not repeated here.
+    /// Names of the members, excluding users whose primary group this is.
     pub members: Vec<String>,
 }
 
@@ -41,23 +41,23 @@ pub struct Accounts {
     groups: Vec<Group>,
 }
 
-/// Tells whether the files have changed since they were read.
+/// Modification time and size of both files, used to detect changes.
 pub type Stamp = [Option<(SystemTime, u64)>; 2];
 
 impl Accounts {
-    /// Parses the text of both files. A line that is not understood is passed over, as the C
-    /// library does: one bad line must not shut everybody out.
+    /// Parses the contents of both files. Malformed lines are skipped, as the C library does, so that one bad line does
+    /// not lock everyone out.
     pub fn parse(passwd: &str, group: &str) -> Self {
         let users = passwd.lines().filter_map(|line| {
             let mut fields = line.split(':');
-            let name = fields.next().filter(|name| is_name(name))?.to_owned();
+            let name = fields.next().filter(|name| is_valid_name(name))?.to_owned();
             let uid = fields.nth(1)?.parse().ok()?;
             let gid = fields.next()?.parse().ok()?;
             Some(User { name, uid, gid })
         });
         let groups = group.lines().filter_map(|line| {
             let mut fields = line.split(':');
-            let name = fields.next().filter(|name| is_name(name))?.to_owned();
+            let name = fields.next().filter(|name| is_valid_name(name))?.to_owned();
             let gid = fields.nth(1)?.parse().ok()?;
             let members = fields.next().unwrap_or_default().split(',');
             let members = members.map(str::trim).filter(|member| !member.is_empty()).map(str::to_owned).collect();
@@ -66,12 +66,12 @@ impl Accounts {
         Self { users: users.collect(), groups: groups.collect() }
     }
 
-    /// Reads both files; one that cannot be read counts as empty (a container may have none).
+    /// Reads both files. An unreadable file counts as empty, because a container may have none.
     pub fn read() -> Self {
-        Self::parse(&read(PASSWD.as_ref()), &read(GROUP.as_ref()))
+        Self::parse(&read_or_empty(PASSWD.as_ref()), &read_or_empty(GROUP.as_ref()))
     }
 
-    /// What changes when a file is edited.
+    /// Returns a value that changes when either file is edited.
     pub fn stamp() -> Stamp {
         [PASSWD, GROUP].map(|path| {
             let meta = std::fs::metadata(path).ok()?;
@@ -79,44 +79,45 @@ impl Accounts {
         })
     }
 
-    /// The user of this name.
+    /// Looks up a user by name.
     pub fn user(&self, name: &str) -> Option<&User> {
         self.users.iter().find(|user| user.name == name)
     }
 
-    /// The user of this number.
-    pub fn uid(&self, uid: u32) -> Option<&User> {
+    /// Looks up a user by ID.
+    pub fn user_by_uid(&self, uid: u32) -> Option<&User> {
         self.users.iter().find(|user| user.uid == uid)
     }
 
-    /// All users.
+    /// Returns all users.
     pub fn users(&self) -> impl Iterator<Item = &User> {
         self.users.iter()
     }
 
-    /// The user whom a person means who writes a name or a number, also with capitals.
-    pub fn find(&self, written: &str) -> Option<&User> {
-        let written = written.trim();
-        let alike = || self.users.iter().find(|user| user.name.eq_ignore_ascii_case(written));
-        let user = self.user(written).or_else(|| self.uid(written.parse().ok()?)).or_else(alike)?;
-        // A number with two names is one person.
-        self.uid(user.uid)
+    /// Resolves a name or numeric ID as an operator would type it, ignoring case.
+    pub fn find(&self, name_or_id: &str) -> Option<&User> {
+        let name_or_id = name_or_id.trim();
+        let case_insensitive = || self.users.iter().find(|user| user.name.eq_ignore_ascii_case(name_or_id));
+        let user =
+            self.user(name_or_id).or_else(|| self.user_by_uid(name_or_id.parse().ok()?)).or_else(case_insensitive)?;
+        // Two names with the same ID are one user.
+        self.user_by_uid(user.uid)
     }
 
-    /// The group of this name.
+    /// Looks up a group by name.
     pub fn group(&self, name: &str) -> Option<&Group> {
         self.groups.iter().find(|group| group.name == name)
     }
 }
 
-/// A name that can be meant: no comment, and no NIS inclusion (`+`, `-`).
-fn is_name(name: &str) -> bool {
+/// Returns true unless the name is empty, a comment or a NIS inclusion (`+`, `-`).
+fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && !name.starts_with(['#', '+', '-'])
 }
 
-fn read(path: &Path) -> String {
+fn read_or_empty(path: &Path) -> String {
     match std::fs::metadata(path) {
-        Ok(meta) if meta.len() <= LONGEST => {}
+        Ok(meta) if meta.len() <= MAX_FILE_BYTES => {}
         Ok(_) | Err(_) => return String::new(),
     }
     std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
@@ -133,7 +134,7 @@ mod tests {
             "root:x:0:\nsre:x:2000:alice, bob\nempty:x:2001:\nshort:x:2002\n",
         );
         assert_eq!(accounts.user("alice"), Some(&User { name: "alice".into(), uid: 1000, gid: 100 }));
-        assert_eq!(accounts.uid(0).map(|user| user.name.as_str()), Some("root"));
+        assert_eq!(accounts.user_by_uid(0).map(|user| user.name.as_str()), Some("root"));
         assert_eq!(accounts.group("sre").map(|group| group.members.clone()), Some(vec!["alice".into(), "bob".into()]));
         assert_eq!(accounts.group("empty").map(|group| group.members.len()), Some(0));
         assert_eq!(accounts.group("short").map(|group| group.gid), Some(2002));
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn passes_over_lines_that_it_does_not_understand() {
+    fn skips_malformed_lines() {
         let accounts = Accounts::parse(
             "# a comment\n\n+::::::\n:x:5:5::\nbroken\nbig:x:99999999999:1::\nneg:x:-1:1::\nok:x:7:7::\n",
             "+:::\n-x:x:1:\nodd:x:abc:\nok:x:8:a,,b,\n",

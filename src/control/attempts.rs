@@ -1,9 +1,8 @@
-//! What came of the attempts of each probe: counts, causes and durations, in a small table of our own.
+//! Counts, causes and durations of each probe's attempts, in a compact custom collector.
 //!
-//! Label vectors of `prometheus` keep a metric, its description and its hash entry for each probe and
-//! label, about 3 KiB a probe in all, and are searched for by their labels at each attempt. With ten
-//! thousand probes that is most of the memory of the daemon. Here a probe costs about 200 bytes; what
-//! Prometheus reads is made when it asks.
+//! A `prometheus` label vector stores a metric, its description and a hash entry per probe and label, about 3 KiB per
+//! probe, and needs a label lookup on every attempt. With ten thousand probes that would be most of the daemon's
+//! memory. Here a probe costs about 200 bytes, and the metric families are built at scrape time.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,39 +13,39 @@ use prometheus::proto::{Bucket, Counter, Histogram, LabelPair, Metric, MetricFam
 
 use kernel::model::{CauseKind, Health, Observation, ProbeName};
 
-/// From a round trip within a region to a probe's usual timeout, and past it; in seconds.
+/// Bucket bounds in seconds, from a round trip within a region to beyond a probe's usual timeout.
 const BUCKETS: [f64; 12] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
 
 const ATTEMPTS: (&str, &str) = ("failoverd_probe_attempts_total", "Number of checks of a probe.");
 const FAILURES: (&str, &str) =
     ("failoverd_probe_failures_total", "Number of checks with the result down, unknown or degraded.");
-const SECONDS: (&str, &str) = ("failoverd_probe_duration_seconds", "Duration of a probe's checks, successful or not.");
+const DURATION: (&str, &str) = ("failoverd_probe_duration_seconds", "Duration of a probe's checks, successful or not.");
 
-/// Of all probes since the start. Cheap to clone.
+/// Attempt statistics of all probes since startup. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Attempts {
-    table: Arc<Mutex<HashMap<ProbeName, Tally>>>,
+pub(super) struct AttemptCollector {
+    table: Arc<Mutex<HashMap<ProbeName, ProbeStats>>>,
     descriptions: Arc<[Desc; 3]>,
 }
 
-/// Of one probe.
+/// Attempt statistics of one probe.
 #[derive(Default)]
-struct Tally {
+struct ProbeStats {
     up: u64,
     down: u64,
     unknown: u64,
-    /// Attempts that took at most so long, and more than the bound before.
-    within: [u64; BUCKETS.len()],
-    seconds: f64,
-    /// A probe sees a handful of causes in its life.
+    /// Number of attempts per duration bucket, not cumulative.
+    bucket_counts: [u64; BUCKETS.len()],
+    total_seconds: f64,
+    /// A list suffices, because a probe only ever sees a few distinct causes.
     causes: Vec<(CauseKind, u64)>,
 }
 
-impl Attempts {
-    /// Nothing is counted yet.
+impl AttemptCollector {
+    /// Creates an empty collector.
     ///
     /// # Errors
-    /// Where a name is not one.
+    /// Returns an error if a metric name is invalid.
     pub(super) fn new() -> prometheus::Result<Self> {
         let describe = |(name, help): (&str, &str), labels: &[&str]| {
             let labels = labels.iter().map(|label| (*label).to_owned()).collect();
@@ -57,68 +56,68 @@ impl Attempts {
             descriptions: Arc::new([
                 describe(ATTEMPTS, &["probe", "result"])?,
                 describe(FAILURES, &["probe", "cause"])?,
-                describe(SECONDS, &["probe"])?,
+                describe(DURATION, &["probe"])?,
             ]),
         })
     }
 
-    /// One attempt ended.
-    pub(super) fn count(&self, probe: &ProbeName, observation: &Observation, took: Duration) {
+    /// Records one finished attempt.
+    pub(super) fn record(&self, probe: &ProbeName, observation: &Observation, elapsed: Duration) {
         let mut table = self.lock();
         match table.get_mut(probe) {
-            Some(tally) => tally.count(observation, took),
-            None => table.entry(probe.clone()).or_default().count(observation, took),
+            Some(stats) => stats.record(observation, elapsed),
+            None => table.entry(probe.clone()).or_default().record(observation, elapsed),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<ProbeName, Tally>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<ProbeName, ProbeStats>> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Tally {
-    fn count(&mut self, observation: &Observation, took: Duration) {
+impl ProbeStats {
+    fn record(&mut self, observation: &Observation, elapsed: Duration) {
         match observation.health() {
             Health::Up => self.up += 1,
             Health::Down => self.down += 1,
             Health::Unknown => self.unknown += 1,
         }
-        let took = took.as_secs_f64();
-        self.seconds += took;
-        if let Some(bucket) = BUCKETS.iter().position(|bound| took <= *bound) {
-            self.within[bucket] += 1;
+        let elapsed = elapsed.as_secs_f64();
+        self.total_seconds += elapsed;
+        if let Some(bucket) = BUCKETS.iter().position(|bound| elapsed <= *bound) {
+            self.bucket_counts[bucket] += 1;
         }
         if let Some(cause) = observation.cause().map(|cause| cause.kind) {
-            match self.causes.iter_mut().find(|(known, _)| *known == cause) {
+            match self.causes.iter_mut().find(|(existing, _)| *existing == cause) {
                 Some((_, count)) => *count += 1,
                 None => self.causes.push((cause, 1)),
             }
         }
     }
 
-    fn attempts(&self) -> u64 {
+    fn total_attempts(&self) -> u64 {
         self.up + self.down + self.unknown
     }
 
     fn histogram(&self) -> Histogram {
         let mut histogram = Histogram::default();
-        let mut below = 0;
-        let buckets = BUCKETS.iter().zip(self.within).map(|(bound, within)| {
-            below += within;
+        let mut cumulative = 0;
+        let buckets = BUCKETS.iter().zip(self.bucket_counts).map(|(bound, in_bucket)| {
+            cumulative += in_bucket;
             let mut bucket = Bucket::default();
             bucket.set_upper_bound(*bound);
-            bucket.set_cumulative_count(below);
+            bucket.set_cumulative_count(cumulative);
             bucket
         });
         histogram.set_bucket(buckets.collect());
-        histogram.set_sample_count(self.attempts());
-        histogram.set_sample_sum(self.seconds);
+        histogram.set_sample_count(self.total_attempts());
+        histogram.set_sample_sum(self.total_seconds);
         histogram
     }
 }
 
-fn labels(pairs: &[(&str, &str)]) -> Vec<LabelPair> {
-    // In the order of their names, as the text format has them elsewhere.
+fn label_pairs(pairs: &[(&str, &str)]) -> Vec<LabelPair> {
+    // Sort by name, as the text format does for other metrics.
     let mut labels: Vec<LabelPair> = pairs
         .iter()
         .map(|(name, value)| {
@@ -132,8 +131,8 @@ fn labels(pairs: &[(&str, &str)]) -> Vec<LabelPair> {
     labels
 }
 
-fn counted(pairs: &[(&str, &str)], count: u64) -> Metric {
-    let mut metric = Metric::from_label(labels(pairs));
+fn counter_metric(pairs: &[(&str, &str)], count: u64) -> Metric {
+    let mut metric = Metric::from_label(label_pairs(pairs));
     let mut counter = Counter::default();
     #[allow(clippy::cast_precision_loss, reason = "a counter is a float; 2^53 attempts are enough")]
     counter.set_value(count as f64);
@@ -141,7 +140,7 @@ fn counted(pairs: &[(&str, &str)], count: u64) -> Metric {
     metric
 }
 
-fn family((name, help): (&str, &str), kind: MetricType, metrics: Vec<Metric>) -> MetricFamily {
+fn metric_family((name, help): (&str, &str), kind: MetricType, metrics: Vec<Metric>) -> MetricFamily {
     let mut family = MetricFamily::default();
     family.set_name(name.to_owned());
     family.set_help(help.to_owned());
@@ -150,30 +149,33 @@ fn family((name, help): (&str, &str), kind: MetricType, metrics: Vec<Metric>) ->
     family
 }
 
-impl Collector for Attempts {
+impl Collector for AttemptCollector {
     fn desc(&self) -> Vec<&Desc> {
         self.descriptions.iter().collect()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         let table = self.lock();
-        let (mut attempts, mut failures, mut seconds) = (Vec::new(), Vec::new(), Vec::new());
-        for (probe, tally) in &*table {
+        let (mut attempts, mut failures, mut durations) = (Vec::new(), Vec::new(), Vec::new());
+        for (probe, stats) in &*table {
             let probe = probe.as_str();
-            let results = [("up", tally.up), ("down", tally.down), ("unknown", tally.unknown)];
-            let seen = results.into_iter().filter(|(_, count)| *count > 0);
-            attempts.extend(seen.map(|(result, count)| counted(&[("probe", probe), ("result", result)], count)));
-            let causes = tally.causes.iter();
-            failures.extend(causes.map(|(kind, count)| counted(&[("cause", kind.as_str()), ("probe", probe)], *count)));
-            let mut metric = Metric::from_label(labels(&[("probe", probe)]));
-            metric.set_histogram(tally.histogram());
-            seconds.push(metric);
+            let results = [("up", stats.up), ("down", stats.down), ("unknown", stats.unknown)];
+            let nonzero = results.into_iter().filter(|(_, count)| *count > 0);
+            attempts
+                .extend(nonzero.map(|(result, count)| counter_metric(&[("probe", probe), ("result", result)], count)));
+            let causes = stats.causes.iter();
+            failures.extend(
+                causes.map(|(kind, count)| counter_metric(&[("cause", kind.as_str()), ("probe", probe)], *count)),
+            );
+            let mut metric = Metric::from_label(label_pairs(&[("probe", probe)]));
+            metric.set_histogram(stats.histogram());
+            durations.push(metric);
         }
-        // The registry leaves out a family without metrics.
+        // The registry omits empty families.
         vec![
-            family(ATTEMPTS, MetricType::COUNTER, attempts),
-            family(FAILURES, MetricType::COUNTER, failures),
-            family(SECONDS, MetricType::HISTOGRAM, seconds),
+            metric_family(ATTEMPTS, MetricType::COUNTER, attempts),
+            metric_family(FAILURES, MetricType::COUNTER, failures),
+            metric_family(DURATION, MetricType::HISTOGRAM, durations),
         ]
     }
 }
@@ -183,15 +185,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_prometheus_reads_is_what_was_counted() {
-        let attempts = Attempts::new().unwrap();
+    fn exposition_matches_recorded_attempts() {
+        let attempts = AttemptCollector::new().unwrap();
         let registry = prometheus::Registry::new();
         registry.register(Box::new(attempts.clone())).unwrap();
         assert!(registry.gather().is_empty());
         let ms = Duration::from_millis;
-        attempts.count(&"api".into(), &Observation::up(ms(2)), ms(2));
-        attempts.count(&"api".into(), &Observation::up(ms(2)), ms(300));
-        attempts.count(&"api".into(), &Observation::down(CauseKind::Timeout, ""), ms(20_000));
+        attempts.record(&"api".into(), &Observation::up(ms(2)), ms(2));
+        attempts.record(&"api".into(), &Observation::up(ms(2)), ms(300));
+        attempts.record(&"api".into(), &Observation::down(CauseKind::Timeout, ""), ms(20_000));
         let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
         for line in [
             r#"failoverd_probe_attempts_total{probe="api",result="down"} 1"#,

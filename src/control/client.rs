@@ -1,4 +1,4 @@
-//! The client of the API, with errors for people.
+//! The API client, with errors written for operators.
 
 use std::error::Error as _;
 use std::io;
@@ -13,59 +13,59 @@ use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
-    IncidentView, NoticeView, Page, ReadinessAsked, ReadinessView, RunView, ScenarioView, StatusView,
+    IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, ScenarioView, StatusView,
 };
 use kernel::{Answer, Command, Refusal};
 
-/// Longer than the daemon's own bound, so that its words about the delay arrive.
+/// Longer than the daemon's own timeout, so that the daemon's timeout message arrives.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The longest answer that is read.
-const LONGEST: usize = 32 * 1024 * 1024;
+/// Maximum size of a response in bytes.
+const MAX_RESPONSE_BYTES: usize = 32 * 1024 * 1024;
 
-/// So many entries of a list are asked for at a time.
-const PAGE: usize = 500;
+/// Number of list entries requested at a time.
+const PAGE_SIZE: usize = 500;
 
-/// How long a watcher waits; the daemon sends something every five seconds.
-const SILENCE: Duration = Duration::from_secs(20);
+/// Maximum wait for the next watch line. The daemon sends one at least every five seconds.
+const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Why a call did not succeed.
+/// An error from an API call.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// Nobody is there.
+    /// No daemon is listening on the socket.
     #[error(
         "no failoverd answers on {socket}: {why}\n  Is it running?    systemctl status failoverd\n  Start it:         \
          systemctl start failoverd   (or: failoverd run)\n  Another socket?   --socket PATH, or FAILOVERD_SOCKET"
     )]
     NotRunning {
-        /// The socket.
+        /// Path of the socket.
         socket: PathBuf,
-        /// What was found.
+        /// The evidence that no daemon is running.
         why: &'static str,
     },
-    /// The file system forbids it.
+    /// File permissions deny access to the socket.
     #[error(
         "no permission to open {socket}: run it as root or as the daemon's user, or have the directory opened for you"
     )]
     Permission {
-        /// The socket.
+        /// Path of the socket.
         socket: PathBuf,
     },
-    /// The daemon said no.
+    /// The daemon rejected the request.
     #[error("{0}")]
     Refused(Refusal),
-    /// The connection broke, or the daemon took too long.
+    /// The connection failed or timed out.
     #[error("the daemon on {socket} did not answer: {why}")]
     Broken {
-        /// The socket.
+        /// Path of the socket, or the URL of a remote daemon.
         socket: PathBuf,
-        /// How.
+        /// Description of the failure.
         why: String,
     },
-    /// The answer could not be understood.
+    /// The response could not be parsed.
     #[error("the daemon's answer could not be understood ({why}): is it of another version than this program?")]
     Answer {
-        /// How.
+        /// The parse error.
         why: String,
     },
 }
@@ -74,239 +74,241 @@ pub enum ClientError {
 #[derive(Clone, Debug)]
 pub struct Client {
     http: reqwest::Client,
-    /// For messages: the socket, or the URL.
+    /// The socket path or the URL, for error messages.
     socket: PathBuf,
-    /// `None` over the socket.
+    /// Origin of a remote daemon. `None` for the Unix socket.
     origin: Option<String>,
 }
 
 impl Client {
-    /// A client for the daemon behind this socket. Nothing is connected yet.
+    /// Creates a client for the daemon on this socket, without connecting.
     ///
     /// # Errors
-    /// [`ClientError::Broken`] where the HTTP client cannot be set up.
+    /// Returns [`ClientError::Broken`] if the HTTP client cannot be built.
     pub fn new(socket: &Path) -> Result<Self, ClientError> {
         let http = reqwest::Client::builder()
             .unix_socket(socket)
-            // Neither a proxy from the environment nor the system's certificates matter here, and
-            // a host without the latter must still be able to say `failoverd abort`.
+            // Neither proxies nor system certificates apply here, and `failoverd abort` must work on a host without
+            // system certificates.
             .no_proxy()
             .tls_certs_only([])
             .redirect(reqwest::redirect::Policy::none())
             .build()
-            .map_err(|error| ClientError::Broken { socket: socket.into(), why: chain(&error) })?;
+            .map_err(|error| ClientError::Broken { socket: socket.into(), why: format_error_chain(&error) })?;
         Ok(Self { http, socket: socket.into(), origin: None })
     }
 
-    /// A client for the daemon at this URL. `http` brings the credentials.
+    /// Creates a client for the daemon at `url`. `http` supplies the credentials.
     pub fn remote(url: &url::Url, http: reqwest::Client) -> Self {
         let origin = url.origin().ascii_serialization();
         Self { http, socket: origin.as_str().into(), origin: Some(origin) }
     }
 
-    /// The API tokens that are valid.
+    /// Lists the valid API tokens.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn tokens(&self) -> Result<Vec<kernel::model::token::Token>, ClientError> {
         self.get("/v1/tokens").await
     }
 
-    /// The socket.
+    /// Returns the path of the socket.
     pub fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// Everything at a glance.
+    /// Fetches the current status.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn status(&self) -> Result<StatusView, ClientError> {
         self.get("/v1/status").await
     }
 
-    /// The scenarios with their guards; of one, or of all.
+    /// Fetches one scenario or all of them, with their guards.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn explain(&self, scenario: Option<&ScenarioName>) -> Result<Vec<ScenarioView>, ClientError> {
         let request = self.http.get(self.url("/v1/explain"));
         let request = match scenario {
             Some(name) => request.query(&[("scenario", name.as_str())]),
             None => request,
         };
-        self.json(request).await
+        self.send_json(request).await
     }
 
-    /// The incidents, the newest first.
+    /// Lists all incidents, newest first.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if a request fails.
     pub async fn incidents(&self) -> Result<Vec<IncidentView>, ClientError> {
         self.newest_incidents(usize::MAX).await
     }
 
-    /// At most so many of them.
+    /// Lists the newest `max_items` incidents.
     ///
     /// # Errors
-    /// [`ClientError`].
-    pub async fn newest_incidents(&self, most: usize) -> Result<Vec<IncidentView>, ClientError> {
-        self.newest("/v1/incidents", (most, false), |incident: &IncidentView| incident.id.as_str()).await
+    /// Returns [`ClientError`] if a request fails.
+    pub async fn newest_incidents(&self, max_items: usize) -> Result<Vec<IncidentView>, ClientError> {
+        self.fetch_paged("/v1/incidents", (max_items, false), |incident: &IncidentView| incident.id.as_str()).await
     }
 
-    /// Those that are open.
+    /// Lists the open incidents.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if a request fails.
     pub async fn open_incidents(&self) -> Result<Vec<IncidentView>, ClientError> {
-        let wanted = (usize::MAX, true);
-        let mut open = self.newest("/v1/incidents", wanted, |incident: &IncidentView| incident.id.as_str()).await?;
+        let filter = (usize::MAX, true);
+        let mut open =
+            self.fetch_paged("/v1/incidents", filter, |incident: &IncidentView| incident.id.as_str()).await?;
         open.retain(|incident| incident.closed.is_none());
         Ok(open)
     }
 
-    /// One incident.
+    /// Fetches one incident.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn incident(&self, id: &IncidentId) -> Result<IncidentView, ClientError> {
-        self.json(self.http.get(self.address("/v1/incidents", &[id.as_str()])?)).await
+        self.send_json(self.http.get(self.url_with_segments("/v1/incidents", &[id.as_str()])?)).await
     }
 
-    /// The runs, the newest first.
+    /// Lists all runs, newest first.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if a request fails.
     pub async fn runs(&self) -> Result<Vec<RunView>, ClientError> {
         self.newest_runs(usize::MAX).await
     }
 
-    /// At most so many of them.
+    /// Lists the newest `max_items` runs.
     ///
     /// # Errors
-    /// [`ClientError`].
-    pub async fn newest_runs(&self, most: usize) -> Result<Vec<RunView>, ClientError> {
-        self.newest("/v1/runs", (most, false), |run: &RunView| run.id.as_str()).await
+    /// Returns [`ClientError`] if a request fails.
+    pub async fn newest_runs(&self, max_items: usize) -> Result<Vec<RunView>, ClientError> {
+        self.fetch_paged("/v1/runs", (max_items, false), |run: &RunView| run.id.as_str()).await
     }
 
-    /// A list, a page at a time: years of it are longer than any answer may be.
-    async fn newest<T: DeserializeOwned>(
+    /// Fetches a list page by page, because years of history exceed the response size limit.
+    async fn fetch_paged<T: DeserializeOwned>(
         &self,
         path: &str,
-        (most, open): (usize, bool),
+        (max_items, open): (usize, bool),
         id: impl Fn(&T) -> &str,
     ) -> Result<Vec<T>, ClientError> {
-        let mut all: Vec<T> = Vec::new();
-        while all.len() < most {
-            let limit = PAGE.min(most - all.len());
-            let before = all.last().map(|last| id(last).to_owned());
+        let mut items: Vec<T> = Vec::new();
+        while items.len() < max_items {
+            let limit = PAGE_SIZE.min(max_items - items.len());
+            let before = items.last().map(|last| id(last).to_owned());
             let query = Page { before: before.clone(), limit: Some(limit), open };
-            let page: Vec<T> = self.json(self.http.get(self.url(path)).query(&query)).await?;
-            // A daemon of an earlier version knows no pages, and gives all of it each time.
-            let is_again = before.is_some_and(|before| page.iter().any(|one| id(one) == before));
+            let page: Vec<T> = self.send_json(self.http.get(self.url(path)).query(&query)).await?;
+            // An older daemon does not support paging and returns the whole list each time.
+            let is_repeat = before.is_some_and(|before| page.iter().any(|item| id(item) == before));
             let is_last = page.len() != limit;
-            if !is_again {
-                all.extend(page);
+            if !is_repeat {
+                items.extend(page);
             }
-            if is_again || is_last {
+            if is_repeat || is_last {
                 break;
             }
         }
-        all.truncate(most);
-        Ok(all)
+        items.truncate(max_items);
+        Ok(items)
     }
 
-    fn address(&self, path: &str, below: &[&str]) -> Result<url::Url, ClientError> {
-        let mut address = url::Url::parse(&self.url(path)).map_err(|error| self.broken(error.to_string()))?;
-        if let Ok(mut path) = address.path_segments_mut() {
-            path.extend(below);
+    fn url_with_segments(&self, path: &str, segments: &[&str]) -> Result<url::Url, ClientError> {
+        let mut url = url::Url::parse(&self.url(path)).map_err(|error| self.connection_error(error.to_string()))?;
+        if let Ok(mut path) = url.path_segments_mut() {
+            path.extend(segments);
         }
-        Ok(address)
+        Ok(url)
     }
 
-    /// The notices that have not reached their routes, the newest first.
+    /// Lists the undelivered notices, newest first.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn notices(&self) -> Result<Vec<NoticeView>, ClientError> {
         self.get("/v1/notices").await
     }
 
-    /// What is known of all plans: the recovery-time matrix, budgets, drills.
+    /// Fetches the recovery-time matrix, budgets and drills of all plans.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn evidence(&self) -> Result<EvidenceView, ClientError> {
         self.get("/v1/evidence").await
     }
 
-    /// What alert-only mode would have done, with at most so many of its newest incidents.
+    /// Fetches what alert-only mode would have done, with its newest `max_items` incidents.
     ///
     /// # Errors
-    /// [`ClientError`].
-    pub async fn scorecard(&self, most: Option<usize>) -> Result<Scorecard, ClientError> {
-        self.json(self.http.get(self.url("/v1/scorecard")).query(&Page { limit: most, ..Page::default() })).await
+    /// Returns [`ClientError`] if the request fails.
+    pub async fn scorecard(&self, max_items: Option<usize>) -> Result<Scorecard, ClientError> {
+        self.send_json(self.http.get(self.url("/v1/scorecard")).query(&Page { limit: max_items, ..Page::default() }))
+            .await
     }
 
-    /// One run.
+    /// Fetches one run.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn run(&self, id: &RunId) -> Result<RunView, ClientError> {
-        self.json(self.http.get(self.address("/v1/runs", &[id.as_str()])?)).await
+        self.send_json(self.http.get(self.url_with_segments("/v1/runs", &[id.as_str()])?)).await
     }
 
-    /// Whether each plan could be carried out, as it was last looked at.
+    /// Fetches the result of each plan's latest readiness check.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn readiness(&self) -> Result<ReadinessView, ClientError> {
         self.get("/v1/readiness").await
     }
 
-    /// Has every plan looked at again.
+    /// Requests a new readiness check of all plans.
     ///
     /// # Errors
-    /// [`ClientError`].
-    pub async fn look_at_readiness(&self) -> Result<ReadinessAsked, ClientError> {
-        self.json(self.http.post(self.url("/v1/readiness"))).await
+    /// Returns [`ClientError`] if the request fails.
+    pub async fn check_readiness(&self) -> Result<ReadinessRequested, ClientError> {
+        self.send_json(self.http.post(self.url("/v1/readiness"))).await
     }
 
-    /// The report on an incident.
+    /// Fetches the report on an incident.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn report(&self, id: &IncidentId) -> Result<Report, ClientError> {
-        self.json(self.http.get(self.address("/v1/incidents", &[id.as_str(), "report"])?)).await
+        self.send_json(self.http.get(self.url_with_segments("/v1/incidents", &[id.as_str(), "report"])?)).await
     }
 
-    /// Gives a command.
+    /// Sends a command.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails or the daemon rejects the command.
     pub async fn command(&self, command: &Command) -> Result<Answer, ClientError> {
-        self.json(self.http.post(self.url("/v1/command")).json(command)).await
+        self.send_json(self.http.post(self.url("/v1/command")).json(command)).await
     }
 
-    /// The status at each change, until the daemon ends or is silent for too long.
+    /// Streams the status at each change, until the daemon exits or stays silent for too long.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// Returns [`ClientError`] if the request fails.
     pub async fn watch(&self) -> Result<impl Stream<Item = Result<StatusView, ClientError>> + use<>, ClientError> {
-        let sending = self.http.get(self.url("/v1/watch")).send();
-        let response = match tokio::time::timeout(TIMEOUT, sending).await {
+        let request = self.http.get(self.url("/v1/watch")).send();
+        let response = match tokio::time::timeout(TIMEOUT, request).await {
             Ok(Ok(response)) => response,
-            Ok(Err(error)) => return Err(self.failed(&error)),
-            Err(_) => return Err(self.broken("no answer in time".into())),
+            Ok(Err(error)) => return Err(self.classify_error(&error)),
+            Err(_) => return Err(self.connection_error("no answer in time".into())),
         };
         if !response.status().is_success() {
-            let body = read(response, &self.socket).await?;
-            return Err(refused(&body));
+            let body = read_body(response, &self.socket).await?;
+            return Err(parse_refusal(&body));
         }
         let state = Some((response.bytes_stream().boxed(), Vec::new(), self.socket.clone()));
         Ok(futures::stream::unfold(state, |state| async {
             let (mut bytes, mut buffer, socket) = state?;
-            match line(&mut bytes, &mut buffer, &socket).await {
+            match next_status(&mut bytes, &mut buffer, &socket).await {
                 Ok(Some(view)) => Some((Ok(view), Some((bytes, buffer, socket)))),
                 Ok(None) => None,
                 Err(error) => Some((Err(error), None)),
@@ -315,30 +317,30 @@ impl Client {
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        self.json(self.http.get(self.url(path))).await
+        self.send_json(self.http.get(self.url(path))).await
     }
 
-    async fn json<T: DeserializeOwned>(&self, request: reqwest::RequestBuilder) -> Result<T, ClientError> {
-        let response = request.timeout(TIMEOUT).send().await.map_err(|error| self.failed(&error))?;
+    async fn send_json<T: DeserializeOwned>(&self, request: reqwest::RequestBuilder) -> Result<T, ClientError> {
+        let response = request.timeout(TIMEOUT).send().await.map_err(|error| self.classify_error(&error))?;
         let status = response.status();
-        let body = read(response, &self.socket).await?;
+        let body = read_body(response, &self.socket).await?;
         if !status.is_success() {
-            return Err(refused(&body));
+            return Err(parse_refusal(&body));
         }
         serde_json::from_slice(&body).map_err(|error| ClientError::Answer { why: error.to_string() })
     }
 
     fn url(&self, path: &str) -> String {
-        // A Unix socket has no host, and it is not looked at.
+        // The host is a placeholder, which is ignored on a Unix socket.
         format!("{}{path}", self.origin.as_deref().unwrap_or("http://failoverd"))
     }
 
-    fn broken(&self, why: String) -> ClientError {
-        ClientError::Broken { socket: self.socket.clone(), why }
+    fn connection_error(&self, reason: String) -> ClientError {
+        ClientError::Broken { socket: self.socket.clone(), why: reason }
     }
 
-    /// What a failed call means, by what the kernel said.
-    fn failed(&self, error: &reqwest::Error) -> ClientError {
+    /// Classifies a failed request by its underlying I/O error.
+    fn classify_error(&self, error: &reqwest::Error) -> ClientError {
         let mut source = error.source();
         let mut kind = None;
         while let Some(inner) = source {
@@ -349,41 +351,41 @@ impl Client {
         }
         let socket = self.socket.clone();
         match kind {
-            _ if self.origin.is_some() && error.is_connect() => self.broken(format!(
+            _ if self.origin.is_some() && error.is_connect() => self.connection_error(format!(
                 "{}\n  Check that failoverd runs there, that --remote is its `console.url`, and that this host trusts its certificate",
-                chain(error)
+                format_error_chain(error)
             )),
-            _ if self.origin.is_some() => self.broken(chain(error)),
+            _ if self.origin.is_some() => self.connection_error(format_error_chain(error)),
             Some(io::ErrorKind::NotFound) => ClientError::NotRunning { socket, why: "there is no such socket" },
             Some(io::ErrorKind::ConnectionRefused) => {
                 ClientError::NotRunning { socket, why: "the process that made this socket is gone" }
             }
             Some(io::ErrorKind::PermissionDenied) => ClientError::Permission { socket },
-            _ if error.is_timeout() => self.broken("no answer in time; its loop may be stuck".into()),
-            _ => self.broken(chain(error)),
+            _ if error.is_timeout() => self.connection_error("no answer in time; its loop may be stuck".into()),
+            _ => self.connection_error(format_error_chain(error)),
         }
     }
 }
 
-async fn read(mut response: reqwest::Response, socket: &Path) -> Result<Vec<u8>, ClientError> {
-    let broken = |why: String| ClientError::Broken { socket: socket.into(), why };
+async fn read_body(mut response: reqwest::Response, socket: &Path) -> Result<Vec<u8>, ClientError> {
+    let to_error = |reason: String| ClientError::Broken { socket: socket.into(), why: reason };
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| broken(chain(&error)))? {
-        if body.len() + chunk.len() > LONGEST {
-            return Err(broken("the answer is too long".into()));
+    while let Some(chunk) = response.chunk().await.map_err(|error| to_error(format_error_chain(&error)))? {
+        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+            return Err(to_error("the answer is too long".into()));
         }
         body.extend_from_slice(&chunk);
     }
     Ok(body)
 }
 
-/// The next line of a watch, parsed; `None` at its end.
-async fn line(
+/// Reads and parses the next line of a watch stream. Returns `None` at the end of the stream.
+async fn next_status(
     bytes: &mut (impl Stream<Item = reqwest::Result<axum::body::Bytes>> + Unpin),
     buffer: &mut Vec<u8>,
     socket: &Path,
 ) -> Result<Option<StatusView>, ClientError> {
-    let broken = |why: String| ClientError::Broken { socket: socket.into(), why };
+    let to_error = |reason: String| ClientError::Broken { socket: socket.into(), why: reason };
     loop {
         if let Some(end) = buffer.iter().position(|&byte| byte == b'\n') {
             let line: Vec<u8> = buffer.drain(..=end).collect();
@@ -391,27 +393,27 @@ async fn line(
                 .map(Some)
                 .map_err(|error| ClientError::Answer { why: error.to_string() });
         }
-        if buffer.len() > LONGEST {
-            return Err(broken("a line is too long".into()));
+        if buffer.len() > MAX_RESPONSE_BYTES {
+            return Err(to_error("a line is too long".into()));
         }
-        match tokio::time::timeout(SILENCE, bytes.next()).await {
+        match tokio::time::timeout(WATCH_IDLE_TIMEOUT, bytes.next()).await {
             Ok(Some(Ok(chunk))) => buffer.extend_from_slice(&chunk),
-            Ok(Some(Err(error))) => return Err(broken(chain(&error))),
+            Ok(Some(Err(error))) => return Err(to_error(format_error_chain(&error))),
             Ok(None) => return Ok(None),
-            Err(_) => return Err(broken("silent for too long; its loop may be stuck".into())),
+            Err(_) => return Err(to_error("silent for too long; its loop may be stuck".into())),
         }
     }
 }
 
-fn refused(body: &[u8]) -> ClientError {
+fn parse_refusal(body: &[u8]) -> ClientError {
     match serde_json::from_slice(body) {
         Ok(refusal) => ClientError::Refused(refusal),
         Err(error) => ClientError::Answer { why: error.to_string() },
     }
 }
 
-/// An error with its causes in one line; `reqwest` hides the telling part in the last one.
-fn chain(error: &dyn std::error::Error) -> String {
+/// Formats an error and its causes on one line. `reqwest` puts the useful part in the last cause.
+fn format_error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(inner) = source {

@@ -1,4 +1,5 @@
-//! `GET /v1/events`: what has changed, as server-sent events. A slow reader gets the newest state and skips those between.
+//! `GET /v1/events`: status changes as server-sent events. A slow reader gets the newest state and skips intermediate
+//! ones.
 
 use std::convert::Infallible;
 use std::mem::discriminant;
@@ -13,21 +14,24 @@ use super::openapi::with_seconds;
 use kernel::model::Decision;
 use kernel::report::view::{RunView, ScenarioView, StatusView};
 
-/// Ends with the daemon, or once the reader `may` look no more.
-pub(super) fn stream(handle: Arc<dyn Handle>, may: impl Fn() -> bool + Send + 'static) -> Response {
+/// Streams events until shutdown or until `is_authorized` returns false.
+pub(super) fn stream(handle: Arc<dyn Handle>, is_authorized: impl Fn() -> bool + Send + 'static) -> Response {
     let mut views = handle.watch();
     let first = Arc::clone(&views.borrow_and_update());
-    let begin = futures::stream::iter([event("status", &*first)]);
-    let rest = futures::stream::unfold((views, first, handle, may), |(mut views, was, handle, may)| async move {
-        views.changed().await.ok().filter(|()| may())?;
-        let is = Arc::clone(&views.borrow_and_update());
-        let mut events = changes(&was, &is);
-        for ended in was.runs.iter().filter(|run| !is.runs.iter().any(|other| other.id == run.id)) {
-            events.extend(handle.run(&ended.id).await.map(|run| event("run", &run)));
-        }
-        Some((futures::stream::iter(events), (views, is, handle, may)))
-    });
-    let events = Sse::new(begin.chain(rest.flatten()).map(Ok::<_, Infallible>)).keep_alive(KeepAlive::default());
+    let initial = futures::stream::iter([event("status", &*first)]);
+    let updates = futures::stream::unfold(
+        (views, first, handle, is_authorized),
+        |(mut views, old, handle, is_authorized)| async move {
+            views.changed().await.ok().filter(|()| is_authorized())?;
+            let new = Arc::clone(&views.borrow_and_update());
+            let mut events = diff_events(&old, &new);
+            for ended in old.runs.iter().filter(|run| !new.runs.iter().any(|other| other.id == run.id)) {
+                events.extend(handle.run(&ended.id).await.map(|run| event("run", &run)));
+            }
+            Some((futures::stream::iter(events), (views, new, handle, is_authorized)))
+        },
+    );
+    let events = Sse::new(initial.chain(updates.flatten()).map(Ok::<_, Infallible>)).keep_alive(KeepAlive::default());
     ([("x-accel-buffering", "no")], events).into_response()
 }
 
@@ -35,28 +39,38 @@ fn event<T: serde::Serialize + schemars::JsonSchema>(name: &str, view: &T) -> Ev
     Event::default().event(name).data(with_seconds(view).to_string())
 }
 
-fn changes(was: &StatusView, is: &StatusView) -> Vec<Event> {
-    if of_daemon(was) != of_daemon(is) {
-        return vec![event("status", is)];
+fn diff_events(old: &StatusView, new: &StatusView) -> Vec<Event> {
+    if daemon_fingerprint(old) != daemon_fingerprint(new) {
+        return vec![event("status", new)];
     }
-    let probes =
-        was.probes.iter().zip(&is.probes).filter(|(was, is)| (was.health, was.degraded) != (is.health, is.degraded));
-    let scenarios = was.scenarios.iter().zip(&is.scenarios).filter(|(was, is)| of_scenario(was) != of_scenario(is));
-    let runs = is.runs.iter().filter(|is| !was.runs.iter().any(|was| was.id == is.id && of_run(was) == of_run(is)));
-    let events = probes.map(|(_, is)| event("probe", is)).chain(scenarios.map(|(_, is)| event("scenario", is)));
+    let probes = old
+        .probes
+        .iter()
+        .zip(&new.probes)
+        .filter(|(old, new)| (old.health, old.degraded) != (new.health, new.degraded));
+    let scenarios = old
+        .scenarios
+        .iter()
+        .zip(&new.scenarios)
+        .filter(|(old, new)| scenario_fingerprint(old) != scenario_fingerprint(new));
+    let runs = new
+        .runs
+        .iter()
+        .filter(|new| !old.runs.iter().any(|old| old.id == new.id && run_fingerprint(old) == run_fingerprint(new)));
+    let events = probes.map(|(_, new)| event("probe", new)).chain(scenarios.map(|(_, new)| event("scenario", new)));
     events.chain(runs.map(|run| event("run", run))).collect()
 }
 
-// What counts as a change: times and latencies move all the time, and do not.
+// The fingerprints define what counts as a change. They omit times and latencies, which change constantly.
 
-fn of_daemon(view: &StatusView) -> impl PartialEq {
+fn daemon_fingerprint(view: &StatusView) -> impl PartialEq {
     let probes: Vec<_> = view.probes.iter().map(|probe| &probe.name).collect();
     let scenarios: Vec<_> = view.scenarios.iter().map(|scenario| &scenario.name).collect();
     let leader = view.members.as_ref().map(|members| &members.leader);
     (view.mode, &view.paused_by, &view.in_doubt, &view.declared, leader, probes, scenarios)
 }
 
-fn of_scenario(view: &ScenarioView) -> impl PartialEq {
+fn scenario_fingerprint(view: &ScenarioView) -> impl PartialEq {
     let reason = match &view.decision {
         Some(Decision::Hold(reason)) => reason.name(),
         _ => "",
@@ -64,6 +78,6 @@ fn of_scenario(view: &ScenarioView) -> impl PartialEq {
     (view.truth, &view.incident, view.decision.as_ref().map(discriminant), reason, &view.two_primaries)
 }
 
-fn of_run(view: &RunView) -> impl PartialEq {
+fn run_fingerprint(view: &RunView) -> impl PartialEq {
     (&view.aborting_by, &view.paused_by, view.steps.iter().map(|step| (step.state, step.attempts)).collect::<Vec<_>>())
 }

@@ -15,66 +15,67 @@ use tokio::sync::watch;
 use super::metrics::Metrics;
 use kernel::report::view::StatusView;
 
-/// What the daemon's loop tells of itself, without a lock: health must be seen also, and above
-/// all, while the loop is stuck.
+/// The event loop's liveness signal. It is lock-free, because health must be readable above all while the loop is
+/// stuck.
 #[derive(Clone, Debug)]
-pub struct Pulse(Arc<Inner>);
+pub struct Heartbeat(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    base: Instant,
-    last_beat: AtomicU64,
+    created: Instant,
+    last_beat_ms: AtomicU64,
     state_open: AtomicBool,
 }
 
-impl Pulse {
-    /// A pulse that has just beaten.
+impl Heartbeat {
+    /// Creates a heartbeat whose last beat is now.
     pub fn new() -> Self {
-        let inner = Inner { base: Instant::now(), last_beat: AtomicU64::new(0), state_open: AtomicBool::new(false) };
+        let inner =
+            Inner { created: Instant::now(), last_beat_ms: AtomicU64::new(0), state_open: AtomicBool::new(false) };
         Self(Arc::new(inner))
     }
 
-    /// The loop has come round.
+    /// Records an iteration of the event loop.
     pub fn beat(&self) {
-        let now = u64::try_from(self.0.base.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.0.last_beat.store(now, Ordering::Relaxed);
+        let now = u64::try_from(self.0.created.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.0.last_beat_ms.store(now, Ordering::Relaxed);
     }
 
-    /// How long ago the loop came round.
+    /// Returns the time since the last beat.
     pub fn age(&self) -> Duration {
-        self.0.base.elapsed().saturating_sub(Duration::from_millis(self.0.last_beat.load(Ordering::Relaxed)))
+        self.0.created.elapsed().saturating_sub(Duration::from_millis(self.0.last_beat_ms.load(Ordering::Relaxed)))
     }
 
-    /// Is the state store open and replayed?
+    /// Records whether the state store is open and replayed.
     pub fn set_state_open(&self, open: bool) {
         self.0.state_open.store(open, Ordering::Relaxed);
     }
 
-    fn state_open(&self) -> bool {
+    fn is_state_open(&self) -> bool {
         self.0.state_open.load(Ordering::Relaxed)
     }
 }
 
-impl Default for Pulse {
+impl Default for Heartbeat {
     fn default() -> Self {
         Self::new()
     }
 }
 
-/// What the endpoints look at.
+/// The state that the endpoints read.
 #[derive(Clone)]
 pub struct Health {
-    /// The loop.
-    pub pulse: Pulse,
-    /// The loop may not have come round for so long.
+    /// The event loop's heartbeat.
+    pub pulse: Heartbeat,
+    /// The event loop counts as stuck after this long without a beat.
     pub stuck_after: Duration,
-    /// The newest status; the gauges are made from it at each scrape.
+    /// The latest status, from which the gauges are computed at each scrape.
     pub status: watch::Receiver<Arc<StatusView>>,
-    /// The metrics.
+    /// The metrics registry.
     pub metrics: Metrics,
 }
 
-/// The routes.
+/// Builds the router.
 pub fn router(health: Health) -> Router {
     Router::new()
         .route("/", get(async || "failoverd: /metrics /healthz /readyz\n"))
@@ -86,12 +87,12 @@ pub fn router(health: Health) -> Router {
 
 /// The body of `/healthz` and `/readyz`.
 #[derive(Debug, Serialize)]
-struct Report {
+struct HealthReport {
     ok: bool,
     reasons: Vec<String>,
 }
 
-impl IntoResponse for Report {
+impl IntoResponse for HealthReport {
     fn into_response(self) -> Response {
         let status = if self.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         (status, Json(self)).into_response()
@@ -106,29 +107,29 @@ async fn metrics(State(health): State<Health>) -> Response {
     }
 }
 
-async fn healthz(State(health): State<Health>) -> Report {
-    let reasons = stuck(&health).into_iter().collect::<Vec<_>>();
-    Report { ok: reasons.is_empty(), reasons }
+async fn healthz(State(health): State<Health>) -> HealthReport {
+    let reasons = stuck_reason(&health).into_iter().collect::<Vec<_>>();
+    HealthReport { ok: reasons.is_empty(), reasons }
 }
 
-async fn readyz(State(health): State<Health>) -> Report {
+async fn readyz(State(health): State<Health>) -> HealthReport {
     let view = Arc::clone(&health.status.borrow());
-    let mut reasons: Vec<String> = stuck(&health).into_iter().collect();
-    if !health.pulse.state_open() {
+    let mut reasons: Vec<String> = stuck_reason(&health).into_iter().collect();
+    if !health.pulse.is_state_open() {
         reasons.push("the state store is not open yet".into());
     }
-    if let Some(what) = &view.in_doubt {
-        reasons.push(format!("in doubt: {what}"));
+    if let Some(doubt) = &view.in_doubt {
+        reasons.push(format!("in doubt: {doubt}"));
     }
-    let unseen: Vec<&str> =
+    let unobserved: Vec<&str> =
         view.probes.iter().filter(|probe| probe.last_seen.is_none()).map(|probe| probe.name.as_str()).collect();
-    if !unseen.is_empty() {
-        reasons.push(format!("not observed yet: {}", unseen.join(", ")));
+    if !unobserved.is_empty() {
+        reasons.push(format!("not observed yet: {}", unobserved.join(", ")));
     }
-    Report { ok: reasons.is_empty(), reasons }
+    HealthReport { ok: reasons.is_empty(), reasons }
 }
 
-fn stuck(health: &Health) -> Option<String> {
+fn stuck_reason(health: &Health) -> Option<String> {
     let age = health.pulse.age();
     (age > health.stuck_after).then(|| format!("the loop has not come round for {} s", age.as_secs()))
 }

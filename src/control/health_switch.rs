@@ -1,5 +1,5 @@
-//! `/health/NAME`: what the health checkers of a DNS provider ask. Read-only, and it needs nothing
-//! but this daemon: traffic moves without any control plane.
+//! `/health/NAME`: the endpoint that a DNS provider's health checkers poll. It is read-only and depends only on this
+//! daemon, so traffic moves without any control plane.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-use super::serve::Bounds;
+use super::serve::ConnectionLimits;
 
-/// Tells how a switch stands: `None` where there is none of this name, `Some(None)` where it is not
-/// known. It answers at once.
-pub type Look = Arc<dyn Fn(&str) -> Option<Option<bool>> + Send + Sync>;
+/// Returns the state of a switch without blocking: `None` if no switch has this name, `Some(None)` if its state is
+/// unknown.
+pub type SwitchLookup = Arc<dyn Fn(&str) -> Option<Option<bool>> + Send + Sync>;
 
-/// Anybody may ask. The checkers of a large provider come from many places at once (Route 53: from
-/// about fifteen addresses in each of eight regions), ask one short question, and wait 4 s for a
-/// connection and 2 s for an answer.
-pub const BOUNDS: Bounds = Bounds {
+/// Limits for this unauthenticated endpoint. A large provider's checkers connect from many places at once (Route 53:
+/// about fifteen addresses in each of eight regions), send one short request, and wait 4 s for a connection and 2 s for
+/// a response.
+pub const LIMITS: ConnectionLimits = ConnectionLimits {
     connections: 512,
     per_caller: 64,
     head: Duration::from_secs(5),
@@ -27,14 +27,13 @@ pub const BOUNDS: Bounds = Bounds {
     grace: Duration::from_secs(1),
 };
 
-/// The routes: 200 while the switch is on, 503 while it is off or it is not known, 404 where there is
-/// none.
-pub fn router(look: Look) -> Router {
-    Router::new().route("/health/{name}", get(health)).with_state(look)
+/// Builds the router: 200 if the switch is on, 503 if it is off or unknown, 404 if it does not exist.
+pub fn router(lookup: SwitchLookup) -> Router {
+    Router::new().route("/health/{name}", get(health)).with_state(lookup)
 }
 
-async fn health(State(look): State<Look>, Path(name): Path<String>) -> Response {
-    let (status, text) = match look(&name) {
+async fn health(State(lookup): State<SwitchLookup>, Path(name): Path<String>) -> Response {
+    let (status, text) = match lookup(&name) {
         Some(Some(true)) => (StatusCode::OK, "on\n"),
         Some(Some(false)) => (StatusCode::SERVICE_UNAVAILABLE, "off\n"),
         Some(None) => (StatusCode::SERVICE_UNAVAILABLE, "it is not known\n"),
@@ -48,8 +47,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_checker_is_told_how_the_switch_stands() {
-        let look: Look = Arc::new(|name| match name {
+    async fn status_code_reflects_switch_state() {
+        let lookup: SwitchLookup = Arc::new(|name| match name {
             "east" => Some(Some(true)),
             "west" => Some(Some(false)),
             "broken" => Some(None),
@@ -57,7 +56,7 @@ mod tests {
         });
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("its address");
-        tokio::spawn(async move { axum::serve(listener, router(look)).await });
+        tokio::spawn(async move { axum::serve(listener, router(lookup)).await });
         for (request, status) in [
             ("GET /health/east", 200),
             ("HEAD /health/east", 200),
@@ -73,11 +72,11 @@ mod tests {
             let mut stream = tokio::net::TcpStream::connect(address).await.expect("connected");
             let text = format!("{request} HTTP/1.0\r\n\r\n");
             tokio::io::AsyncWriteExt::write_all(&mut stream, text.as_bytes()).await.expect("sent");
-            let mut answer = String::new();
-            tokio::io::AsyncReadExt::read_to_string(&mut stream, &mut answer).await.expect("an answer");
-            assert!(answer.starts_with(&format!("HTTP/1.0 {status} ")), "{request}: {answer}");
-            let ours = request.contains("/health/") && status != 405;
-            assert_eq!(answer.contains("cache-control: no-store"), ours, "{request}: {answer}");
+            let mut response = String::new();
+            tokio::io::AsyncReadExt::read_to_string(&mut stream, &mut response).await.expect("an answer");
+            assert!(response.starts_with(&format!("HTTP/1.0 {status} ")), "{request}: {response}");
+            let is_switch_route = request.contains("/health/") && status != 405;
+            assert_eq!(response.contains("cache-control: no-store"), is_switch_route, "{request}: {response}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Makes metrics: registered, and described for the manual.
+//! Creates metrics, registers them and collects their descriptions for the manual.
 
 use std::cell::RefCell;
 
@@ -6,34 +6,34 @@ use prometheus::core::Collector;
 use prometheus::proto::MetricType;
 use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
-/// Registers what it hands out, so that nothing is forgotten.
-pub(super) struct Maker<'a> {
+/// Registers every metric that it creates, so that none is forgotten.
+pub(super) struct MetricFactory<'a> {
     registry: &'a Registry,
-    described: RefCell<Vec<Described>>,
+    descriptions: RefCell<Vec<MetricDescription>>,
 }
 
-/// A metric, as it is registered.
-pub struct Described {
-    /// With its prefix.
+/// The description of a registered metric.
+pub struct MetricDescription {
+    /// The full name, including the prefix.
     pub name: String,
     /// Counter, gauge or histogram.
     pub kind: MetricType,
-    /// The names of its labels.
+    /// The label names.
     pub labels: Vec<String>,
-    /// What it says.
+    /// The help text.
     pub help: String,
 }
 
-impl<'a> Maker<'a> {
+impl<'a> MetricFactory<'a> {
     pub(super) fn new(registry: &'a Registry) -> Self {
-        Self { registry, described: RefCell::default() }
+        Self { registry, descriptions: RefCell::default() }
     }
 
-    pub(super) fn described(self) -> Vec<Described> {
-        self.described.into_inner()
+    pub(super) fn into_descriptions(self) -> Vec<MetricDescription> {
+        self.descriptions.into_inner()
     }
 
-    pub(super) fn keep<C>(&self, collector: prometheus::Result<C>) -> prometheus::Result<C>
+    pub(super) fn register<C>(&self, collector: prometheus::Result<C>) -> prometheus::Result<C>
     where
         C: Collector + Clone + 'static,
     {
@@ -44,27 +44,27 @@ impl<'a> Maker<'a> {
             let family = families.iter().find(|family| family.name() == name);
             family.map_or(MetricType::UNTYPED, |family| family.get_field_type())
         };
-        self.described.borrow_mut().extend(collector.desc().into_iter().map(|about| Described {
-            name: about.fq_name.clone(),
-            kind: kind(&about.fq_name),
-            labels: about.variable_labels.clone(),
-            help: about.help.clone(),
+        self.descriptions.borrow_mut().extend(collector.desc().into_iter().map(|desc| MetricDescription {
+            name: desc.fq_name.clone(),
+            kind: kind(&desc.fq_name),
+            labels: desc.variable_labels.clone(),
+            help: desc.help.clone(),
         }));
         Ok(collector)
     }
-    pub(super) fn gauge(&self, name: &str, help: &str) -> prometheus::Result<IntGauge> {
-        self.keep(IntGauge::new(format!("failoverd_{name}"), help))
+    pub(super) fn int_gauge(&self, name: &str, help: &str) -> prometheus::Result<IntGauge> {
+        self.register(IntGauge::new(format!("failoverd_{name}"), help))
     }
-    pub(super) fn flags(&self, name: &str, help: &str, labels: &[&str]) -> prometheus::Result<IntGaugeVec> {
-        self.keep(IntGaugeVec::new(Opts::new(format!("failoverd_{name}"), help), labels))
+    pub(super) fn int_gauge_vec(&self, name: &str, help: &str, labels: &[&str]) -> prometheus::Result<IntGaugeVec> {
+        self.register(IntGaugeVec::new(Opts::new(format!("failoverd_{name}"), help), labels))
     }
-    pub(super) fn gauges(&self, name: &str, help: &str, labels: &[&str]) -> prometheus::Result<GaugeVec> {
-        self.keep(GaugeVec::new(Opts::new(format!("failoverd_{name}"), help), labels))
+    pub(super) fn gauge_vec(&self, name: &str, help: &str, labels: &[&str]) -> prometheus::Result<GaugeVec> {
+        self.register(GaugeVec::new(Opts::new(format!("failoverd_{name}"), help), labels))
     }
-    pub(super) fn counters(&self, name: &str, help: &str, labels: &[&str]) -> prometheus::Result<IntCounterVec> {
-        self.keep(IntCounterVec::new(Opts::new(format!("failoverd_{name}"), help), labels))
+    pub(super) fn counter_vec(&self, name: &str, help: &str, labels: &[&str]) -> prometheus::Result<IntCounterVec> {
+        self.register(IntCounterVec::new(Opts::new(format!("failoverd_{name}"), help), labels))
     }
-    pub(super) fn histograms(
+    pub(super) fn histogram_vec(
         &self,
         name: &str,
         help: &str,
@@ -72,6 +72,6 @@ impl<'a> Maker<'a> {
         buckets: &[f64],
     ) -> prometheus::Result<HistogramVec> {
         let opts = HistogramOpts::new(format!("failoverd_{name}"), help).buckets(buckets.to_vec());
-        self.keep(HistogramVec::new(opts, labels))
+        self.register(HistogramVec::new(opts, labels))
     }
 }

@@ -1,74 +1,81 @@
-//! The metrics of what people were told, and of what is left to do for them.
+//! Metrics for escalations, status updates and follow-ups.
 
 use std::collections::BTreeMap;
 
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec};
 
-use super::metrics_maker::Maker;
+use super::metrics_maker::MetricFactory;
 use kernel::journal::ledger::Ledger;
 use kernel::model::{Entry, HumanDuration, IncidentId, WallTime};
 use kernel::report::view::StatusView;
 
-/// An update may be later than it was due by so much: a loop comes round, and a disk writes.
-const ON_TIME: HumanDuration = HumanDuration::secs(10);
+/// A status update counts as on time up to this late, to allow for an event loop iteration and a disk write.
+const LATENESS_TOLERANCE: HumanDuration = HumanDuration::secs(10);
 
-/// See the module.
-pub(super) struct People {
-    rungs: IntGaugeVec,
+pub(super) struct EscalationMetrics {
+    levels_notified: IntGaugeVec,
     overdue: IntGaugeVec,
     next_update: GaugeVec,
-    /// Under both names, the present one first.
-    open: [IntGaugeVec; 2],
-    open_overdue: [IntGaugeVec; 2],
+    /// Exported under two names, the current one first.
+    follow_ups_open: [IntGaugeVec; 2],
+    follow_ups_overdue: [IntGaugeVec; 2],
     escalations: IntCounterVec,
     unanswered: IntCounterVec,
     updates: IntCounterVec,
-    given_up: IntGaugeVec,
+    abandoned: IntGaugeVec,
 }
 
-impl People {
-    pub(super) fn new(make: &Maker<'_>) -> prometheus::Result<Self> {
-        let of = &["scenario"];
+impl EscalationMetrics {
+    pub(super) fn new(factory: &MetricFactory<'_>) -> prometheus::Result<Self> {
+        let by_scenario = &["scenario"];
         Ok(Self {
-            rungs: make.flags(
+            levels_notified: factory.int_gauge_vec(
                 "escalation_rungs_told",
                 "Number of escalation levels that an open incident has reached.",
-                of,
+                by_scenario,
             )?,
-            overdue: make.flags("response_overdue", "1 if nobody answered an open incident in time.", of)?,
-            next_update: make.gauges(
+            overdue: factory.int_gauge_vec(
+                "response_overdue",
+                "1 if nobody answered an open incident in time.",
+                by_scenario,
+            )?,
+            next_update: factory.gauge_vec(
                 "status_update_due_timestamp_seconds",
                 "Unix time of the next status update on an open incident.",
-                of,
+                by_scenario,
             )?,
-            open: [
-                make.flags(
+            follow_ups_open: [
+                factory.int_gauge_vec(
                     "follow_ups_open",
                     "Number of open follow-ups (tasks that incidents leave).",
                     &["follow_up"],
                 )?,
-                make.flags("duties_open", "The earlier name of failoverd_follow_ups_open.", &["duty"])?,
+                factory.int_gauge_vec("duties_open", "The earlier name of failoverd_follow_ups_open.", &["duty"])?,
             ],
-            open_overdue: [
-                make.flags("follow_ups_overdue", "Number of overdue follow-ups.", &["follow_up"])?,
-                make.flags("duties_overdue", "The earlier name of failoverd_follow_ups_overdue.", &["duty"])?,
+            follow_ups_overdue: [
+                factory.int_gauge_vec("follow_ups_overdue", "Number of overdue follow-ups.", &["follow_up"])?,
+                factory.int_gauge_vec(
+                    "duties_overdue",
+                    "The earlier name of failoverd_follow_ups_overdue.",
+                    &["duty"],
+                )?,
             ],
-            escalations: make.counters(
+            escalations: factory.counter_vec(
                 "escalations_total",
                 "Number of escalation levels that were notified.",
                 &["severity"],
             )?,
-            unanswered: make.counters(
+            unanswered: factory.counter_vec(
                 "responses_missed_total",
                 "Number of incidents that nobody answered within the response time of their severity.",
                 &["severity"],
             )?,
-            updates: make.counters(
+            updates: factory.counter_vec(
                 "status_updates_total",
                 "Number of status updates on incidents, by result: on_time, late or missed.",
                 &["severity", "result"],
             )?,
-            given_up: make.flags(
+            abandoned: factory.int_gauge_vec(
                 "notifications_given_up",
                 "Number of notices that are kept after their delivery was given up.",
                 &["route"],
@@ -76,38 +83,40 @@ impl People {
         })
     }
 
-    /// Makes the gauges say what the view says.
+    /// Sets the gauges from a status view.
     pub(super) fn update(&self, view: &StatusView) {
-        let people = [&self.rungs, &self.overdue].into_iter();
-        people.chain(&self.open).chain(&self.open_overdue).for_each(|family| family.reset());
+        let families = [&self.levels_notified, &self.overdue].into_iter();
+        families.chain(&self.follow_ups_open).chain(&self.follow_ups_overdue).for_each(|family| family.reset());
         self.next_update.reset();
-        for told in &view.escalations {
-            let of = &[told.scenario.as_str()];
-            self.rungs.with_label_values(of).set(i64::try_from(told.told.len()).unwrap_or(i64::MAX));
-            self.overdue.with_label_values(of).set(i64::from(told.unanswered));
-            if let Some(at) = told.next_update {
-                self.next_update.with_label_values(of).set(seconds(at));
+        for escalation in &view.escalations {
+            let labels = &[escalation.scenario.as_str()];
+            self.levels_notified
+                .with_label_values(labels)
+                .set(i64::try_from(escalation.told.len()).unwrap_or(i64::MAX));
+            self.overdue.with_label_values(labels).set(i64::from(escalation.unanswered));
+            if let Some(at) = escalation.next_update {
+                self.next_update.with_label_values(labels).set(unix_seconds(at));
             }
         }
-        let mut duties: BTreeMap<&str, (i64, i64)> = BTreeMap::new();
-        for duty in &view.duties {
-            let of = duties.entry(duty.duty.as_str()).or_default();
-            of.0 += 1;
-            of.1 += i64::from(duty.due.is_some_and(|due| due <= view.at));
+        let mut follow_ups: BTreeMap<&str, (i64, i64)> = BTreeMap::new();
+        for follow_up in &view.duties {
+            let counts = follow_ups.entry(follow_up.duty.as_str()).or_default();
+            counts.0 += 1;
+            counts.1 += i64::from(follow_up.due.is_some_and(|due| due <= view.at));
         }
-        for (duty, (open, overdue)) in duties {
-            self.open.iter().for_each(|family| family.with_label_values(&[duty]).set(open));
-            self.open_overdue.iter().for_each(|family| family.with_label_values(&[duty]).set(overdue));
+        for (follow_up, (open, overdue)) in follow_ups {
+            self.follow_ups_open.iter().for_each(|family| family.with_label_values(&[follow_up]).set(open));
+            self.follow_ups_overdue.iter().for_each(|family| family.with_label_values(&[follow_up]).set(overdue));
         }
     }
 
-    /// So many notices of a route were given up.
-    pub(super) fn given_up(&self, route: &str, many: u64) {
-        self.given_up.with_label_values(&[route]).set(i64::try_from(many).unwrap_or(i64::MAX));
+    /// Sets the number of abandoned notices for a receiver.
+    pub(super) fn set_abandoned(&self, route: &str, count: u64) {
+        self.abandoned.with_label_values(&[route]).set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
-    /// Counts what a record says.
-    pub(super) fn count(&self, entry: &Entry, ledger: &Ledger) {
+    /// Updates the counters from a journal entry.
+    pub(super) fn record_entry(&self, entry: &Entry, ledger: &Ledger) {
         let severity = |incident: &IncidentId| {
             ledger.incidents.get(incident).map(|incident| incident.severity.0.clone()).unwrap_or_default()
         };
@@ -116,7 +125,7 @@ impl People {
             Entry::Unanswered { incident, .. } => self.unanswered.with_label_values(&[&severity(incident)]).inc(),
             Entry::StatusUpdated { incident, late, missed, told: None, .. } => {
                 let severity = severity(incident);
-                let result = if *late > ON_TIME { "late" } else { "on_time" };
+                let result = if *late > LATENESS_TOLERANCE { "late" } else { "on_time" };
                 self.updates.with_label_values(&[severity.as_str(), result]).inc();
                 self.updates.with_label_values(&[severity.as_str(), "missed"]).inc_by(u64::from(*missed));
             }
@@ -126,6 +135,6 @@ impl People {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "milliseconds since 1970 fit into a float's 53 bits for ages")]
-fn seconds(at: WallTime) -> f64 {
+fn unix_seconds(at: WallTime) -> f64 {
     at.0 as f64 / 1000.0
 }

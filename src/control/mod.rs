@@ -1,12 +1,11 @@
-//! How people and programs reach the running daemon.
+//! The interfaces through which operators and programs reach the running daemon.
 //!
-//! Lives here: the API on a Unix socket (HTTP/1.1 with JSON) and its client, who may do what by the
-//! kernel's word for who calls, metrics, and the health endpoints. Does not live here: what a
-//! command does (`core`), and how anything is shown to people (`cli`). Imports `model` and `core`.
+//! Contains the API on a Unix socket (HTTP/1.1 with JSON) and its client, authorization by peer credentials, metrics
+//! and the health endpoints. Command semantics are in `core` and presentation is in `cli`. Imports `model` and `core`.
 //!
 //! ```text
-//! client ──unix socket──► serve (bounds) ──► api (roles) ──► Handle ──► the daemon's loop
-//! Prometheus, probes ──TCP──► serve (bounds) ──► health ──► Metrics, Pulse, StatusView
+//! client ──unix socket──► serve (limits) ──► api (roles) ──► Handle ──► the daemon's event loop
+//! Prometheus, probes ──TCP──► serve (limits) ──► health ──► Metrics, Heartbeat, StatusView
 //! ```
 
 pub mod accounts;
@@ -30,9 +29,9 @@ pub mod socket;
 
 pub use api::Handle;
 pub use client::{Client, ClientError};
-pub use health::Pulse;
+pub use health::Heartbeat;
 pub use metrics::Metrics;
-pub use peer::{Gate, Lists, Peer, Role};
+pub use peer::{AccessLists, Gate, Peer, Role};
 
 #[cfg(test)]
 pub(crate) mod sample;

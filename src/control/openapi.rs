@@ -1,4 +1,4 @@
-//! The routes of the API, and the OpenAPI 3.1 document that is made of them and of the types that they answer with.
+//! The table of API routes, and the OpenAPI 3.1 document generated from it and from the response types.
 
 use std::sync::LazyLock;
 
@@ -12,24 +12,24 @@ use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
-    IncidentView, NoticeView, ReadinessAsked, ReadinessView, RunView, ScenarioView, StatusView,
+    IncidentView, NoticeView, ReadinessRequested, ReadinessView, RunView, ScenarioView, StatusView,
 };
 use kernel::{Answer, Command, Refusal};
 
 const JSON: &str = "application/json";
 const DURATION: &str = "#/components/schemas/Duration";
 
-/// One route.
+/// The description of one API route.
 pub struct Route {
     /// `GET` or `POST`.
     pub method: &'static str,
-    /// Its path.
+    /// The URL path.
     pub path: &'static str,
-    /// What it answers.
+    /// Description of the response.
     pub about: &'static str,
     query: &'static [&'static str],
-    media: &'static str,
-    answer: fn(&mut SchemaGenerator) -> Schema,
+    media_type: &'static str,
+    response_schema: fn(&mut SchemaGenerator) -> Schema,
 }
 
 const fn route<T: JsonSchema>(
@@ -38,16 +38,16 @@ const fn route<T: JsonSchema>(
     query: &'static [&'static str],
     about: &'static str,
 ) -> Route {
-    Route { method, path, about, query, media: JSON, answer: SchemaGenerator::subschema_for::<T> }
+    Route { method, path, about, query, media_type: JSON, response_schema: SchemaGenerator::subschema_for::<T> }
 }
 
 impl Route {
-    const fn of(self, media: &'static str) -> Self {
-        Self { media, ..self }
+    const fn with_media_type(self, media_type: &'static str) -> Self {
+        Self { media_type, ..self }
     }
 }
 
-/// Every route.
+/// All routes of the API.
 pub const ROUTES: &[Route] = &[
     route::<StatusView>("GET", "/v1/status", &[], "Everything at a glance: mode, probes, scenarios, incidents, runs."),
     route::<Vec<ScenarioView>>(
@@ -85,7 +85,7 @@ pub const ROUTES: &[Route] = &[
         "What alert-only mode would have done, and how people graded it. `?limit=N` and `&before=ID` as for incidents.",
     ),
     route::<ReadinessView>("GET", "/v1/readiness", &[], "Whether each plan could be carried out, as last checked."),
-    route::<ReadinessAsked>(
+    route::<ReadinessRequested>(
         "POST",
         "/v1/readiness",
         &[],
@@ -97,7 +97,7 @@ pub const ROUTES: &[Route] = &[
         &[],
         "The status as a line of JSON, at each change and at least every five seconds.",
     )
-    .of("application/x-ndjson"),
+    .with_media_type("application/x-ndjson"),
     route::<Answer>(
         "POST",
         "/v1/command",
@@ -110,24 +110,24 @@ pub const ROUTES: &[Route] = &[
         &[],
         "Server-sent events: `status` first, then `probe`, `scenario` and `run` for each one that changes.",
     )
-    .of("text/event-stream"),
+    .with_media_type("text/event-stream"),
     route::<Vec<Token>>("GET", "/v1/tokens", &[], "The API tokens that are valid. Role: operator."),
     route::<Value>("GET", "/v1/openapi.json", &[], "The OpenAPI document of this API."),
 ];
 
-/// The document.
+/// The OpenAPI document.
 pub static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     let settings =
         SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = "/components/schemas".into());
-    let mut types = settings.into_generator();
-    // First, so that it has its name and not the standard library's type.
-    types.subschema_for::<HumanDuration>();
+    let mut generator = settings.into_generator();
+    // Register this first, so that it gets the schema name instead of the standard library's `Duration`.
+    generator.subschema_for::<HumanDuration>();
     let mut paths = json!({});
     for route in ROUTES {
-        paths[route.path][route.method.to_lowercase()] = operation(route, &mut types);
+        paths[route.path][route.method.to_lowercase()] = operation(route, &mut generator);
     }
-    let mut schemas = types.take_definitions(true);
-    schemas.iter_mut().filter(|(name, _)| *name != "Command").for_each(|(_, schema)| describe_seconds(schema));
+    let mut schemas = generator.take_definitions(true);
+    schemas.iter_mut().filter(|(name, _)| *name != "Command").for_each(|(_, schema)| add_seconds_to_schema(schema));
     json!({
         "openapi": "3.1.0",
         "info": { "title": "failoverd", "version": env!("CARGO_PKG_VERSION") },
@@ -140,16 +140,16 @@ pub static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     })
 });
 
-fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
+fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let id = route.path.contains("{id}").then_some(&"id");
     let parameters = id.into_iter().chain(route.query).map(|name| {
-        let (place, kind) = match *name {
+        let (location, kind) = match *name {
             "id" => ("path", "string"),
             "limit" => ("query", "integer"),
             "open" => ("query", "boolean"),
             _ => ("query", "string"),
         };
-        json!({ "name": name, "in": place, "required": place == "path", "schema": { "type": kind } })
+        json!({ "name": name, "in": location, "required": location == "path", "schema": { "type": kind } })
     });
     let name = route.path.replace("/v1", "").replace("s/{id}", "").replace(['/', '.'], "_");
     let mut operation = json!({
@@ -157,13 +157,13 @@ fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
         "description": route.about,
         "parameters": parameters.collect::<Vec<_>>(),
         "responses": {
-            "200": { "description": "Success.", "content": { route.media: { "schema": (route.answer)(types) } } },
-            "default": { "description": "A refusal.", "content": { JSON: { "schema": types.subschema_for::<Refusal>() } } },
+            "200": { "description": "Success.", "content": { route.media_type: { "schema": (route.response_schema)(generator) } } },
+            "default": { "description": "A refusal.", "content": { JSON: { "schema": generator.subschema_for::<Refusal>() } } },
         },
     });
     if route.path == "/v1/command" {
         operation["requestBody"] =
-            json!({ "required": true, "content": { JSON: { "schema": types.subschema_for::<Command>() } } });
+            json!({ "required": true, "content": { JSON: { "schema": generator.subschema_for::<Command>() } } });
     }
     operation
 }
@@ -172,15 +172,15 @@ fn is_duration(schema: &Value) -> bool {
     schema["$ref"] == DURATION || schema["anyOf"][0]["$ref"] == DURATION
 }
 
-fn describe_seconds(schema: &mut Value) {
+fn add_seconds_to_schema(schema: &mut Value) {
     match schema {
-        Value::Array(all) => all.iter_mut().for_each(describe_seconds),
-        Value::Object(all) => all.values_mut().for_each(describe_seconds),
+        Value::Array(children) => children.iter_mut().for_each(add_seconds_to_schema),
+        Value::Object(children) => children.values_mut().for_each(add_seconds_to_schema),
         _ => {}
     }
     let Some(properties) = schema.get_mut("properties").and_then(Value::as_object_mut) else { return };
     let durations: Vec<String> =
-        properties.iter().filter(|(_, one)| is_duration(one)).map(|(name, _)| name.clone()).collect();
+        properties.iter().filter(|(_, child)| is_duration(child)).map(|(name, _)| name.clone()).collect();
     for name in durations {
         properties
             .entry(format!("{name}_seconds"))
@@ -188,15 +188,16 @@ fn describe_seconds(schema: &mut Value) {
     }
 }
 
-/// The JSON of an answer, with `NAME_seconds` beside each duration. The schema says which texts are durations.
-pub(super) fn with_seconds<T: serde::Serialize + JsonSchema>(answer: &T) -> Value {
-    let mut value = serde_json::to_value(answer).unwrap_or_default();
+/// Serializes a response with a `NAME_seconds` field next to each duration. The schema identifies which strings are
+/// durations.
+pub(super) fn with_seconds<T: serde::Serialize + JsonSchema>(response: &T) -> Value {
+    let mut value = serde_json::to_value(response).unwrap_or_default();
     add_seconds(&DOCUMENT["components"]["schemas"][&*T::schema_name()], &mut value);
     value
 }
 
-/// The same for what `GET` of a route has answered.
-pub(super) fn add_seconds_of(path: &str, value: &mut Value) {
+/// Adds the `NAME_seconds` fields to the `GET` response of the route at `path`.
+pub(super) fn add_seconds_for_route(path: &str, value: &mut Value) {
     add_seconds(&DOCUMENT["paths"][path]["get"]["responses"]["200"]["content"][JSON]["schema"], value);
 }
 
@@ -204,14 +205,14 @@ fn add_seconds(schema: &Value, value: &mut Value) {
     if !value.is_object() && !value.is_array() {
         return;
     }
-    let named = schema["$ref"]
+    let referenced = schema["$ref"]
         .as_str()
         .and_then(|path| path.rsplit('/').next())
         .map(|name| &DOCUMENT["components"]["schemas"][name]);
-    let parts = ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|key| schema[key].as_array()).flatten();
-    named.into_iter().chain(parts).for_each(|part| add_seconds(part, value));
-    if let (Some(items), Some(all)) = (schema.get("items"), value.as_array_mut()) {
-        all.iter_mut().for_each(|one| add_seconds(items, one));
+    let subschemas = ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|key| schema[key].as_array()).flatten();
+    referenced.into_iter().chain(subschemas).for_each(|subschema| add_seconds(subschema, value));
+    if let (Some(items), Some(children)) = (schema.get("items"), value.as_array_mut()) {
+        children.iter_mut().for_each(|child| add_seconds(items, child));
     }
     let (Some(properties), Some(object)) = (schema["properties"].as_object(), value.as_object_mut()) else { return };
     for (name, property) in properties {
@@ -230,11 +231,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_get_a_number_and_texts_that_look_like_one_do_not() {
+    fn only_duration_fields_get_seconds() {
         let hold =
             json!({ "hold": { "reason": "lag_above_rpo", "probe": "5s", "predicted": "2m 47s", "rpo": "250ms" } });
         let mut status = json!({ "scenarios": [{ "name": "1h", "rto": "15m", "rpo": null, "decision": hold }] });
-        add_seconds_of("/v1/status", &mut status);
+        add_seconds_for_route("/v1/status", &mut status);
         let scenario = &status["scenarios"][0];
         assert_eq!(scenario["rto_seconds"], 900.0);
         assert_eq!(scenario["decision"]["hold"]["predicted_seconds"], 167.0);

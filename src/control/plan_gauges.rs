@@ -1,53 +1,57 @@
-//! The metrics of plans: how long they take by what was measured, and what came of their drills.
+//! Plan metrics: measured durations and drill results.
 
 use prometheus::{GaugeVec, IntCounterVec};
 
-use super::metrics_maker::Maker;
+use super::metrics_maker::MetricFactory;
 use kernel::journal::evidence::{Budget, Quantiles, Source};
 use kernel::model::{DrillTarget, DrillVerdict, PlanName, WallTime};
 
-/// What was measured of plans. All of it is made from a view, at once.
+/// Gauges for the measured durations of plans, all set together from a status view.
 pub(super) struct PlanGauges {
     budget: GaugeVec,
     rto: GaugeVec,
-    total: GaugeVec,
-    chance: GaugeVec,
+    recovery_time: GaugeVec,
+    rto_probability: GaugeVec,
     decide_within: GaugeVec,
     steps: GaugeVec,
 }
 
-/// What came of drills.
+/// Metrics for drill results.
 pub(super) struct DrillCounters {
     drills: IntCounterVec,
-    last: GaugeVec,
+    last_timestamp: GaugeVec,
 }
 
 impl PlanGauges {
-    pub(super) fn new(make: &Maker<'_>) -> prometheus::Result<Self> {
-        let of = &["plan", "scenario"];
+    pub(super) fn new(factory: &MetricFactory<'_>) -> prometheus::Result<Self> {
+        let labels = &["plan", "scenario"];
         Ok(Self {
-            budget: make.gauges(
+            budget: factory.gauge_vec(
                 "plan_budget_seconds",
                 "Duration of a plan's critical path, from measured step times where there are any: p50, p95 or max.",
                 &["plan", "scenario", "figure"],
             )?,
-            rto: make.gauges("plan_rto_seconds", "Recovery-time objective (RTO) that a plan has to meet.", of)?,
-            total: make.gauges(
+            rto: factory.gauge_vec(
+                "plan_rto_seconds",
+                "Recovery-time objective (RTO) that a plan has to meet.",
+                labels,
+            )?,
+            recovery_time: factory.gauge_vec(
                 "plan_recovery_seconds",
                 "Expected recovery time: detection, confirmation, and the plan's p95 with its safety margin.",
-                of,
+                labels,
             )?,
-            chance: make.gauges(
+            rto_probability: factory.gauge_vec(
                 "plan_rto_chance",
                 "Probability of meeting the RTO, from measured times, 0 to 1.",
-                of,
+                labels,
             )?,
-            decide_within: make.gauges(
+            decide_within: factory.gauge_vec(
                 "plan_decide_within_seconds",
                 "Time from the start of an outage to the latest decision that still meets the RTO.",
-                of,
+                labels,
             )?,
-            steps: make.gauges(
+            steps: factory.gauge_vec(
                 "plan_step_seconds",
                 "Measured duration of a step in runs or in drills: p50, p95 or max.",
                 &["plan", "step", "source", "figure"],
@@ -56,41 +60,47 @@ impl PlanGauges {
     }
 
     pub(super) fn set(&self, budgets: &[Budget]) {
-        for family in [&self.budget, &self.rto, &self.total, &self.chance, &self.decide_within, &self.steps] {
+        for family in
+            [&self.budget, &self.rto, &self.recovery_time, &self.rto_probability, &self.decide_within, &self.steps]
+        {
             family.reset();
         }
-        for found in budgets {
-            let of = [found.plan.as_str(), found.scenario.as_str()];
-            for (figure, time) in [("p50", found.p50), ("p95", found.p95), ("max", found.max)] {
-                self.budget.with_label_values(&[of[0], of[1], figure]).set(time.get().as_secs_f64());
+        for budget in budgets {
+            let labels = [budget.plan.as_str(), budget.scenario.as_str()];
+            for (statistic, time) in [("p50", budget.p50), ("p95", budget.p95), ("max", budget.max)] {
+                self.budget.with_label_values(&[labels[0], labels[1], statistic]).set(time.get().as_secs_f64());
             }
-            self.rto.with_label_values(&of).set(found.rto.get().as_secs_f64());
-            self.total.with_label_values(&of).set(found.total.get().as_secs_f64());
-            self.decide_within.with_label_values(&of).set(found.decide_within.get().as_secs_f64());
-            if let Some(chance) = found.chance {
-                self.chance.with_label_values(&of).set(chance);
+            self.rto.with_label_values(&labels).set(budget.rto.get().as_secs_f64());
+            self.recovery_time.with_label_values(&labels).set(budget.total.get().as_secs_f64());
+            self.decide_within.with_label_values(&labels).set(budget.decide_within.get().as_secs_f64());
+            if let Some(chance) = budget.chance {
+                self.rto_probability.with_label_values(&labels).set(chance);
             }
-            for step in &found.steps {
+            for step in &budget.steps {
                 let name = step.step.as_str();
-                self.step(of[0], name, Source::Runs, step.runs.as_ref());
-                self.step(of[0], name, Source::Drills, step.drills.as_ref());
+                self.set_step(labels[0], name, Source::Runs, step.runs.as_ref());
+                self.set_step(labels[0], name, Source::Drills, step.drills.as_ref());
             }
         }
     }
 
-    fn step(&self, plan: &str, step: &str, source: Source, measured: Option<&Quantiles>) {
-        let Some(found) = measured else { return };
-        for (figure, time) in [("p50", found.p50), ("p95", found.p95), ("max", found.max)] {
-            self.steps.with_label_values(&[plan, step, source.name(), figure]).set(time.get().as_secs_f64());
+    fn set_step(&self, plan: &str, step: &str, source: Source, measured: Option<&Quantiles>) {
+        let Some(quantiles) = measured else { return };
+        for (statistic, time) in [("p50", quantiles.p50), ("p95", quantiles.p95), ("max", quantiles.max)] {
+            self.steps.with_label_values(&[plan, step, source.name(), statistic]).set(time.get().as_secs_f64());
         }
     }
 }
 
 impl DrillCounters {
-    pub(super) fn new(make: &Maker<'_>) -> prometheus::Result<Self> {
+    pub(super) fn new(factory: &MetricFactory<'_>) -> prometheus::Result<Self> {
         Ok(Self {
-            drills: make.counters("drills_total", "Number of drills that ended.", &["plan", "target", "verdict"])?,
-            last: make.gauges(
+            drills: factory.counter_vec(
+                "drills_total",
+                "Number of drills that ended.",
+                &["plan", "target", "verdict"],
+            )?,
+            last_timestamp: factory.gauge_vec(
                 "drill_last_timestamp_seconds",
                 "Unix time of the last drill with this verdict since the daemon started.",
                 &["plan", "target", "verdict"],
@@ -99,9 +109,9 @@ impl DrillCounters {
     }
 
     #[allow(clippy::cast_precision_loss, reason = "milliseconds since 1970 fit into a float's 53 bits for ages")]
-    pub(super) fn judged(&self, plan: &PlanName, target: &DrillTarget, verdict: &DrillVerdict, at: WallTime) {
-        let of = [plan.as_str(), target.as_str(), verdict.name()];
-        self.drills.with_label_values(&of).inc();
-        self.last.with_label_values(&of).set(at.0 as f64 / 1000.0);
+    pub(super) fn record(&self, plan: &PlanName, target: &DrillTarget, verdict: &DrillVerdict, at: WallTime) {
+        let labels = [plan.as_str(), target.as_str(), verdict.name()];
+        self.drills.with_label_values(&labels).inc();
+        self.last_timestamp.with_label_values(&labels).set(at.0 as f64 / 1000.0);
     }
 }

@@ -1,4 +1,4 @@
-//! Views for tests: a quiet afternoon, and a night with a run under way.
+//! Sample views for tests: a healthy system, and an outage with an active run.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ pub(crate) fn ago(seconds: u64) -> WallTime {
     NOW.minus(Duration::from_secs(seconds))
 }
 
-pub(crate) fn hence(seconds: u64) -> WallTime {
+pub(crate) fn from_now(seconds: u64) -> WallTime {
     NOW + Duration::from_secs(seconds)
 }
 
-fn probe(name: &str, region: &str, health: Health, why: &str) -> ProbeView {
+fn probe(name: &str, region: &str, health: Health, reason: &str) -> ProbeView {
     ProbeView {
         name: name.into(),
         region: Some(region.into()),
@@ -24,7 +24,7 @@ fn probe(name: &str, region: &str, health: Health, why: &str) -> ProbeView {
         anchor: false,
         health,
         degraded: false,
-        why: why.into(),
+        why: reason.into(),
         since: Some(ago(95)),
         last_seen: Some(ago(1)),
         latency_ms: (health == Health::Up).then_some(12.4),
@@ -34,7 +34,7 @@ fn probe(name: &str, region: &str, health: Health, why: &str) -> ProbeView {
     }
 }
 
-pub(crate) fn quiet() -> StatusView {
+pub(crate) fn healthy() -> StatusView {
     let mut standby = probe("standby", "us-west-2", Health::Up, "");
     let lag = Lag { time: Duration::from_millis(1200), bytes: Some(4096) };
     standby.facts =
@@ -108,21 +108,21 @@ pub(crate) fn guard(name: &str, passes: bool, detail: &str, until: Option<WallTi
 }
 
 pub(crate) fn outage() -> StatusView {
-    let mut view = quiet();
+    let mut view = healthy();
     view.probes[0] = probe("api", "us-east-1", Health::Down, "connection_refused: 10.0.0.1:443");
     let scenario = &mut view.scenarios[0];
     scenario.truth = Truth::True;
     scenario.incident = Some("INC-20260730-001".into());
-    scenario.decision = Some(Decision::AskApproval { until: hence(600) });
+    scenario.decision = Some(Decision::AskApproval { until: from_now(600) });
     scenario.guards = vec![
         guard("confirmed", true, "held for 32s", None),
         guard("approval", false, "waits for a person", None),
-        guard("cool-down", false, "a run ended 20m ago", Some(hence(120))),
+        guard("cool-down", false, "a run ended 20m ago", Some(from_now(120))),
     ];
     scenario.outage_start = Some(ago(48));
     scenario.extent = Some(extent());
-    scenario.deadline = Some(hence(852));
-    scenario.decide_by = Some(hence(600));
+    scenario.deadline = Some(from_now(852));
+    scenario.decide_by = Some(from_now(600));
     view
 }
 
@@ -142,11 +142,11 @@ pub(crate) fn incident() -> IncidentView {
         opened: ago(40),
         closed: None,
         acknowledged_by: None,
-        decision: Some(Decision::AskApproval { until: hence(600) }),
+        decision: Some(Decision::AskApproval { until: from_now(600) }),
         approval: Some(ApprovalView {
             plan_hash: PlanHash::from("0123456789abcdef0123"),
             epoch: Epoch(5),
-            until: hence(600),
+            until: from_now(600),
             needed: 1,
             given: Vec::new(),
         }),
@@ -168,8 +168,8 @@ fn step(name: &str, kind: &str, after: &[&str], state: StepStateView, detail: &s
         state,
         attempts: u32::from(state != StepStateView::Pending),
         started: (state != StepStateView::Pending).then(|| ago(30)),
-        ended: state.is_over().then(|| ago(20)),
-        took: state.is_over().then(|| HumanDuration::millis(10_400)),
+        ended: state.is_terminal().then(|| ago(20)),
+        took: state.is_terminal().then(|| HumanDuration::millis(10_400)),
         estimate: HumanDuration::secs(60),
         detail: detail.into(),
     }
@@ -185,7 +185,7 @@ pub(crate) fn run() -> RunView {
         epoch: Epoch(5),
         trigger: "automatic".into(),
         outage_start: ago(90),
-        deadline: hence(810),
+        deadline: from_now(810),
         predicted_loss: Some(HumanDuration::millis(1200)),
         predicted_writes: kernel::model::Writes::default(),
         replication: Vec::new(),
@@ -216,16 +216,16 @@ pub(crate) fn failing_over() -> StatusView {
     view
 }
 
-/// Writes the fixtures of `tests/it/cli`, which sees the crate from outside.
+/// Writes the fixtures for `tests/it/cli`, which uses only the crate's public API.
 #[test]
 #[ignore = "run it after a change of the views: cargo test --lib write_fixtures -- --ignored"]
 fn write_fixtures() {
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cli");
+    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cli");
     let write = |name: &str, value: serde_json::Value| {
         let text = serde_json::to_string_pretty(&value).expect("views are JSON");
-        std::fs::write(folder.join(name), text + "\n").expect("written");
+        std::fs::write(dir.join(name), text + "\n").expect("written");
     };
-    write("quiet.json", serde_json::json!(quiet()));
+    write("quiet.json", serde_json::json!(healthy()));
     write("outage.json", serde_json::json!(outage()));
     write("failing_over.json", serde_json::json!(failing_over()));
     write("incident.json", serde_json::json!(incident()));

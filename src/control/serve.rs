@@ -1,6 +1,6 @@
-//! The accept loop of both servers. Everything that a caller could use up is bounded here: how many
-//! connections there are, in all and per caller; how long a request's head may take, which also
-//! ends idle connections; how long a caller may leave its answer unread.
+//! The accept loop shared by the HTTP servers. It limits every resource that a caller could exhaust: the number of
+//! connections, in total and per caller; the time to send a request head, which also closes idle connections; and the
+//! time a response may stay unread.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -24,22 +24,22 @@ use tower_service::Service;
 
 use super::peer::{Gate, Peer};
 
-/// The bounds.
+/// Resource limits of a server.
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
-    /// Connections at one time.
+pub struct ConnectionLimits {
+    /// Maximum number of concurrent connections.
     pub connections: usize,
-    /// Connections at one time of one caller.
+    /// Maximum number of concurrent connections per caller.
     pub per_caller: usize,
-    /// From the connection, or from the last answer, to the end of a request's head.
+    /// Maximum time from the connection, or from the previous response, to the end of a request head.
     pub head: Duration,
-    /// How long an answer may stay unread.
+    /// Maximum time that a response may stay unread.
     pub unread: Duration,
-    /// How long connections may go on after the shutdown began.
+    /// Time that connections may continue after shutdown starts.
     pub grace: Duration,
 }
 
-impl Default for Bounds {
+impl Default for ConnectionLimits {
     fn default() -> Self {
         Self {
             connections: 128,
@@ -51,32 +51,32 @@ impl Default for Bounds {
     }
 }
 
-/// Where connections come from.
+/// A source of incoming connections.
 pub trait Source: Send + 'static {
-    /// The connection.
+    /// The connection type.
     type Io: AsyncRead + AsyncWrite + Send + Unpin + 'static;
-    /// What is known of the caller; each request carries it as an extension.
+    /// Information about the caller, attached to each request as an extension.
     type Caller: Clone + Send + Sync + 'static;
-    /// What the bound per caller is counted by.
+    /// The key by which the per-caller limit is counted.
     type Key: Eq + Hash + Clone + Send + 'static;
 
-    /// The next connection.
+    /// Accepts the next connection.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Io, Self::Caller)>> + Send;
 
-    /// Whose connection it is; `None` is let in whatever the bounds say.
+    /// Returns the caller's key. `None` exempts the caller from the connection limits.
     fn key(&self, caller: &Self::Caller) -> Option<Self::Key>;
 
-    /// Learns more of the caller, on the connection's own task.
+    /// Completes the caller's identification on the connection's own task.
     fn greet(_io: &mut Self::Io, caller: Self::Caller) -> impl Future<Output = Self::Caller> + Send {
         std::future::ready(caller)
     }
 }
 
-/// Connections over the Unix socket; the kernel says who calls.
+/// Connections on the Unix socket, identified by peer credentials.
 pub struct UnixSource {
-    /// The socket.
+    /// The listening socket.
     pub listener: UnixListener,
-    /// Tells who is let in when the socket is crowded.
+    /// Decides which callers are exempt from the connection limits.
     pub gate: Arc<Gate>,
 }
 
@@ -87,19 +87,19 @@ impl Source for UnixSource {
 
     async fn accept(&mut self) -> io::Result<(Self::Io, Peer)> {
         let (stream, _) = self.listener.accept().await?;
-        let who = stream.peer_cred()?;
-        Ok((stream, Peer { uid: who.uid(), gid: who.gid() }))
+        let credentials = stream.peer_cred()?;
+        Ok((stream, Peer { uid: credentials.uid(), gid: credentials.gid() }))
     }
 
     fn key(&self, caller: &Peer) -> Option<u32> {
-        // An operator's `abort` must get through although somebody holds every connection.
+        // An operator's `abort` must get through even if another user holds every connection.
         (!self.gate.is_privileged(*caller)).then_some(caller.uid)
     }
 }
 
 /// Connections over TCP.
 pub struct TcpSource(
-    /// The socket.
+    /// The listening socket.
     pub TcpListener,
 );
 
@@ -117,8 +117,8 @@ impl Source for TcpSource {
     }
 }
 
-/// Serves until `stop` is cancelled, and then for at most the grace.
-pub async fn serve<S: Source>(mut source: S, router: Router, bounds: Bounds, stop: CancellationToken) {
+/// Serves until `stop` is cancelled, then for at most the grace period.
+pub async fn serve<S: Source>(mut source: S, router: Router, limits: ConnectionLimits, stop: CancellationToken) {
     let slots = Slots::default();
     let mut connections = JoinSet::new();
     loop {
@@ -130,34 +130,40 @@ pub async fn serve<S: Source>(mut source: S, router: Router, bounds: Bounds, sto
         let (mut io, caller) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                // Out of descriptors, or the caller is gone already. The former would spin.
+                // Either descriptors ran out or the caller already left. Sleep, because the former would spin.
                 tracing::debug!(%error, "a connection could not be accepted");
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 continue;
             }
         };
-        match slots.take(source.key(&caller), bounds) {
+        match slots.try_acquire(source.key(&caller), limits) {
             Some(slot) => {
                 let (router, stop) = (router.clone(), stop.clone());
                 connections.spawn(async move {
-                    if let Ok(caller) = tokio::time::timeout(bounds.head, S::greet(&mut io, caller)).await {
-                        connection(io, caller, router, bounds, stop, slot).await;
+                    if let Ok(caller) = tokio::time::timeout(limits.head, S::greet(&mut io, caller)).await {
+                        serve_connection(io, caller, router, limits, stop, slot).await;
                     }
                 });
             }
-            // Dropped: the caller sees an end of file at once, and can come again.
+            // Dropping the connection gives the caller an immediate end of file, and it can retry.
             None => tracing::warn!("a connection was turned away: too many are open"),
         }
     }
     drop(source);
-    let all = async { while connections.join_next().await.is_some() {} };
-    if tokio::time::timeout(bounds.grace, all).await.is_err() {
+    let drained = async { while connections.join_next().await.is_some() {} };
+    if tokio::time::timeout(limits.grace, drained).await.is_err() {
         tracing::debug!("connections were cut at the end of the grace");
     }
 }
 
-async fn connection<I, C, K>(io: I, caller: C, router: Router, bounds: Bounds, stop: CancellationToken, _slot: Slot<K>)
-where
+async fn serve_connection<I, C, K>(
+    io: I,
+    caller: C,
+    router: Router,
+    limits: ConnectionLimits,
+    stop: CancellationToken,
+    _slot: Slot<K>,
+) where
     I: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     C: Clone + Send + Sync + 'static,
     K: Eq + Hash + Clone + Send + 'static,
@@ -167,8 +173,8 @@ where
         router.clone().call(request.map(Body::new))
     });
     let mut http = hyper::server::conn::http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(bounds.head).max_buf_size(64 * 1024);
-    let io = TokioIo::new(Unread { io, limit: bounds.unread, timer: None });
+    http.timer(TokioTimer::new()).header_read_timeout(limits.head).max_buf_size(64 * 1024);
+    let io = TokioIo::new(WriteTimeout { io, limit: limits.unread, timer: None });
     let mut connection = pin!(http.serve_connection(io, service));
     let result = tokio::select! {
         result = connection.as_mut() => result,
@@ -182,7 +188,7 @@ where
     }
 }
 
-/// Who has how many connections.
+/// Number of open connections per caller.
 struct Slots<K>(Arc<Mutex<HashMap<K, usize>>>);
 
 impl<K> Default for Slots<K> {
@@ -191,50 +197,50 @@ impl<K> Default for Slots<K> {
     }
 }
 
-/// One connection's place; given back on drop.
+/// One connection's share of the limits, released on drop.
 struct Slot<K: Eq + Hash> {
-    held: Arc<Mutex<HashMap<K, usize>>>,
+    counts: Arc<Mutex<HashMap<K, usize>>>,
     key: Option<K>,
 }
 
 impl<K: Eq + Hash + Clone> Slots<K> {
-    fn take(&self, key: Option<K>, bounds: Bounds) -> Option<Slot<K>> {
+    fn try_acquire(&self, key: Option<K>, limits: ConnectionLimits) -> Option<Slot<K>> {
         if let Some(key) = &key {
-            let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            let (all, own) = (held.values().sum::<usize>(), held.get(key).copied().unwrap_or(0));
-            if all >= bounds.connections || own >= bounds.per_caller {
+            let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let (total, for_caller) = (counts.values().sum::<usize>(), counts.get(key).copied().unwrap_or(0));
+            if total >= limits.connections || for_caller >= limits.per_caller {
                 return None;
             }
-            held.insert(key.clone(), own + 1);
+            counts.insert(key.clone(), for_caller + 1);
         }
-        Some(Slot { held: Arc::clone(&self.0), key })
+        Some(Slot { counts: Arc::clone(&self.0), key })
     }
 }
 
 impl<K: Eq + Hash> Drop for Slot<K> {
     fn drop(&mut self) {
         let Some(key) = &self.key else { return };
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        match held.get_mut(key) {
+        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        match counts.get_mut(key) {
             Some(count) if *count > 1 => *count -= 1,
             Some(_) => {
-                held.remove(key);
+                counts.remove(key);
             }
             None => {}
         }
     }
 }
 
-/// A connection whose writes fail once the other side has read nothing for a while.
-struct Unread<I> {
+/// A connection whose writes fail once the peer has read nothing for `limit`.
+struct WriteTimeout<I> {
     io: I,
     limit: Duration,
     timer: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 
-impl<I> Unread<I> {
-    /// Starts or asks the timer where `result` is pending; stops it where it is not.
-    fn bound<T>(&mut self, result: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
+impl<I> WriteTimeout<I> {
+    /// Starts or polls the timer if `result` is pending, and clears it otherwise.
+    fn apply_timeout<T>(&mut self, result: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
         if result.is_ready() {
             self.timer = None;
             return result;
@@ -248,24 +254,24 @@ impl<I> Unread<I> {
     }
 }
 
-impl<I: AsyncRead + Unpin> AsyncRead for Unread<I> {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(context, into)
+impl<I: AsyncRead + Unpin> AsyncRead for WriteTimeout<I> {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_read(context, buf)
     }
 }
 
-impl<I: AsyncWrite + Unpin> AsyncWrite for Unread<I> {
+impl<I: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<I> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.io).poll_write(context, bytes);
-        self.bound(result, context)
+        self.apply_timeout(result, context)
     }
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let result = Pin::new(&mut self.io).poll_flush(context);
-        self.bound(result, context)
+        self.apply_timeout(result, context)
     }
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let result = Pin::new(&mut self.io).poll_shutdown(context);
-        self.bound(result, context)
+        self.apply_timeout(result, context)
     }
 }
 
@@ -274,28 +280,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_bounded_per_caller_and_in_all_and_given_back() {
-        let bounds = Bounds { connections: 3, per_caller: 2, ..Bounds::default() };
+    fn slots_are_limited_and_released() {
+        let limits = ConnectionLimits { connections: 3, per_caller: 2, ..ConnectionLimits::default() };
         let slots = Slots::<u32>::default();
-        let first = slots.take(Some(1), bounds);
-        let second = slots.take(Some(1), bounds);
+        let first = slots.try_acquire(Some(1), limits);
+        let second = slots.try_acquire(Some(1), limits);
         assert!(first.is_some() && second.is_some());
-        assert!(slots.take(Some(1), bounds).is_none(), "the third of one caller");
-        let third = slots.take(Some(2), bounds);
+        assert!(slots.try_acquire(Some(1), limits).is_none(), "the third of one caller");
+        let third = slots.try_acquire(Some(2), limits);
         assert!(third.is_some());
-        assert!(slots.take(Some(3), bounds).is_none(), "the fourth in all");
-        assert!(slots.take(None, bounds).is_some(), "root is let in all the same");
+        assert!(slots.try_acquire(Some(3), limits).is_none(), "the fourth in all");
+        assert!(slots.try_acquire(None, limits).is_some(), "root is let in all the same");
         drop(second);
-        assert!(slots.take(Some(1), bounds).is_some());
+        assert!(slots.try_acquire(Some(1), limits).is_some());
         drop((first, third));
         assert!(slots.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty());
     }
 
     #[tokio::test]
-    async fn an_unread_answer_ends_the_connection() {
+    async fn unread_response_times_out() {
         use tokio::io::AsyncWriteExt;
-        let (ours, _theirs) = tokio::io::duplex(16);
-        let mut io = Unread { io: ours, limit: Duration::from_millis(50), timer: None };
+        let (writer, _reader) = tokio::io::duplex(16);
+        let mut io = WriteTimeout { io: writer, limit: Duration::from_millis(50), timer: None };
         let error = io.write_all(&[0; 64]).await.expect_err("nobody reads");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }

@@ -1,10 +1,9 @@
-//! Taking the path of the Unix socket, and giving it back.
+//! Binds and removes the Unix socket.
 //!
-//! The socket's mode is 0666: who may connect is not the question, since the kernel tells who
-//! calls and each request is checked against the lists of `[control]`. A narrower mode would need
-//! one group that everybody in those lists is in, and would turn a clear "you are in no list" into
-//! a bare "permission denied". Whoever wants the file mode as a second wall puts the socket into a
-//! directory that only one group may enter.
+//! The socket's mode is 0666, because each request is checked against the lists of `[control]` by its peer credentials.
+//! A narrower mode would need one group that contains every listed user, and would turn a clear "you are in no list"
+//! into a bare "permission denied". For file permissions as a second barrier, put the socket in a directory that only
+//! one group may enter.
 
 use std::fs;
 use std::io;
@@ -16,58 +15,58 @@ use std::time::Duration;
 use rustix::fs::{FlockOperation, Mode, OFlags};
 use tokio::net::UnixListener;
 
-/// Why the socket could not be taken.
+/// An error binding the socket.
 #[derive(Debug, thiserror::Error)]
 pub enum SocketError {
-    /// A live process answers on it.
+    /// A live process is listening on the socket.
     #[error(
         "{path} is in use by {holder}: a failoverd runs there already; look with `failoverd status`, or give this one \
          another `daemon.socket`"
     )]
     InUse {
-        /// The socket.
+        /// Path of the socket.
         path: PathBuf,
-        /// Who, as far as the kernel tells.
+        /// The listening process, as far as the kernel identifies it.
         holder: String,
     },
-    /// Something that is not a socket is there.
+    /// The path exists and is not a socket.
     #[error("{path} is {what}, not a socket, and is left alone: move it away, or give `daemon.socket` another path")]
     NotASocket {
-        /// The path.
+        /// The configured path.
         path: PathBuf,
-        /// What is there.
+        /// The kind of file found.
         what: &'static str,
     },
-    /// The directory does not exist.
+    /// The parent directory does not exist.
     #[error(
         "the directory {parent} of the socket does not exist: create it (`install -d -m 0755 {parent}`), or let \
          systemd do it with `RuntimeDirectory=failoverd`"
     )]
     NoParent {
-        /// The directory.
+        /// The missing directory.
         parent: PathBuf,
     },
-    /// The kernel takes paths of 107 bytes at most.
+    /// The path exceeds the kernel's limit of 107 bytes.
     #[error("{path} is {length} bytes long, and a socket's path may have 107: choose a shorter `daemon.socket`")]
     TooLong {
-        /// The path.
+        /// The configured path.
         path: PathBuf,
-        /// Its length.
+        /// Length of the path in bytes.
         length: usize,
     },
-    /// Anything else.
+    /// Any other I/O error.
     #[error("cannot {doing} the socket {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         doing: &'static str,
-        /// The socket.
+        /// Path of the socket.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// The path while it is ours. Dropping it removes the socket, unless it is another one by then.
+/// Guard for a bound socket path. Dropping it removes the socket, unless it has been replaced.
 #[derive(Debug)]
 pub struct SocketPath {
     path: PathBuf,
@@ -76,21 +75,23 @@ pub struct SocketPath {
 
 impl Drop for SocketPath {
     fn drop(&mut self) {
-        // A successor may have bound the path already; its socket is not ours to remove.
-        if identity(&self.path).is_ok_and(|there| there == self.identity) {
-            let _gone = fs::remove_file(&self.path);
+        // A successor may already have bound the path, and its socket must stay.
+        if file_identity(&self.path).is_ok_and(|current| current == self.identity) {
+            let _removed = fs::remove_file(&self.path);
         }
     }
 }
 
 /// Binds the socket.
 ///
-/// A socket that nobody answers on was left by a process that was killed, and is replaced.
+/// A socket without a listener was left by a killed process and is replaced.
 ///
 /// # Errors
-/// [`SocketError`], which says what to do.
+/// Returns a [`SocketError`] that names the remedy.
 pub fn bind(path: &Path) -> Result<(UnixListener, SocketPath), SocketError> {
-    let io = |doing: &'static str| move |source: io::Error| SocketError::Io { doing, path: path.into(), source };
+    let io_error = |operation: &'static str| {
+        move |source: io::Error| SocketError::Io { doing: operation, path: path.into(), source }
+    };
     let length = path.as_os_str().len();
     if length > 107 {
         return Err(SocketError::TooLong { path: path.into(), length });
@@ -99,51 +100,53 @@ pub fn bind(path: &Path) -> Result<(UnixListener, SocketPath), SocketError> {
     if !parent.is_dir() {
         return Err(SocketError::NoParent { parent: parent.into() });
     }
-    let _lock = lock(parent);
-    clear(path)?;
-    let listener = std_net::UnixListener::bind(path).map_err(io("bind"))?;
-    let identity = identity(path).map_err(io("look at"))?;
-    let ours = SocketPath { path: path.into(), identity };
-    fs::set_permissions(path, fs::Permissions::from_mode(0o666)).map_err(io("open up"))?;
-    listener.set_nonblocking(true).map_err(io("set up"))?;
-    Ok((UnixListener::from_std(listener).map_err(io("listen on"))?, ours))
+    let _lock = lock_directory(parent);
+    remove_stale(path)?;
+    let listener = std_net::UnixListener::bind(path).map_err(io_error("bind"))?;
+    let identity = file_identity(path).map_err(io_error("look at"))?;
+    let guard = SocketPath { path: path.into(), identity };
+    fs::set_permissions(path, fs::Permissions::from_mode(0o666)).map_err(io_error("open up"))?;
+    listener.set_nonblocking(true).map_err(io_error("set up"))?;
+    Ok((UnixListener::from_std(listener).map_err(io_error("listen on"))?, guard))
 }
 
-/// Removes what a dead process left; refuses what is alive or is no socket.
-fn clear(path: &Path) -> Result<(), SocketError> {
-    let io = |doing: &'static str| move |source: io::Error| SocketError::Io { doing, path: path.into(), source };
+/// Removes a stale socket. Fails if the socket is live or the path is not a socket.
+fn remove_stale(path: &Path) -> Result<(), SocketError> {
+    let io_error = |operation: &'static str| {
+        move |source: io::Error| SocketError::Io { doing: operation, path: path.into(), source }
+    };
     let kind = match fs::symlink_metadata(path) {
         Ok(meta) => meta.file_type(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(io("look at")(error)),
+        Err(error) => return Err(io_error("look at")(error)),
     };
     if !kind.is_socket() {
-        let what = if kind.is_dir() {
+        let found_kind = if kind.is_dir() {
             "a directory"
         } else if kind.is_symlink() {
             "a symbolic link"
         } else {
             "a file"
         };
-        return Err(SocketError::NotASocket { path: path.into(), what });
+        return Err(SocketError::NotASocket { path: path.into(), what: found_kind });
     }
-    match connect(path) {
+    match identify_listener(path) {
         Ok(holder) => Err(SocketError::InUse { path: path.into(), holder }),
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             tracing::info!(path = %path.display(), "removing the socket that an earlier process left");
-            fs::remove_file(path).map_err(io("remove"))
+            fs::remove_file(path).map_err(io_error("remove"))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        // Its queue is full: somebody holds it, and is busy.
+        // The backlog is full, so a busy process is listening.
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
             Err(SocketError::InUse { path: path.into(), holder: "a busy process".into() })
         }
-        Err(error) => Err(io("connect to")(error)),
+        Err(error) => Err(io_error("connect to")(error)),
     }
 }
 
-/// Connects without waiting, and tells who answers.
-fn connect(path: &Path) -> io::Result<String> {
+/// Connects without blocking and describes the listening process.
+fn identify_listener(path: &Path) -> io::Result<String> {
     use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
@@ -153,10 +156,10 @@ fn connect(path: &Path) -> io::Result<String> {
     Ok(if name.trim().is_empty() { format!("process {pid}") } else { format!("process {pid} ({})", name.trim()) })
 }
 
-/// Holds off another daemon that starts at the same moment: both would find the socket dead, and
-/// the slower one would remove the faster one's. Where the lock cannot be had within two seconds
-/// we go on: the journal's own lock already keeps two daemons apart.
-fn lock(parent: &Path) -> Option<impl Sized + use<>> {
+/// Locks the directory against another daemon starting at the same moment: both would find the socket stale, and the
+/// slower one would remove the faster one's. Gives up after two seconds, because the journal's own lock already
+/// excludes a second daemon.
+fn lock_directory(parent: &Path) -> Option<impl Sized + use<>> {
     let directory =
         rustix::fs::open(parent, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()).ok()?;
     for _ in 0..40 {
@@ -168,7 +171,7 @@ fn lock(parent: &Path) -> Option<impl Sized + use<>> {
     None
 }
 
-fn identity(path: &Path) -> io::Result<(u64, u64)> {
+fn file_identity(path: &Path) -> io::Result<(u64, u64)> {
     let meta = fs::symlink_metadata(path)?;
     Ok((meta.dev(), meta.ino()))
 }
@@ -177,24 +180,24 @@ fn identity(path: &Path) -> io::Result<(u64, u64)> {
 mod tests {
     use super::*;
 
-    fn place() -> (tempfile::TempDir, PathBuf) {
+    fn temp_socket_path() -> (tempfile::TempDir, PathBuf) {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("control.sock");
         (dir, path)
     }
 
     #[tokio::test]
-    async fn binds_opens_it_to_all_and_removes_it() {
-        let (_dir, path) = place();
-        let (listener, ours) = bind(&path).expect("free");
+    async fn socket_is_world_writable_and_removed_on_drop() {
+        let (_dir, path) = temp_socket_path();
+        let (listener, guard) = bind(&path).expect("free");
         assert_eq!(fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o666);
-        drop((listener, ours));
+        drop((listener, guard));
         assert!(!path.exists());
     }
 
     #[tokio::test]
-    async fn a_live_one_is_refused_and_its_holder_named() {
-        let (_dir, path) = place();
+    async fn live_socket_is_refused_and_names_holder() {
+        let (_dir, path) = temp_socket_path();
         let _held = bind(&path).expect("free");
         let error = bind(&path).expect_err("held").to_string();
         assert!(error.contains(&format!("process {}", std::process::id())), "{error}");
@@ -202,16 +205,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_dead_one_is_replaced() {
-        let (_dir, path) = place();
+    async fn stale_socket_is_replaced() {
+        let (_dir, path) = temp_socket_path();
         drop(std_net::UnixListener::bind(&path).expect("free"));
         assert!(path.exists(), "the standard library leaves the file, as a killed process does");
-        let _ours = bind(&path).expect("dead");
+        let _guard = bind(&path).expect("dead");
     }
 
     #[tokio::test]
-    async fn what_is_no_socket_is_left_alone() {
-        let (dir, path) = place();
+    async fn non_socket_is_not_removed() {
+        let (dir, path) = temp_socket_path();
         fs::write(&path, "precious").expect("written");
         let error = bind(&path).expect_err("a file").to_string();
         assert!(error.contains("is a file, not a socket"), "{error}");
@@ -222,8 +225,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn says_what_to_do_about_a_missing_directory_and_a_long_path() {
-        let (dir, _) = place();
+    async fn missing_directory_and_long_path_name_the_remedy() {
+        let (dir, _) = temp_socket_path();
         let error = bind(&dir.path().join("no/such.sock")).expect_err("missing").to_string();
         assert!(error.contains("RuntimeDirectory=failoverd"), "{error}");
         let error = bind(&dir.path().join("x".repeat(120))).expect_err("long").to_string();
@@ -232,12 +235,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_successors_socket_is_not_removed() {
-        let (_dir, path) = place();
-        let (_listener, ours) = bind(&path).expect("free");
+        let (_dir, path) = temp_socket_path();
+        let (_listener, guard) = bind(&path).expect("free");
         fs::remove_file(&path).expect("removed");
-        // The old inode lives on in the listener, so the successor's number differs.
+        // The listener keeps the old inode alive, so the successor's inode number differs.
         let _successor = std_net::UnixListener::bind(&path).expect("free");
-        drop(ours);
+        drop(guard);
         assert!(path.exists());
     }
 }

@@ -1,4 +1,4 @@
-//! The API over a real Unix socket, with a daemon that only remembers what it was told.
+//! Tests of the API over a real Unix socket, with a fake daemon that records its calls.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -14,24 +14,24 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::api::{self, Handle};
-use super::health::{self, Health, Pulse};
+use super::health::{self, Health, Heartbeat};
 use super::metrics::Metrics;
-use super::peer::{Gate, Lists};
-use super::serve::{Bounds, TcpSource, UnixSource, serve};
+use super::peer::{AccessLists, Gate};
+use super::serve::{ConnectionLimits, TcpSource, UnixSource, serve};
 use super::{Client, ClientError, sample, socket};
 use kernel::model::{CauseKind, Observation, RunId};
 use kernel::report::matrix::EvidenceView;
-use kernel::report::view::{IncidentView, Page, ReadinessAsked, ReadinessView, RunView, StatusView};
+use kernel::report::view::{IncidentView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
 use kernel::{Answer, Command, Refusal};
 
-struct Fake {
+struct FakeDaemon {
     views: watch::Sender<Arc<StatusView>>,
-    told: Mutex<Vec<String>>,
+    calls: Mutex<Vec<String>>,
     stuck: AtomicBool,
 }
 
 #[async_trait]
-impl Handle for Fake {
+impl Handle for FakeDaemon {
     async fn status(&self) -> StatusView {
         if self.stuck.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
@@ -58,7 +58,7 @@ impl Handle for Fake {
         Err(Refusal { code: "not_found".into(), message: format!("there is no incident {id}") })
     }
     async fn command(&self, by: String, _: super::Role, command: Command) -> Result<Answer, Refusal> {
-        self.told.lock().expect("whole").push(format!("{by}: {}", api::command_name(&command)));
+        self.calls.lock().expect("whole").push(format!("{by}: {}", api::command_name(&command)));
         match command {
             Command::Pause => Ok(Answer { text: "paused".into(), run: None }),
             Command::Ack { .. } => Err(Refusal { code: "not_found".into(), message: "no such incident".into() }),
@@ -68,64 +68,64 @@ impl Handle for Fake {
     async fn readiness(&self) -> ReadinessView {
         ReadinessView::default()
     }
-    async fn look_at_readiness(&self) -> ReadinessAsked {
-        ReadinessAsked { round: 1 }
+    async fn look_at_readiness(&self) -> ReadinessRequested {
+        ReadinessRequested { round: 1 }
     }
     fn watch(&self) -> watch::Receiver<Arc<StatusView>> {
         self.views.subscribe()
     }
     fn audit_refused(&self, by: String, what: String) {
-        self.told.lock().expect("whole").push(format!("REFUSED {by}: {what}"));
+        self.calls.lock().expect("whole").push(format!("REFUSED {by}: {what}"));
     }
 }
 
-struct Running {
-    fake: Arc<Fake>,
+struct TestServer {
+    fake: Arc<FakeDaemon>,
     path: PathBuf,
     stop: CancellationToken,
     server: tokio::task::JoinHandle<()>,
     dir: tempfile::TempDir,
-    _ours: socket::SocketPath,
+    _socket_guard: socket::SocketPath,
 }
 
-fn start(lists: Lists, bounds: Bounds) -> Running {
+fn start(lists: AccessLists, limits: ConnectionLimits) -> TestServer {
     let dir = tempfile::tempdir().expect("a directory");
-    // `tempfile` keeps others out; these tests come as somebody else.
+    // `tempfile` excludes other users, but these tests connect as another user.
     std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o755)).expect("opened up");
     let path = dir.path().join("control.sock");
-    let (listener, _ours) = socket::bind(&path).expect("free");
-    let fake = Arc::new(Fake {
-        views: watch::Sender::new(Arc::new(sample::quiet())),
-        told: Mutex::default(),
+    let (listener, _socket_guard) = socket::bind(&path).expect("free");
+    let fake = Arc::new(FakeDaemon {
+        views: watch::Sender::new(Arc::new(sample::healthy())),
+        calls: Mutex::default(),
         stuck: AtomicBool::new(false),
     });
     let (gate, _) = Gate::for_this_process(lists);
     let gate = Arc::new(gate);
     let router = api::router(fake.clone(), Arc::clone(&gate), Metrics::new().expect("metrics"));
     let stop = CancellationToken::new();
-    let server = tokio::spawn(serve(UnixSource { listener, gate }, router, bounds, stop.clone()));
-    Running { fake, path, stop, server, dir, _ours }
+    let server = tokio::spawn(serve(UnixSource { listener, gate }, router, limits, stop.clone()));
+    TestServer { fake, path, stop, server, dir, _socket_guard }
 }
 
-/// One raw request; the answer as text, to its end.
-async fn raw(path: &std::path::Path, request: &str) -> String {
+/// Sends a raw request and returns the whole response as text.
+async fn send_raw(path: &std::path::Path, request: &str) -> String {
     let mut stream = UnixStream::connect(path).await.expect("connected");
-    // The server may answer and close before it has read everything.
-    let _cut = stream.write_all(request.as_bytes()).await;
-    let mut answer = Vec::new();
-    let _reset = stream.read_to_end(&mut answer).await;
-    String::from_utf8_lossy(&answer).into_owned()
+    // The server may respond and close before it has read the whole request.
+    let _write_result = stream.write_all(request.as_bytes()).await;
+    let mut response = Vec::new();
+    let _reset = stream.read_to_end(&mut response).await;
+    String::from_utf8_lossy(&response).into_owned()
 }
 
-fn get(path: &str) -> String {
+fn get_request(path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
 }
 
 #[tokio::test]
-async fn the_client_reads_and_commands() {
-    let running = start(Lists::default(), Bounds::default());
-    let client = Client::new(&running.path).expect("a client");
-    assert_eq!(client.status().await.expect("status"), sample::quiet());
+async fn client_reads_views_and_sends_commands() {
+    let fixture = start(AccessLists::default(), ConnectionLimits::default());
+    let client = Client::new(&fixture.path).expect("a client");
+    assert_eq!(client.status().await.expect("status"), sample::healthy());
     assert_eq!(client.incidents().await.expect("incidents"), [sample::incident()]);
     assert_eq!(client.runs().await.expect("runs"), [sample::run()]);
     assert_eq!(client.run(&sample::run().id).await.expect("run"), sample::run());
@@ -139,22 +139,22 @@ async fn the_client_reads_and_commands() {
     ] {
         assert!(matches!(&result, Err(ClientError::Refused(refusal)) if refusal.code == code), "{result:?}");
     }
-    let told = running.fake.told.lock().expect("whole").clone();
-    assert_eq!(told.len(), 3);
-    assert!(told[0].contains("(uid ") && told[0].ends_with(": pause"), "{told:?}");
+    let calls = fixture.fake.calls.lock().expect("whole").clone();
+    assert_eq!(calls.len(), 3);
+    assert!(calls[0].contains("(uid ") && calls[0].ends_with(": pause"), "{calls:?}");
 }
 
 #[tokio::test]
-async fn a_stuck_daemon_still_shows_what_it_knew() {
-    let running = start(Lists::default(), Bounds::default());
-    running.fake.stuck.store(true, Ordering::Relaxed);
-    let client = Client::new(&running.path).expect("a client");
-    assert_eq!(client.status().await.expect("the last one"), sample::quiet());
+async fn stuck_daemon_serves_last_status() {
+    let fixture = start(AccessLists::default(), ConnectionLimits::default());
+    fixture.fake.stuck.store(true, Ordering::Relaxed);
+    let client = Client::new(&fixture.path).expect("a client");
+    assert_eq!(client.status().await.expect("the last one"), sample::healthy());
 }
 
 #[tokio::test]
-async fn says_no_in_json_with_a_fitting_status() {
-    let running = start(Lists::default(), Bounds::default());
+async fn errors_are_json_with_matching_status() {
+    let fixture = start(AccessLists::default(), ConnectionLimits::default());
     let post = |body: &str| {
         format!(
             "POST /v1/command HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
@@ -162,32 +162,32 @@ async fn says_no_in_json_with_a_fitting_status() {
         )
     };
     for (request, status, code) in [
-        (get("/v1/nothing"), "404", "no_route"),
-        (get("/v1/command"), "405", "wrong_method"),
+        (get_request("/v1/nothing"), "404", "no_route"),
+        (get_request("/v1/command"), "405", "wrong_method"),
         (post("{}"), "400", "bad_request"),
         (post("not json"), "400", "bad_request"),
         (post(r#"{"command":"explode"}"#), "400", "bad_request"),
         (post(r#"{"command":"resume"}"#), "409", "guard"),
-        (post(&"x".repeat(api::LONGEST_BODY + 1)), "413", "too_large"),
+        (post(&"x".repeat(api::MAX_BODY_BYTES + 1)), "413", "too_large"),
     ] {
-        let answer = raw(&running.path, &request).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{answer}");
-        assert!(answer.contains(&format!("\"code\":\"{code}\"")), "{answer}");
+        let response = send_raw(&fixture.path, &request).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+        assert!(response.contains(&format!("\"code\":\"{code}\"")), "{response}");
     }
 }
 
-/// What the manual lists is what there is.
+/// The routes listed in the manual are exactly the routes served.
 #[tokio::test]
-async fn every_route_is_listed_and_answers() {
-    let running = start(Lists::default(), Bounds::default());
+async fn every_route_is_documented_and_served() {
+    let fixture = start(AccessLists::default(), ConnectionLimits::default());
     for super::openapi::Route { method, path, about, .. } in
         super::openapi::ROUTES.iter().filter(|route| !["/v1/watch", "/v1/events"].contains(&route.path))
     {
         let path = path.replace("{id}", "x");
         let request = format!("{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
-        let answer = raw(&running.path, &request).await;
-        assert!(!answer.contains("\"no_route\"") && !answer.contains("\"wrong_method\""), "{path}: {answer}");
-        assert!(answer.starts_with("HTTP/1.1 ") && !about.is_empty(), "{path}: {answer}");
+        let response = send_raw(&fixture.path, &request).await;
+        assert!(!response.contains("\"no_route\"") && !response.contains("\"wrong_method\""), "{path}: {response}");
+        assert!(response.starts_with("HTTP/1.1 ") && !about.is_empty(), "{path}: {response}");
     }
     let routed = include_str!("api.rs").lines().filter_map(|line| line.trim().strip_prefix(".route(\""));
     for path in routed.filter_map(|line| line.split('"').next()) {
@@ -196,69 +196,69 @@ async fn every_route_is_listed_and_answers() {
 }
 
 #[tokio::test]
-async fn a_watcher_sees_each_change_and_the_end() {
-    let running = start(Lists::default(), Bounds::default());
-    let client = Client::new(&running.path).expect("a client");
+async fn watch_streams_changes_until_shutdown() {
+    let fixture = start(AccessLists::default(), ConnectionLimits::default());
+    let client = Client::new(&fixture.path).expect("a client");
     let mut views = Box::pin(client.watch().await.expect("a stream"));
-    assert_eq!(views.next().await.expect("first").expect("good"), sample::quiet());
-    running.fake.views.send_replace(Arc::new(sample::failing_over()));
+    assert_eq!(views.next().await.expect("first").expect("good"), sample::healthy());
+    fixture.fake.views.send_replace(Arc::new(sample::failing_over()));
     assert_eq!(views.next().await.expect("second").expect("good"), sample::failing_over());
-    running.stop.cancel();
+    fixture.stop.cancel();
     let end = tokio::time::timeout(Duration::from_secs(10), async { while let Some(Ok(_)) = views.next().await {} });
     assert!(end.await.is_ok(), "the stream ends with the daemon");
-    running.server.await.expect("ended");
+    fixture.server.await.expect("ended");
 }
 
 #[tokio::test]
-async fn a_head_that_does_not_come_is_cut() {
-    let bounds = Bounds { head: Duration::from_millis(200), ..Bounds::default() };
-    let running = start(Lists::default(), bounds);
-    let mut idle = UnixStream::connect(&running.path).await.expect("connected");
+async fn slow_request_head_times_out() {
+    let limits = ConnectionLimits { head: Duration::from_millis(200), ..ConnectionLimits::default() };
+    let fixture = start(AccessLists::default(), limits);
+    let mut idle = UnixStream::connect(&fixture.path).await.expect("connected");
     idle.write_all(b"GET /v1/status HTTP/1.1\r\n").await.expect("written");
-    let mut answer = Vec::new();
-    let cut = tokio::time::timeout(Duration::from_secs(5), idle.read_to_end(&mut answer)).await;
-    assert!(cut.is_ok(), "a half head is cut");
-    // An idle connection that never sent anything is cut as well.
-    let mut silent = UnixStream::connect(&running.path).await.expect("connected");
-    let cut = tokio::time::timeout(Duration::from_secs(5), silent.read_to_end(&mut answer)).await;
-    assert!(cut.is_ok(), "silence is cut");
+    let mut response = Vec::new();
+    let closed = tokio::time::timeout(Duration::from_secs(5), idle.read_to_end(&mut response)).await;
+    assert!(closed.is_ok(), "a half head is cut");
+    // A connection that never sends anything is closed too.
+    let mut silent = UnixStream::connect(&fixture.path).await.expect("connected");
+    let closed = tokio::time::timeout(Duration::from_secs(5), silent.read_to_end(&mut response)).await;
+    assert!(closed.is_ok(), "silence is cut");
 }
 
-/// One more than there are places is sent away at once; a place that is given back is taken again.
+/// A connection over the limit is closed immediately, and a released slot is reused.
 #[tokio::test]
-async fn a_crowd_is_sent_away() {
+async fn connections_over_the_limit_are_closed() {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
-    let at = listener.local_addr().expect("an address");
+    let address = listener.local_addr().expect("an address");
     let router = axum::Router::new().fallback(|| async { "here" });
-    let bounds = Bounds { connections: 2, per_caller: 2, ..Bounds::default() };
+    let limits = ConnectionLimits { connections: 2, per_caller: 2, ..ConnectionLimits::default() };
     let stop = CancellationToken::new();
-    tokio::spawn(serve(TcpSource(listener), router, bounds, stop.clone()));
-    let ask = async |stream: &mut TcpStream| {
-        let mut answer = vec![0; 1024];
-        let asked = stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await;
-        let read = tokio::time::timeout(Duration::from_secs(5), stream.read(&mut answer)).await.expect("in time");
-        asked.is_ok() && read.is_ok_and(|read| String::from_utf8_lossy(&answer[..read]).contains("200 OK"))
+    tokio::spawn(serve(TcpSource(listener), router, limits, stop.clone()));
+    let is_served = async |stream: &mut TcpStream| {
+        let mut response = vec![0; 1024];
+        let sent = stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await;
+        let read = tokio::time::timeout(Duration::from_secs(5), stream.read(&mut response)).await.expect("in time");
+        sent.is_ok() && read.is_ok_and(|read| String::from_utf8_lossy(&response[..read]).contains("200 OK"))
     };
-    let mut one = TcpStream::connect(at).await.expect("connected");
-    let mut two = TcpStream::connect(at).await.expect("connected");
-    assert!(ask(&mut one).await && ask(&mut two).await);
-    let mut three = TcpStream::connect(at).await.expect("connected");
-    assert!(!ask(&mut three).await, "a third is let in");
-    drop(one);
-    let again = async {
-        while !ask(&mut TcpStream::connect(at).await.expect("connected")).await {
+    let mut first = TcpStream::connect(address).await.expect("connected");
+    let mut second = TcpStream::connect(address).await.expect("connected");
+    assert!(is_served(&mut first).await && is_served(&mut second).await);
+    let mut third = TcpStream::connect(address).await.expect("connected");
+    assert!(!is_served(&mut third).await, "a third is let in");
+    drop(first);
+    let reconnect = async {
+        while !is_served(&mut TcpStream::connect(address).await.expect("connected")).await {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(5), again).await.expect("the place is taken again");
+    tokio::time::timeout(Duration::from_secs(5), reconnect).await.expect("the place is taken again");
     stop.cancel();
 }
 
-/// Runs `curl` as somebody in no list.
-async fn as_nobody(running: &Running, args: &[&str]) -> String {
+/// Runs `curl` as a user that is in no access list.
+async fn curl_as_unlisted_user(fixture: &TestServer, args: &[&str]) -> String {
     let mut command = tokio::process::Command::new("setpriv");
     command.args(["--reuid=64321", "--regid=64321", "--clear-groups", "curl", "-s", "--unix-socket"]);
-    command.arg(&running.path).args(args);
+    command.arg(&fixture.path).args(args);
     let output = command.output().await.expect("setpriv and curl can be run (tests/fleet/install.sh installs them)");
     assert!(output.status.code() != Some(127), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(rustix::process::geteuid().is_root(), "only root can become somebody else: run the tests as root");
@@ -266,36 +266,37 @@ async fn as_nobody(running: &Running, args: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn a_stranger_is_refused_told_why_and_audited() {
-    let running = start(Lists::default(), Bounds::default());
-    let answer = as_nobody(&running, &["http://x/v1/status"]).await;
-    assert!(answer.contains("\"code\":\"role\"") && answer.contains("`viewers`"), "{answer}");
-    let told = running.fake.told.lock().expect("whole").clone();
-    assert_eq!(told, ["REFUSED uid 64321: GET /v1/status"]);
-    drop(running.dir);
+async fn unlisted_user_is_denied_and_audited() {
+    let fixture = start(AccessLists::default(), ConnectionLimits::default());
+    let response = curl_as_unlisted_user(&fixture, &["http://x/v1/status"]).await;
+    assert!(response.contains("\"code\":\"role\"") && response.contains("`viewers`"), "{response}");
+    let calls = fixture.fake.calls.lock().expect("whole").clone();
+    assert_eq!(calls, ["REFUSED uid 64321: GET /v1/status"]);
+    drop(fixture.dir);
 }
 
 #[tokio::test]
-async fn a_viewer_may_look_and_not_act() {
-    let running = start(Lists { viewers: vec!["64321".into()], ..Lists::default() }, Bounds::default());
-    let answer = as_nobody(&running, &["http://x/v1/status"]).await;
-    assert!(answer.contains("\"name\":\"shop\""), "{answer}");
+async fn viewer_can_read_but_not_command() {
+    let fixture =
+        start(AccessLists { viewers: vec!["64321".into()], ..AccessLists::default() }, ConnectionLimits::default());
+    let response = curl_as_unlisted_user(&fixture, &["http://x/v1/status"]).await;
+    assert!(response.contains("\"name\":\"shop\""), "{response}");
     let pause = ["-d", r#"{"command":"pause"}"#, "-w", " %{http_code}", "http://x/v1/command"];
-    let answer = as_nobody(&running, &pause).await;
-    assert!(answer.contains("`operators`") && answer.ends_with(" 403"), "{answer}");
-    let told = running.fake.told.lock().expect("whole").clone();
-    assert_eq!(told, [r#"REFUSED uid 64321: {"command":"pause"}"#]);
+    let response = curl_as_unlisted_user(&fixture, &pause).await;
+    assert!(response.contains("`operators`") && response.ends_with(" 403"), "{response}");
+    let calls = fixture.fake.calls.lock().expect("whole").clone();
+    assert_eq!(calls, [r#"REFUSED uid 64321: {"command":"pause"}"#]);
 }
 
 #[tokio::test]
-async fn says_that_nobody_is_there() {
+async fn client_reports_daemon_not_running() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("none.sock");
     let error = Client::new(&path).expect("a client").status().await.expect_err("nobody");
     assert!(matches!(error, ClientError::NotRunning { .. }), "{error}");
     drop(std::os::unix::net::UnixListener::bind(&path).expect("free"));
     let error = Client::new(&path).expect("a client").status().await.expect_err("dead");
-    assert!(matches!(&error, ClientError::NotRunning { why, .. } if why.contains("gone")), "{error}");
+    assert!(matches!(&error, ClientError::NotRunning { why: reason, .. } if reason.contains("gone")), "{error}");
     let closed = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("bound");
     let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
     let remote = Client::remote(&format!("https://{closed}").parse().expect("a URL"), http);
@@ -303,23 +304,23 @@ async fn says_that_nobody_is_there() {
     assert!(error.to_string().contains("that --remote is its `console.url`"), "{error}");
 }
 
-struct Scraped {
+struct ScrapeResponse {
     status: u16,
     text: String,
 }
 
-async fn scrape(address: std::net::SocketAddr, path: &str) -> Scraped {
+async fn scrape(address: std::net::SocketAddr, path: &str) -> ScrapeResponse {
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
     let response = client.get(format!("http://{address}{path}")).send().await.expect("an answer");
-    Scraped { status: response.status().as_u16(), text: response.text().await.expect("text") }
+    ScrapeResponse { status: response.status().as_u16(), text: response.text().await.expect("text") }
 }
 
 #[tokio::test]
-async fn health_tells_of_the_loop_and_of_readiness() {
-    let (views, status) = watch::channel(Arc::new(sample::quiet()));
-    let pulse = Pulse::new();
+async fn health_endpoints_report_liveness_and_readiness() {
+    let (views, status) = watch::channel(Arc::new(sample::healthy()));
+    let heartbeat = Heartbeat::new();
     let health = Health {
-        pulse: pulse.clone(),
+        pulse: heartbeat.clone(),
         stuck_after: Duration::from_secs(3),
         status,
         metrics: Metrics::new().expect("metrics"),
@@ -327,22 +328,22 @@ async fn health_tells_of_the_loop_and_of_readiness() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound");
     let stop = CancellationToken::new();
-    tokio::spawn(serve(TcpSource(listener), health::router(health), Bounds::default(), stop.clone()));
+    tokio::spawn(serve(TcpSource(listener), health::router(health), ConnectionLimits::default(), stop.clone()));
 
-    pulse.beat();
+    heartbeat.beat();
     assert_eq!(scrape(address, "/healthz").await.status, 200);
     let ready = scrape(address, "/readyz").await;
     assert!(ready.status == 503 && ready.text.contains("state store is not open"), "{}", ready.text);
-    pulse.set_state_open(true);
-    pulse.beat();
+    heartbeat.set_state_open(true);
+    heartbeat.beat();
     assert_eq!(scrape(address, "/readyz").await.status, 200);
-    let mut doubtful = sample::quiet();
-    doubtful.in_doubt = Some("the disk is full".into());
-    doubtful.probes[0].last_seen = None;
-    views.send_replace(Arc::new(doubtful));
+    let mut in_doubt = sample::healthy();
+    in_doubt.in_doubt = Some("the disk is full".into());
+    in_doubt.probes[0].last_seen = None;
+    views.send_replace(Arc::new(in_doubt));
     let ready = scrape(address, "/readyz").await;
     assert!(ready.text.contains("the disk is full") && ready.text.contains("not observed yet: api"), "{}", ready.text);
-    while pulse.age() <= Duration::from_secs(3) {
+    while heartbeat.age() <= Duration::from_secs(3) {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(scrape(address, "/healthz").await.status, 503);
@@ -350,13 +351,13 @@ async fn health_tells_of_the_loop_and_of_readiness() {
     let metrics = scrape(address, "/metrics").await.text;
     assert!(metrics.contains("failoverd_in_doubt 1") && metrics.contains("process_start_time_seconds"), "{metrics}");
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
-    let wrong = client.post(format!("http://{address}/metrics")).send().await.expect("an answer");
-    assert_eq!(wrong.status().as_u16(), 405);
+    let post_response = client.post(format!("http://{address}/metrics")).send().await.expect("an answer");
+    assert_eq!(post_response.status().as_u16(), 405);
     stop.cancel();
 }
 
-/// Everything that is measured, once.
-fn full() -> Metrics {
+/// Returns metrics with one sample recorded for each kind of event.
+fn populated_metrics() -> Metrics {
     let metrics = Metrics::new().expect("metrics");
     metrics.probe_attempt(&"api".into(), &Observation::down(CauseKind::Timeout, ""), Duration::from_secs(1));
     metrics.run_ended(&"regional-outage".into(), kernel::model::RunResult::Done);
@@ -371,10 +372,10 @@ fn full() -> Metrics {
 }
 
 #[test]
-fn metrics_say_what_the_view_says_and_forget_what_is_gone() {
-    let metrics = full();
-    let text = |view: &StatusView| String::from_utf8(metrics.render(view).expect("rendered")).expect("text");
-    let now = text(&sample::failing_over());
+fn gauges_follow_the_view_and_drop_stale_series() {
+    let metrics = populated_metrics();
+    let render = |view: &StatusView| String::from_utf8(metrics.render(view).expect("rendered")).expect("text");
+    let rendered = render(&sample::failing_over());
     for line in [
         r#"failoverd_probe_health{health="down",probe="api",region="us-east-1"} 1"#,
         r#"failoverd_probe_health{health="up",probe="api",region="us-east-1"} 0"#,
@@ -387,18 +388,21 @@ fn metrics_say_what_the_view_says_and_forget_what_is_gone() {
         "failoverd_run_parked 1",
         "failoverd_epoch 4",
     ] {
-        assert!(now.lines().any(|found| found == line), "{line} is not in\n{now}");
+        assert!(rendered.lines().any(|actual| actual == line), "{line} is not in\n{rendered}");
     }
-    let mut fewer = sample::quiet();
+    let mut fewer = sample::healthy();
     fewer.probes.remove(0);
-    let now = text(&fewer);
-    assert!(!now.contains(r#"failoverd_probe_health{health="down",probe="api""#), "{now}");
-    assert!(now.contains(r#"failoverd_decision{decision="none",reason="",scenario="regional-outage"} 1"#), "{now}");
-    assert!(!now.contains("failoverd_decide_by_timestamp_seconds{"), "{now}");
+    let rendered = render(&fewer);
+    assert!(!rendered.contains(r#"failoverd_probe_health{health="down",probe="api""#), "{rendered}");
+    assert!(
+        rendered.contains(r#"failoverd_decision{decision="none",reason="",scenario="regional-outage"} 1"#),
+        "{rendered}"
+    );
+    assert!(!rendered.contains("failoverd_decide_by_timestamp_seconds{"), "{rendered}");
 }
 
 #[test]
-fn metrics_are_as_promtool_wants_them() {
+fn metrics_pass_promtool_check() {
     use std::io::Write as _;
     use std::process::{Command as Process, Stdio};
     let mut promtool = Process::new("promtool")
@@ -408,9 +412,9 @@ fn metrics_are_as_promtool_wants_them() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("promtool can be run (Debian: prometheus; tests/fleet/install.sh installs it)");
-    let text = full().render(&sample::failing_over()).expect("rendered");
+    let text = populated_metrics().render(&sample::failing_over()).expect("rendered");
     promtool.stdin.take().expect("piped").write_all(&text).expect("written");
     let output = promtool.wait_with_output().expect("ended");
-    let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && said.trim().is_empty(), "{said}");
+    let messages = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success() && messages.trim().is_empty(), "{messages}");
 }

@@ -1,5 +1,5 @@
-//! Do all members decide by the same? That one has another plan, or another mode, would else be found out in the outage in
-//! which it leads.
+//! Detects configuration drift between members. Otherwise a member with a different plan or mode would be noticed only
+//! when it leads during an outage.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use crate::state::etcd::MemberCard;
+use crate::state::etcd::MemberInfo;
 use kernel::model::{Importance, Notice, NoticeKind, Settings, VantageId, WallTime};
 
-/// A new configuration reaches the members one after the other: so long that is no difference.
-const LASTING: Duration = Duration::from_secs(600);
+/// Drift shorter than this is ignored, because a new configuration reaches the members one at a time.
+const GRACE_PERIOD: Duration = Duration::from_secs(600);
 
-/// What a member decides by, in the parts that people know it by: a hash of each.
-pub(super) fn parts(settings: &Settings) -> BTreeMap<String, String> {
-    let all = [
+/// Hashes each section of the settings that affects decisions, under the name that operators know.
+pub(super) fn section_hashes(settings: &Settings) -> BTreeMap<String, String> {
+    let sections = [
         ("mode", json!(settings.mode)),
         ("probes", json!([settings.probes, settings.anchors, settings.anchors_at_least])),
         ("scenarios", json!([settings.scenarios, settings.services, settings.severities, settings.manual_scenario])),
@@ -30,50 +30,56 @@ pub(super) fn parts(settings: &Settings) -> BTreeMap<String, String> {
             ]),
         ),
     ];
-    let hash = |part: &serde_json::Value| {
-        let hash = Sha256::digest(part.to_string());
+    let hash = |section: &serde_json::Value| {
+        let hash = Sha256::digest(section.to_string());
         hash.iter().take(6).map(|byte| format!("{byte:02x}")).collect()
     };
-    all.iter().map(|(name, part)| ((*name).to_owned(), hash(part))).collect()
+    sections.iter().map(|(name, section)| ((*name).to_owned(), hash(section))).collect()
 }
 
-/// Who decides by another configuration than this member, and which parts of it are others. A member of a version that
-/// does not say by what it decides has none.
-pub(super) fn differences(there: &[MemberCard], own: &VantageId) -> Vec<String> {
-    let Some(known) = there.iter().find(|card| card.name == *own).map(|card| &card.decides) else { return Vec::new() };
-    let one = |card: &MemberCard| {
-        let differ = card.decides.iter().filter(|(part, hash)| known.get(*part).is_some_and(|known| known != *hash));
-        let differ: Vec<&str> = differ.map(|(part, _)| part.as_str()).collect();
-        (!differ.is_empty())
-            .then(|| format!("{} has another configuration than {own} ({})", card.name, differ.join(", ")))
+/// Describes each member whose configuration differs from this member's, with the differing sections. A member whose
+/// version publishes no hashes has no differences.
+pub(super) fn differences(members: &[MemberInfo], local_name: &VantageId) -> Vec<String> {
+    let Some(local_hashes) = members.iter().find(|member| member.name == *local_name).map(|member| &member.decides)
+    else {
+        return Vec::new();
     };
-    there.iter().filter_map(one).collect()
+    let describe = |member: &MemberInfo| {
+        let drift = member
+            .decides
+            .iter()
+            .filter(|(section, hash)| local_hashes.get(*section).is_some_and(|local_hashes| local_hashes != *hash));
+        let drift: Vec<&str> = drift.map(|(section, _)| section.as_str()).collect();
+        (!drift.is_empty())
+            .then(|| format!("{} has another configuration than {local_name} ({})", member.name, drift.join(", ")))
+    };
+    members.iter().filter_map(describe).collect()
 }
 
-/// Since when there is a difference, and whether somebody was told.
+/// Tracks when the drift started and whether it was paged.
 #[derive(Debug, Default)]
-pub(super) struct Alike {
+pub(super) struct DriftDetector {
     since: Option<Instant>,
-    is_told: bool,
+    has_paged: bool,
 }
 
-impl Alike {
-    /// The page about a difference that lasts, once. The leader's to send.
-    pub(super) fn notice(&mut self, differences: &[String], now: Instant, at: WallTime) -> Option<Notice> {
+impl DriftDetector {
+    /// Returns the page for persistent drift, once. Only the leader sends it.
+    pub(super) fn check(&mut self, differences: &[String], now: Instant, at: WallTime) -> Option<Notice> {
         if differences.is_empty() {
             *self = Self::default();
             return None;
         }
         let since = *self.since.get_or_insert(now);
-        if self.is_told || now.saturating_duration_since(since) < LASTING {
+        if self.has_paged || now.saturating_duration_since(since) < GRACE_PERIOD {
             return None;
         }
-        self.is_told = true;
+        self.has_paged = true;
         let subject = format!(
             "{}; in an outage the member that leads acts by its own: give all members the same configuration",
             differences.join("; ")
         );
-        Some(Notice::of_daemon(at, NoticeKind::Daemon, Importance::Page, subject))
+        Some(Notice::for_daemon(at, NoticeKind::Daemon, Importance::Page, subject))
     }
 }
 
@@ -81,8 +87,8 @@ impl Alike {
 mod tests {
     use super::*;
 
-    fn card(name: &str, decides: &[(&str, &str)]) -> MemberCard {
-        MemberCard {
+    fn member_info(name: &str, hashes: &[(&str, &str)]) -> MemberInfo {
+        MemberInfo {
             apart: false,
             name: name.into(),
             domain: name.into(),
@@ -90,28 +96,28 @@ mod tests {
             schema: 1,
             since: WallTime::default(),
             records: 0,
-            decides: decides.iter().map(|(part, hash)| ((*part).to_owned(), (*hash).to_owned())).collect(),
+            decides: hashes.iter().map(|(section, hash)| ((*section).to_owned(), (*hash).to_owned())).collect(),
         }
     }
 
     #[test]
-    fn a_difference_is_named_and_paged_once_it_lasts() {
-        let own = card("a", &[("mode", "1"), ("plans", "2"), ("probes", "3")]);
-        let same = card("b", &[("mode", "1"), ("plans", "2"), ("probes", "3"), ("later", "4")]);
-        let there = [own.clone(), same, card("old", &[])];
-        assert_eq!(differences(&there, &own.name), Vec::<String>::new());
-        let there = [own.clone(), card("b", &[("mode", "9"), ("plans", "8"), ("probes", "3")])];
-        let differ = differences(&there, &own.name);
-        assert_eq!(differ, ["b has another configuration than a (mode, plans)"]);
+    fn persistent_drift_is_paged_once() {
+        let local = member_info("a", &[("mode", "1"), ("plans", "2"), ("probes", "3")]);
+        let identical = member_info("b", &[("mode", "1"), ("plans", "2"), ("probes", "3"), ("later", "4")]);
+        let members = [local.clone(), identical, member_info("old", &[])];
+        assert_eq!(differences(&members, &local.name), Vec::<String>::new());
+        let members = [local.clone(), member_info("b", &[("mode", "9"), ("plans", "8"), ("probes", "3")])];
+        let drift = differences(&members, &local.name);
+        assert_eq!(drift, ["b has another configuration than a (mode, plans)"]);
 
-        let (mut alike, begun, at) = (Alike::default(), Instant::now(), WallTime::default());
-        assert_eq!(alike.notice(&differ, begun, at), None, "it may be on its way");
-        let notice = alike.notice(&differ, begun + LASTING, at).expect("it lasts");
+        let (mut detector, start, at) = (DriftDetector::default(), Instant::now(), WallTime::default());
+        assert_eq!(detector.check(&drift, start, at), None, "it may be on its way");
+        let notice = detector.check(&drift, start + GRACE_PERIOD, at).expect("it lasts");
         assert!(notice.subject.starts_with("b has another configuration"), "{}", notice.subject);
-        assert_eq!(alike.notice(&differ, begun + 2 * LASTING, at), None, "once");
-        assert_eq!(alike.notice(&[], begun + 3 * LASTING, at), None);
-        assert_eq!(alike.notice(&differ, begun + 3 * LASTING, at), None, "a new one");
-        assert!(alike.notice(&differ, begun + 4 * LASTING, at).is_some());
+        assert_eq!(detector.check(&drift, start + 2 * GRACE_PERIOD, at), None, "once");
+        assert_eq!(detector.check(&[], start + 3 * GRACE_PERIOD, at), None);
+        assert_eq!(detector.check(&drift, start + 3 * GRACE_PERIOD, at), None, "a new one");
+        assert!(detector.check(&drift, start + 4 * GRACE_PERIOD, at).is_some());
     }
 
     /// Approvals are bound to plan hashes, and members of different releases compare configuration hashes.
@@ -124,7 +130,9 @@ mod tests {
         for file in files.into_iter().chain(runbooks.map(|name| format!("{name}/failoverd.toml"))) {
             let config = crate::config::load(&crate::config::LoadOptions::file_only(examples.join(&file))).unwrap();
             lines.push(format!("{file}: {}", config.hash));
-            lines.extend(parts(&config.settings).iter().map(|(part, hash)| format!("  member {part}: {hash}")));
+            lines.extend(
+                section_hashes(&config.settings).iter().map(|(section, hash)| format!("  member {section}: {hash}")),
+            );
             lines.extend(config.settings.plans.iter().map(|plan| format!("  plan {}: {}", plan.name, plan.hash())));
         }
         insta::assert_snapshot!("example_hashes", lines.join("\n"));

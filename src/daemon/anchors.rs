@@ -1,4 +1,4 @@
-//! Sends anchors of the journal to where whoever can write to this machine cannot.
+//! Sends journal anchors to a destination that an attacker with write access to this machine cannot alter.
 
 use std::time::Instant;
 
@@ -6,37 +6,38 @@ use crate::config::shape::AuditTable;
 use kernel::detect::anchor::Anchor;
 use kernel::model::{Notice, WallTime};
 
-/// When the next anchor is due, and what the last one was.
-pub(super) struct Anchors {
-    table: Option<AuditTable>,
-    /// The first one is due at the start: the life before may have ended without one.
-    sent: Option<(Instant, u64)>,
+/// Schedules journal anchors and remembers the last one.
+pub(super) struct AnchorSchedule {
+    config: Option<AuditTable>,
+    /// Time and record number of the last anchor. The first is due at startup, because the previous process may have
+    /// exited without sending one.
+    last_sent: Option<(Instant, u64)>,
 }
 
-impl Anchors {
-    pub(super) fn new(table: Option<AuditTable>) -> Self {
-        Self { table, sent: None }
+impl AnchorSchedule {
+    pub(super) fn new(config: Option<AuditTable>) -> Self {
+        Self { config, last_sent: None }
     }
 
-    /// Another configuration, from now on.
-    pub(super) fn replace(&mut self, table: Option<AuditTable>) {
-        self.table = table;
+    /// Applies a new configuration.
+    pub(super) fn reconfigure(&mut self, config: Option<AuditTable>) {
+        self.config = config;
     }
 
-    /// Is it time to look how far the journal has come?
+    /// Returns true if it is time to check for new records.
     pub(super) fn is_due(&self) -> bool {
-        let Some(table) = &self.table else { return false };
-        self.sent.is_none_or(|(at, _)| at.elapsed() >= table.checkpoint_every.get())
+        let Some(config) = &self.config else { return false };
+        self.last_sent.is_none_or(|(at, _)| at.elapsed() >= config.checkpoint_every.get())
     }
 
-    /// The notice of an anchor, where the journal has grown since the last one.
-    pub(super) fn notice(&mut self, newest: Option<(u64, String)>, daemon: &str, at: WallTime) -> Option<Notice> {
-        let (table, (record, checksum)) = (self.table.as_ref()?, newest?);
-        if self.sent.is_some_and(|(_, last)| last >= record) {
+    /// Returns an anchor notice if the journal has grown since the last anchor.
+    pub(super) fn next_notice(&mut self, newest: Option<(u64, String)>, daemon: &str, at: WallTime) -> Option<Notice> {
+        let (config, (record, checksum)) = (self.config.as_ref()?, newest?);
+        if self.last_sent.is_some_and(|(_, last)| last >= record) {
             return None;
         }
-        self.sent = Some((Instant::now(), record));
-        let routes = table.routes.iter().map(|route| route.as_str().into()).collect();
+        self.last_sent = Some((Instant::now(), record));
+        let routes = config.routes.iter().map(|route| route.as_str().into()).collect();
         Some(Anchor { record, checksum }.notice(daemon, at, routes))
     }
 }

@@ -1,4 +1,4 @@
-//! Measures all day the capacity of the regions that steps follow with `like`.
+//! Periodically measures the capacity of the regions that steps refer to with `like`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,43 +7,46 @@ use futures::{FutureExt, StreamExt};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::clients::Clients;
-use crate::services::registry::{build, possible};
-use kernel::model::{ActionSpec, EffectKind, OPEN, Settings};
+use crate::services::registry::{build, possible_actions};
+use kernel::model::{ActionSpec, EffectKind, Settings, UNRESOLVED};
 
-const EVERY: Duration = Duration::from_secs(300);
-const AT_ONCE: usize = 4;
+const INTERVAL: Duration = Duration::from_secs(300);
+const MAX_CONCURRENCY: usize = 4;
 
-/// Measures for these plans until it is dropped.
-pub(super) fn measure(settings: &Settings, clients: &Arc<Clients>) -> AbortOnDropHandle<()> {
+/// Starts measuring for these plans. Measuring stops when the handle is dropped.
+pub(super) fn spawn_measurements(settings: &Settings, clients: &Arc<Clients>) -> AbortOnDropHandle<()> {
     let mut actions = Vec::new();
     for plan in settings.plans.iter().chain(settings.drills.all.iter().map(|drill| &drill.plan)) {
         for spec in
             plan.steps.iter().filter_map(|step| step.work.action()).filter(|spec| spec.effect == EffectKind::Scale)
         {
-            let all = possible(spec, &plan.parameters).unwrap_or_default();
-            let known =
-                all.iter().filter_map(|action| action.to_spec().ok()).filter(|known| !known.target.contains(OPEN));
-            let built = known.filter_map(|known| build(&ActionSpec { role: spec.role.clone(), ..known }, clients).ok());
+            let candidates = possible_actions(spec, &plan.parameters).unwrap_or_default();
+            let resolved = candidates
+                .iter()
+                .filter_map(|action| action.to_spec().ok())
+                .filter(|resolved| !resolved.target.contains(UNRESOLVED));
+            let built = resolved
+                .filter_map(|resolved| build(&ActionSpec { role: spec.role.clone(), ..resolved }, clients).ok());
             actions.extend(built.map(|action| (action, false)));
         }
     }
     AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
-            let mut round = Vec::new();
-            for (action, failed) in &mut actions {
-                round.push(
+            let mut measurements = Vec::new();
+            for (action, has_failed) in &mut actions {
+                measurements.push(
                     async move {
-                        let why = action.measure().await.err();
-                        // Once: readiness tells of a measurement that is too old.
-                        if let (false, Some(why)) = (std::mem::replace(failed, why.is_some()), why) {
-                            tracing::warn!("{why}");
+                        let reason = action.measure().await.err();
+                        // Log only the first failure. Readiness reports a stale measurement.
+                        if let (false, Some(reason)) = (std::mem::replace(has_failed, reason.is_some()), reason) {
+                            tracing::warn!("{reason}");
                         }
                     }
                     .boxed(),
                 );
             }
-            futures::stream::iter(round).buffer_unordered(AT_ONCE).count().await;
-            tokio::time::sleep(EVERY).await;
+            futures::stream::iter(measurements).buffer_unordered(MAX_CONCURRENCY).count().await;
+            tokio::time::sleep(INTERVAL).await;
         }
     }))
 }

@@ -1,60 +1,61 @@
-//! Real time for the brain.
+//! The real clock for the engine.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kernel::model::{MonoTime, Now, WallTime};
 
-/// The brain's clock starts at this age, so that what began before the daemon (an outage that a
-/// crash interrupted) has a place on it too.
-const HEAD_START: Duration = Duration::from_secs(30 * 24 * 3600);
+/// Initial value of the engine's monotonic clock, so that it can represent times before startup, such as the start of
+/// an outage that a crash interrupted.
+const START_OFFSET: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// A wall clock that moves against the monotonic one by more than this has jumped.
-const JUMP: Duration = Duration::from_secs(2);
+/// A change of the wall clock against the monotonic clock by more than this counts as a jump.
+const JUMP_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// Reads both clocks.
+/// Reads the monotonic and the wall clock.
 #[derive(Debug)]
 pub(super) struct Clock {
     start: Instant,
-    /// What the wall clock was ahead of the monotonic one when last looked at, in milliseconds.
-    ahead: i128,
+    /// Offset of the wall clock from the monotonic clock at the last check, in milliseconds.
+    wall_offset_ms: i128,
 }
 
 impl Clock {
     pub(super) fn new() -> Self {
-        let mut clock = Self { start: Instant::now(), ahead: 0 };
-        clock.ahead = clock.wall_ahead();
+        let mut clock = Self { start: Instant::now(), wall_offset_ms: 0 };
+        clock.wall_offset_ms = clock.wall_offset();
         clock
     }
 
     pub(super) fn now(&self) -> Now {
         let now = Instant::now();
-        Now { mono: self.mono(now), wall: wall() }
+        Now { mono: self.mono(now), wall: wall_now() }
     }
 
     pub(super) fn mono(&self, at: Instant) -> MonoTime {
-        MonoTime::ZERO + HEAD_START + at.saturating_duration_since(self.start)
+        MonoTime::ZERO + START_OFFSET + at.saturating_duration_since(self.start)
     }
 
-    /// The instant of a point on the brain's clock.
+    /// Converts a time on the engine's clock to an `Instant`.
     pub(super) fn instant(&self, at: MonoTime) -> Instant {
-        self.start + at.since(MonoTime::ZERO + HEAD_START)
+        self.start + at.since(MonoTime::ZERO + START_OFFSET)
     }
 
-    /// By how much the wall clock has jumped since this was asked last.
-    pub(super) fn jumped(&mut self) -> Option<Duration> {
-        let ahead = self.wall_ahead();
-        let by = Duration::from_millis(u64::try_from((ahead - self.ahead).unsigned_abs()).unwrap_or(u64::MAX));
-        self.ahead = ahead;
-        (by > JUMP).then_some(by)
+    /// Returns the size of the wall clock's jump since the last call, if it jumped.
+    pub(super) fn detect_jump(&mut self) -> Option<Duration> {
+        let offset = self.wall_offset();
+        let jump =
+            Duration::from_millis(u64::try_from((offset - self.wall_offset_ms).unsigned_abs()).unwrap_or(u64::MAX));
+        self.wall_offset_ms = offset;
+        (jump > JUMP_THRESHOLD).then_some(jump)
     }
 
-    fn wall_ahead(&self) -> i128 {
+    fn wall_offset(&self) -> i128 {
         let mono = i128::try_from(self.start.elapsed().as_millis()).unwrap_or(i128::MAX);
-        i128::from(wall().0) - mono
+        i128::from(wall_now().0) - mono
     }
 }
 
-fn wall() -> WallTime {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    WallTime(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+fn wall_now() -> WallTime {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    WallTime(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
 }

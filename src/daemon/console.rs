@@ -1,4 +1,4 @@
-//! Starts the console. Links are made where a notice leaves, so that none lies in the outbox.
+//! Starts the console. Links are generated at delivery time, so that none is stored in the outbox.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::clock::Clock;
-use super::handle::Handle;
+use super::handle::DaemonHandle;
 use super::reload::Reloader;
 use super::renewal;
 use super::start::StartError;
@@ -16,30 +16,30 @@ use crate::console::{Access, BOUNDS, CertifiedSource, Parts, router};
 use crate::control::metrics::Metrics;
 use crate::control::serve::{TcpSource, serve};
 use crate::ports::{AnyNotifier, Notifier};
-use crate::settings::trust::Matter;
+use crate::settings::trust::FilePurpose;
 use crate::vantage::serve::TlsSource;
 use kernel::model::Notice;
 
-/// Who gets into the console, where the configuration has one.
+/// Builds the console's access control, if a console is configured.
 ///
 /// # Errors
-/// Why the key cannot be used, and what to do.
-pub(super) fn access(file: &File) -> Result<Option<Arc<Access>>, String> {
+/// Returns the reason why the key is unusable, with a remedy.
+pub(super) fn build_access(file: &File) -> Result<Option<Arc<Access>>, String> {
     let Some(console) = &file.console else { return Ok(None) };
     let access = console.key.read().map_err(|error| error.to_string()).and_then(|key| Access::new(key.trim(), console));
     access.map(|access| Some(Arc::new(access))).map_err(|error| format!("console.key: {error}"))
 }
 
-/// A route whose notices lead to the console: by a signed link where it is to one approver.
-pub(super) struct Linked {
+/// A notifier that adds a console link to its notices. The link is signed if the receiver belongs to one approver.
+pub(super) struct LinkingNotifier {
     pub(super) inner: Box<dyn AnyNotifier>,
     pub(super) access: Arc<Access>,
-    pub(super) person: Option<String>,
+    pub(super) approver: Option<String>,
 }
 
-impl Notifier for Linked {
+impl Notifier for LinkingNotifier {
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        let Some(line) = self.access.invitation(notice, self.person.as_deref()) else {
+        let Some(line) = self.access.link_line(notice, self.approver.as_deref()) else {
             return self.inner.deliver(notice).await;
         };
         self.inner.deliver(&Notice { body: format!("{line}\n{}", notice.body), ..notice.clone() }).await
@@ -58,20 +58,20 @@ impl Notifier for Linked {
     }
 }
 
-/// Serves the pages; what is sent into the channel holds from then on.
+/// Serves the console. Returns a sender through which a reload replaces the access control.
 ///
 /// # Errors
-/// [`StartError`], where it cannot listen or its certificate cannot be used.
+/// Returns [`StartError`] if the address cannot be bound or the certificate is unusable.
 pub(super) async fn start(
     file: &File,
     reloader: &Reloader,
-    handle: Handle,
+    handle: DaemonHandle,
     metrics: &Metrics,
     stop: &CancellationToken,
 ) -> Result<Option<watch::Sender<Arc<Access>>>, StartError> {
     let Some(console) = &file.console else { return Ok(None) };
-    let Some(access) = access(file).map_err(StartError::Configuration)? else { return Ok(None) };
-    let ((current, access), clock, user) = (watch::channel(access), Clock::new(), reloader.options.user);
+    let Some(access) = build_access(file).map_err(StartError::Configuration)? else { return Ok(None) };
+    let ((access_tx, access), clock, user) = (watch::channel(access), Clock::new(), reloader.options.user);
     let router = router(Parts {
         handle: Arc::new(handle),
         access,
@@ -90,33 +90,35 @@ pub(super) async fn start(
     })?;
     match &console.tls {
         Some(tls) => {
-            let (shown, config) = watch::channel(server(tls).map_err(StartError::Configuration)?);
-            tokio::spawn(stop.clone().run_until_cancelled_owned(keep_renewed(tls.clone(), user, shown)));
+            let (config_tx, config) = watch::channel(tls_config(tls).map_err(StartError::Configuration)?);
+            tokio::spawn(stop.clone().run_until_cancelled_owned(watch_certificates(tls.clone(), user, config_tx)));
             let source = TlsSource { listener: Arc::new(listener), config };
             tokio::spawn(serve(CertifiedSource(source), router, BOUNDS, stop.clone()))
         }
         None => tokio::spawn(serve(TcpSource(listener), router, BOUNDS, stop.clone())),
     };
-    Ok(Some(current))
+    Ok(Some(access_tx))
 }
 
-fn server(tls: &ConsoleTls) -> Result<Arc<rustls::ServerConfig>, String> {
-    tls::server(&tls.certificate_file, &tls.key_file, tls.client_ca_file.as_deref())
+fn tls_config(tls: &ConsoleTls) -> Result<Arc<rustls::ServerConfig>, String> {
+    tls::server_config(&tls.certificate_file, &tls.key_file, tls.client_ca_file.as_deref())
         .map_err(|error| format!("console.tls.{error}"))
 }
 
-/// Shows the certificate that is on disk, whenever it is another one.
-async fn keep_renewed(files: ConsoleTls, user: Option<u32>, shown: watch::Sender<Arc<rustls::ServerConfig>>) {
-    let mut all = vec![(files.certificate_file.clone(), Matter::Decision), (files.key_file.clone(), Matter::Secret)];
-    all.extend(files.client_ca_file.clone().map(|file| (file, Matter::Decision)));
-    let (of_now, (wanted, mut renewals)) = (watch::channel(all), mpsc::channel::<renewal::Renewal>(1));
-    let renewed = async {
+/// Reloads the console's certificate whenever its files change.
+async fn watch_certificates(files: ConsoleTls, user: Option<u32>, config_tx: watch::Sender<Arc<rustls::ServerConfig>>) {
+    let mut watched =
+        vec![(files.certificate_file.clone(), FilePurpose::Decision), (files.key_file.clone(), FilePurpose::Secret)];
+    watched.extend(files.client_ca_file.clone().map(|file| (file, FilePurpose::Decision)));
+    let (files_channel, (renewal_tx, mut renewals)) =
+        (watch::channel(watched), mpsc::channel::<renewal::RenewalRequest>(1));
+    let apply_renewals = async {
         let mut is_first = true;
         while let Some(renewal) = renewals.recv().await {
-            let config = server(&files).map(|config| shown.send_replace(config));
-            // The first one is mostly that of the start.
+            let config = tls_config(&files).map(|config| config_tx.send_replace(config));
+            // The first renewal usually finds the certificate loaded at startup.
             drop(renewal.send(config.map(|_| !std::mem::replace(&mut is_first, false))));
         }
     };
-    tokio::join!(renewal::keep_looking(of_now.1, user, renewal::EVERY, wanted), renewed);
+    tokio::join!(renewal::watch_files(files_channel.1, user, renewal::POLL_INTERVAL, renewal_tx), apply_renewals);
 }

@@ -1,5 +1,5 @@
-//! Counts the rows of `[counts]` all the time, beside the loop: what is compared after a restore has to be from before
-//! the damage.
+//! Periodically counts the rows of `[counts]` in the background, because the baseline for verifying a restore must
+//! predate the damage.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,81 +8,81 @@ use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::shape::CountsTable;
-use crate::services::postgres::taken::{Taken, count, keep, newest};
+use crate::services::postgres::taken::{CountSnapshot, append_snapshot, count_rows, newest_snapshot};
 
-/// A count may take this long: it reads whole tables.
-const COUNTING: Duration = Duration::from_secs(600);
-/// After one in vain it is tried again this soon, where that is sooner than the next.
-const AGAIN: Duration = Duration::from_secs(300);
+/// Timeout of one count, which reads whole tables.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(600);
+/// Delay before retrying a failed count, unless the next regular count comes sooner.
+const RETRY_DELAY: Duration = Duration::from_secs(300);
 
-/// What is counted now.
-pub(super) struct Counts {
+/// The running count tasks.
+pub(super) struct RowCounter {
     tables: BTreeMap<String, CountsTable>,
-    all: CancellationToken,
-    /// Ends those of this configuration.
+    shutdown: CancellationToken,
+    /// Cancels the tasks of the current configuration.
     stop: CancellationToken,
 }
 
-impl Counts {
-    /// Begins to count.
-    pub(super) fn start(tables: BTreeMap<String, CountsTable>, all: &CancellationToken) -> Self {
-        let stop = all.child_token();
+impl RowCounter {
+    /// Starts a task for each configured count.
+    pub(super) fn start(tables: BTreeMap<String, CountsTable>, shutdown: &CancellationToken) -> Self {
+        let stop = shutdown.child_token();
         for (name, table) in tables.clone() {
             let stop = stop.clone();
             tokio::spawn(async move {
                 tokio::select! {
                     () = stop.cancelled() => {}
-                    () = count_on(&name, &table) => {}
+                    () = count_loop(&name, &table) => {}
                 }
             });
         }
-        Self { tables, all: all.clone(), stop }
+        Self { tables, shutdown: shutdown.clone(), stop }
     }
 
-    /// Counts by another configuration.
-    pub(super) fn replace(&mut self, tables: &BTreeMap<String, CountsTable>) {
+    /// Restarts the tasks if the configuration changed.
+    pub(super) fn reconfigure(&mut self, tables: &BTreeMap<String, CountsTable>) {
         if self.tables != *tables {
             self.stop.cancel();
-            *self = Self::start(tables.clone(), &self.all);
+            *self = Self::start(tables.clone(), &self.shutdown);
         }
     }
 }
 
-async fn count_on(name: &str, table: &CountsTable) {
-    let every = table.every.get();
-    // A restart counts nothing twice.
+async fn count_loop(name: &str, table: &CountsTable) {
+    let interval = table.every.get();
+    // Resume the schedule from the last stored count, so that a restart does not repeat it.
     let path = table.file.clone();
-    let last = tokio::task::spawn_blocking(move || newest(&path, None)).await;
-    let last = last.ok().and_then(Result::ok).and_then(|taken| taken.at);
-    let age = last.and_then(|at| Duration::try_from(Timestamp::now().duration_since(at)).ok()).unwrap_or(every);
-    let mut wait = every.saturating_sub(age);
-    let mut failed = false;
+    let last = tokio::task::spawn_blocking(move || newest_snapshot(&path, None)).await;
+    let last = last.ok().and_then(Result::ok).and_then(|snapshot| snapshot.at);
+    let age = last.and_then(|at| Duration::try_from(Timestamp::now().duration_since(at)).ok()).unwrap_or(interval);
+    let mut wait = interval.saturating_sub(age);
+    let mut has_failed = false;
     loop {
         tokio::time::sleep(wait).await;
-        match take(table).await {
+        match count_and_store(table).await {
             Ok(()) => {
-                if std::mem::take(&mut failed) {
+                if std::mem::take(&mut has_failed) {
                     tracing::info!(counts = name, "the rows are counted again");
                 }
-                wait = every;
+                wait = interval;
             }
             Err(error) => {
-                // Once: the probes tell of an outage, and readiness of counts that are too old.
-                if !std::mem::replace(&mut failed, true) {
+                // Log only the first failure. The probes report an outage, and readiness reports stale counts.
+                if !std::mem::replace(&mut has_failed, true) {
                     tracing::warn!(counts = name, %error, "the rows could not be counted");
                 }
-                wait = every.min(AGAIN);
+                wait = interval.min(RETRY_DELAY);
             }
         }
     }
 }
 
-async fn take(table: &CountsTable) -> Result<(), String> {
-    let until = Instant::now() + COUNTING;
-    let counts = count(&table.url, table.ca_file.as_deref(), table.tables.iter(), until).await;
-    let taken = Taken { at: Some(Timestamp::now()), counts: counts.map_err(|failure| failure.reason)? };
-    let (path, longest) = (table.file.clone(), table.keep.get());
-    let kept = tokio::task::spawn_blocking(move || keep(&path, taken, longest)).await;
-    let kept = kept.map_err(|error| error.to_string())?;
-    kept.map_err(|error| format!("cannot write {}: {error}", table.file.display()))
+async fn count_and_store(table: &CountsTable) -> Result<(), String> {
+    let deadline = Instant::now() + COUNT_TIMEOUT;
+    let counts = count_rows(&table.url, table.ca_file.as_deref(), table.tables.iter(), deadline).await;
+    let snapshot = CountSnapshot { at: Some(Timestamp::now()), counts: counts.map_err(|failure| failure.reason)? };
+    let (path, retention) = (table.file.clone(), table.keep.get());
+    let stored = tokio::task::spawn_blocking(move || append_snapshot(&path, snapshot, retention)).await;
+    let stored = stored.map_err(|error| error.to_string())?;
+    stored.map_err(|error| format!("cannot write {}: {error}", table.file.display()))
 }

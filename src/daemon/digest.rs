@@ -1,53 +1,54 @@
-//! Which notice a route is given next: the loud before the quiet, and a storm as one.
+//! Selects the next notice for a receiver: pages before informational notices, and a storm as one digest.
 //!
-//! While a route keeps up, it gets what was decided, in that order. Where notices have piled up (it was
-//! down, or they come faster than it may be asked), many of one incident become one digest. The beginning
-//! of an incident, its acknowledgement and its end stay what they are: providers follow these.
+//! A receiver that keeps up gets notices in the order they were decided. With a backlog (the receiver was down, or
+//! notices arrive faster than its rate limit), many notices of one incident become one digest. An incident's opening,
+//! acknowledgement and closing are never folded into such a digest, because providers track them.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::notify::own_alert;
+use crate::notify::dedicated_alert;
 use crate::ports::OutboxItem;
-use kernel::model::said::deadline;
+use kernel::model::said::format_deadline;
 use kernel::model::{Importance, Notice, NoticeKind, RegionName, WallTime};
 
-/// With so many waiting a route does not keep up.
-const PILE: usize = 6;
-/// So many of one incident are told as one.
-const MANY: usize = 4;
-/// What was tried so often may be what the route does not take: it stays alone.
-const SUSPECT: u32 = 3;
-/// A digest names so many.
-const NAMED: usize = 50;
-/// The line of a regional event names so many.
-const SHOWN: usize = 5;
+/// This many pending notices count as a backlog.
+const BACKLOG_THRESHOLD: usize = 6;
+/// Minimum number of notices of one incident that are merged into a digest.
+const MIN_DIGEST_SIZE: usize = 4;
+/// A notice with this many failed attempts is sent alone, because the receiver may be rejecting it specifically.
+const MAX_GROUPED_ATTEMPTS: u32 = 3;
+/// Maximum number of notices listed in a digest.
+const MAX_LISTED_NOTICES: usize = 50;
+/// Maximum number of scenarios named in the subject of a regional event.
+const MAX_SUBJECT_SCENARIOS: usize = 5;
 
-/// What is delivered at once.
+/// One delivery, covering one or more outbox items.
 #[derive(Debug, PartialEq)]
-pub(super) struct Parcel<'a> {
-    /// What it is made of; at least one.
+pub(super) struct DeliveryBatch<'a> {
+    /// The outbox items covered; never empty.
     pub(super) items: Vec<&'a OutboxItem>,
-    /// What is said.
+    /// The notice to send.
     pub(super) notice: Notice,
 }
 
-/// For how long a notice waits for those of the other services that fall with its own.
-const GATHER: Duration = Duration::from_secs(2);
+/// Time that a notice waits for those of other services that fail with it.
+const GROUP_WAIT: Duration = Duration::from_secs(2);
 
-/// For how much longer the first notice waits for others of its event.
-pub(super) fn gathers_for(waiting: &[OutboxItem], now: WallTime) -> Option<Duration> {
-    let first = &waiting.first()?.notice;
-    event(first)?;
-    // A clock that was set makes nobody wait for longer.
+/// Returns how much longer the first notice waits for others of its regional event.
+pub(super) fn remaining_group_wait(pending: &[OutboxItem], now: WallTime) -> Option<Duration> {
+    let first = &pending.first()?.notice;
+    group_key(first)?;
+    // A clock step must not extend the wait.
     let waited = now.since(first.at).max(first.at.since(now));
-    GATHER.checked_sub(waited).filter(|left| !left.is_zero())
+    GROUP_WAIT.checked_sub(waited).filter(|remaining| !remaining.is_zero())
 }
 
-/// Which notices are told as one: those of one kind and region, where several services are watched there.
-fn event(notice: &Notice) -> Option<(&RegionName, NoticeKind, Importance)> {
+/// Returns the key by which notices are grouped: region, kind and importance. Applies only to regions with several
+/// monitored services.
+fn group_key(notice: &Notice) -> Option<(&RegionName, NoticeKind, Importance)> {
     let region = notice.situation.as_ref()?.region.as_ref()?;
-    let is_told_together = matches!(
+    let is_groupable = matches!(
         notice.kind,
         NoticeKind::IncidentOpened
             | NoticeKind::IncidentClosed
@@ -58,128 +59,137 @@ fn event(notice: &Notice) -> Option<(&RegionName, NoticeKind, Importance)> {
             | NoticeKind::RunRecovered
             | NoticeKind::RunEnded
     );
-    // What the step of a run asks is answered by itself.
-    let asks_for_step = notice.kind == NoticeKind::ApprovalAsked && notice.approval.is_none();
-    (is_told_together && !asks_for_step).then_some((region, notice.kind, notice.importance))
+    // An approval request from a run's step is answered individually.
+    let is_step_approval = notice.kind == NoticeKind::ApprovalAsked && notice.approval.is_none();
+    (is_groupable && !is_step_approval).then_some((region, notice.kind, notice.importance))
 }
 
-/// Leaves only what may be told together with the first: what has an alert of its own is not lost in a digest.
-pub(super) fn keep_apart(waiting: &mut Vec<OutboxItem>) {
-    let Some(place) = waiting.iter().position(|item| own_alert(&item.notice).is_some() && item.attempts < SUSPECT)
+/// Retains only the notices that may be sent with the first, so that a notice with its own alert is not lost in a
+/// digest.
+pub(super) fn isolate_own_alerts(pending: &mut Vec<OutboxItem>) {
+    let Some(index) =
+        pending.iter().position(|item| dedicated_alert(&item.notice).is_some() && item.attempts < MAX_GROUPED_ATTEMPTS)
     else {
         return;
     };
-    if waiting[..place].iter().any(|item| item.notice.importance == Importance::Page) {
-        return waiting.retain(|item| own_alert(&item.notice).is_none());
+    if pending[..index].iter().any(|item| item.notice.importance == Importance::Page) {
+        return pending.retain(|item| dedicated_alert(&item.notice).is_none());
     }
-    let first = waiting[place].clone();
-    let of = event(&first.notice);
-    waiting.retain(|item| {
+    let first = pending[index].clone();
+    let key = group_key(&first.notice);
+    pending.retain(|item| {
         item.id == first.id
-            || (of.is_some() && event(&item.notice) == of && own_alert(&item.notice) == own_alert(&first.notice))
+            || (key.is_some()
+                && group_key(&item.notice) == key
+                && dedicated_alert(&item.notice) == dedicated_alert(&first.notice))
     });
 }
 
-/// What a route is given next of what waits for it, in the order of the outbox. To the public only the
-/// newest of many is worth saying.
-pub(super) fn next(waiting: &[OutboxItem], is_public: bool) -> Option<Parcel<'_>> {
-    let alone = |item| Parcel { items: vec![item], notice: OutboxItem::clone(item).notice };
-    let first = waiting.first()?;
-    if let Some(of) = event(&first.notice).filter(|_| first.attempts < SUSPECT) {
-        let with = |item: &&OutboxItem| event(&item.notice) == Some(of) && item.attempts < SUSPECT;
-        let items: Vec<&OutboxItem> = waiting.iter().filter(with).collect();
+/// Selects the next delivery from a receiver's pending notices, given in outbox order. A public audience gets only the
+/// newest of a storm.
+pub(super) fn next_batch(pending: &[OutboxItem], is_public: bool) -> Option<DeliveryBatch<'_>> {
+    let single = |item| DeliveryBatch { items: vec![item], notice: OutboxItem::clone(item).notice };
+    let first = pending.first()?;
+    if let Some(key) = group_key(&first.notice).filter(|_| first.attempts < MAX_GROUPED_ATTEMPTS) {
+        let matches = |item: &&OutboxItem| group_key(&item.notice) == Some(key) && item.attempts < MAX_GROUPED_ATTEMPTS;
+        let items: Vec<&OutboxItem> = pending.iter().filter(matches).collect();
         if items.len() > 1 {
-            let notice = if is_public { first.notice.clone() } else { regional(&items, of) };
-            return Some(Parcel { items, notice });
+            let notice = if is_public { first.notice.clone() } else { regional_digest(&items, key) };
+            return Some(DeliveryBatch { items, notice });
         }
     }
-    if waiting.len() < PILE {
-        return Some(alone(first));
+    if pending.len() < BACKLOG_THRESHOLD {
+        return Some(single(first));
     }
-    let loud = waiting.iter().find(|item| item.notice.importance == Importance::Page && item.attempts < SUSPECT);
-    let chosen = loud.unwrap_or(first);
-    if !joins(chosen) {
-        return Some(alone(chosen));
+    let first_page =
+        pending.iter().find(|item| item.notice.importance == Importance::Page && item.attempts < MAX_GROUPED_ATTEMPTS);
+    let chosen = first_page.unwrap_or(first);
+    if !is_digestible(chosen) {
+        return Some(single(chosen));
     }
-    let with = |item: &&OutboxItem| {
-        let (one, other) = (&item.notice, &chosen.notice);
-        joins(item) && one.incident == other.incident && one.importance == other.importance
+    let matches = |item: &&OutboxItem| {
+        let (notice, other) = (&item.notice, &chosen.notice);
+        is_digestible(item) && notice.incident == other.incident && notice.importance == other.importance
     };
-    let mut items: Vec<&OutboxItem> = waiting.iter().filter(with).collect();
-    if items.len() < MANY {
-        return Some(alone(chosen));
+    let mut items: Vec<&OutboxItem> = pending.iter().filter(matches).collect();
+    if items.len() < MIN_DIGEST_SIZE {
+        return Some(single(chosen));
     }
     items.sort_by_key(|item| item.id);
     let newest = &items[items.len() - 1].notice;
-    let notice = if is_public { newest.clone() } else { digest(&items, newest) };
-    Some(Parcel { items, notice })
+    let notice = if is_public { newest.clone() } else { incident_digest(&items, newest) };
+    Some(DeliveryBatch { items, notice })
 }
 
-fn joins(item: &OutboxItem) -> bool {
-    let moves = matches!(
+fn is_digestible(item: &OutboxItem) -> bool {
+    let is_lifecycle = matches!(
         item.notice.kind,
         NoticeKind::IncidentOpened | NoticeKind::IncidentAcknowledged | NoticeKind::IncidentClosed
     );
-    // An anchor in a digest would have to be looked for.
-    !moves && item.notice.kind != NoticeKind::Anchor && item.attempts < SUSPECT
+    // An anchor would be hard to find inside a digest.
+    !is_lifecycle && item.notice.kind != NoticeKind::Anchor && item.attempts < MAX_GROUPED_ATTEMPTS
 }
 
-fn digest(items: &[&OutboxItem], newest: &Notice) -> Notice {
-    let of = newest.incident.as_ref().map(|incident| format!(" of {incident}")).unwrap_or_default();
+fn incident_digest(items: &[&OutboxItem], newest: &Notice) -> Notice {
+    let incident_suffix = newest.incident.as_ref().map(|incident| format!(" of {incident}")).unwrap_or_default();
     let mut body = String::new();
-    for item in items.iter().rev().take(NAMED) {
+    for item in items.iter().rev().take(MAX_LISTED_NOTICES) {
         let _infallible = writeln!(body, "{} {}", item.notice.at, item.notice.subject);
     }
-    if items.len() > NAMED {
-        let _infallible = writeln!(body, "and {} before these", items.len() - NAMED);
+    if items.len() > MAX_LISTED_NOTICES {
+        let _infallible = writeln!(body, "and {} before these", items.len() - MAX_LISTED_NOTICES);
     }
     Notice {
         kind: NoticeKind::Digest,
-        subject: format!("{} notices{of}, the newest: {}", items.len(), newest.subject),
+        subject: format!("{} notices{incident_suffix}, the newest: {}", items.len(), newest.subject),
         body,
         ..newest.clone()
     }
 }
 
-/// What happened to several services of a region, as one: how many, the most severe first, and then each.
-fn regional(items: &[&OutboxItem], (region, kind, _): (&RegionName, NoticeKind, Importance)) -> Notice {
+/// Merges the notices of several services in a region, which are expected most severe first. The subject gives their
+/// number and the body lists each.
+fn regional_digest(items: &[&OutboxItem], (region, kind, _): (&RegionName, NoticeKind, Importance)) -> Notice {
     let first = &items[0].notice;
     let mut scenarios: Vec<&str> =
         items.iter().filter_map(|item| item.notice.scenario.as_ref()).map(|name| name.as_str()).collect();
     scenarios.dedup();
     let severity = first.severity.as_ref();
-    let worst = items.iter().filter(|item| item.notice.severity.as_ref() == severity).count();
-    let of = severity.filter(|_| worst < items.len()).map(|severity| format!(", {worst} of them {severity}"));
-    let (many, of) = (items.len(), of.unwrap_or_default());
-    let until = first
+    let most_severe = items.iter().filter(|item| item.notice.severity.as_ref() == severity).count();
+    let severity_suffix =
+        severity.filter(|_| most_severe < items.len()).map(|severity| format!(", {most_severe} of them {severity}"));
+    let (count, severity_suffix) = (items.len(), severity_suffix.unwrap_or_default());
+    let deadline_text = first
         .approval
         .as_ref()
-        .map(|asked| format!(" Answer by {}.", deadline(first.at, asked.until)))
+        .map(|request| format!(" Answer by {}.", format_deadline(first.at, request.until)))
         .unwrap_or_default();
-    let what = match kind {
-        NoticeKind::IncidentOpened => format!("{region} is DOWN for {many} scenarios{of}"),
-        NoticeKind::IncidentClosed => format!("{region}: over for {many} scenarios{of}"),
+    let headline = match kind {
+        NoticeKind::IncidentOpened => format!("{region} is DOWN for {count} scenarios{severity_suffix}"),
+        NoticeKind::IncidentClosed => format!("{region}: over for {count} scenarios{severity_suffix}"),
         NoticeKind::ApprovalAsked => {
-            format!("Fail over {many} scenarios of {region}{of}?{until} `failoverd approve --region {region}`")
+            format!(
+                "Fail over {count} scenarios of {region}{severity_suffix}?{deadline_text} `failoverd approve --region {region}`"
+            )
         }
-        NoticeKind::RunStarted => format!("{region}: {many} failovers have begun{of}"),
-        NoticeKind::RunRecovered => format!("{region}: {many} services are back{of}"),
-        NoticeKind::RunEnded => format!("{region}: {many} runs have ended{of}"),
-        _ => format!("{region}: {many} scenarios wait{of}"),
+        NoticeKind::RunStarted => format!("{region}: {count} failovers have begun{severity_suffix}"),
+        NoticeKind::RunRecovered => format!("{region}: {count} services are back{severity_suffix}"),
+        NoticeKind::RunEnded => format!("{region}: {count} runs have ended{severity_suffix}"),
+        _ => format!("{region}: {count} scenarios wait{severity_suffix}"),
     };
-    let shown = scenarios.iter().take(SHOWN).copied().collect::<Vec<_>>().join(", ");
-    let more = scenarios.len().saturating_sub(SHOWN);
-    let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+    let names = scenarios.iter().take(MAX_SUBJECT_SCENARIOS).copied().collect::<Vec<_>>().join(", ");
+    let overflow = scenarios.len().saturating_sub(MAX_SUBJECT_SCENARIOS);
+    let overflow = if overflow == 0 { String::new() } else { format!(" and {overflow} more") };
     let mut body = String::new();
-    for item in items.iter().take(NAMED) {
+    for item in items.iter().take(MAX_LISTED_NOTICES) {
         let _infallible = writeln!(body, "{}", item.notice.subject);
     }
-    if items.len() > NAMED {
-        let _infallible = writeln!(body, "and {} more", items.len() - NAMED);
+    if items.len() > MAX_LISTED_NOTICES {
+        let _infallible = writeln!(body, "and {} more", items.len() - MAX_LISTED_NOTICES);
     }
     let prefix = severity.map(|severity| format!("{severity} ")).unwrap_or_default();
-    // The page behind the link of the first has the questions of the others on it.
-    Notice { subject: format!("{prefix}{what}: {shown}{more}"), body, ..first.clone() }
+    // The first notice's link leads to a page that also shows the other approval requests.
+    Notice { subject: format!("{prefix}{headline}: {names}{overflow}"), body, ..first.clone() }
 }
 
 #[cfg(test)]
@@ -194,35 +204,35 @@ mod tests {
         OutboxItem { id, route: "chat".into(), notice, attempts: 0 }
     }
 
-    fn quiet(id: i64) -> OutboxItem {
+    fn info_item(id: i64) -> OutboxItem {
         item(id, NoticeKind::StatusUpdate, Importance::Info)
     }
 
-    fn ids(waiting: &[OutboxItem]) -> Vec<i64> {
-        next(waiting, false).unwrap().items.iter().map(|item| item.id).collect()
+    fn next_ids(pending: &[OutboxItem]) -> Vec<i64> {
+        next_batch(pending, false).unwrap().items.iter().map(|item| item.id).collect()
     }
 
     #[test]
-    fn a_few_are_given_as_they_were_decided() {
-        let waiting = [quiet(1), item(2, NoticeKind::RunParked, Importance::Page)];
-        assert_eq!(ids(&waiting), [1]);
-        assert_eq!(next(&[], false), None);
+    fn short_queue_is_delivered_in_order() {
+        let pending = [info_item(1), item(2, NoticeKind::RunParked, Importance::Page)];
+        assert_eq!(next_ids(&pending), [1]);
+        assert_eq!(next_batch(&[], false), None);
     }
 
     #[test]
-    fn the_loud_come_before_a_pile_of_the_quiet_which_becomes_one() {
-        let mut waiting: Vec<OutboxItem> = (1..=8).map(quiet).collect();
-        waiting.push(item(9, NoticeKind::RunParked, Importance::Page));
-        assert_eq!(ids(&waiting), [9]);
-        waiting.pop();
-        let parcel = next(&waiting, false).unwrap();
-        assert_eq!(parcel.items.len(), 8);
-        assert_eq!(parcel.notice.subject, "8 notices of INC-1, the newest: number 8");
-        assert!(parcel.notice.body.starts_with("2026-07-30T") && parcel.notice.body.contains("number 1\n"));
-        assert_eq!(next(&waiting, true).unwrap().notice, waiting[7].notice, "the public reads the newest");
+    fn page_precedes_backlog_which_becomes_a_digest() {
+        let mut pending: Vec<OutboxItem> = (1..=8).map(info_item).collect();
+        pending.push(item(9, NoticeKind::RunParked, Importance::Page));
+        assert_eq!(next_ids(&pending), [9]);
+        pending.pop();
+        let batch = next_batch(&pending, false).unwrap();
+        assert_eq!(batch.items.len(), 8);
+        assert_eq!(batch.notice.subject, "8 notices of INC-1, the newest: number 8");
+        assert!(batch.notice.body.starts_with("2026-07-30T") && batch.notice.body.contains("number 1\n"));
+        assert_eq!(next_batch(&pending, true).unwrap().notice, pending[7].notice, "the public reads the newest");
     }
 
-    fn of_region(id: i64, severity: &str, scenario: &str) -> OutboxItem {
+    fn regional_item(id: i64, severity: &str, scenario: &str) -> OutboxItem {
         let mut item = item(id, NoticeKind::IncidentOpened, Importance::Page);
         item.notice.severity = Some(kernel::model::Severity(severity.into()));
         (item.notice.scenario, item.notice.incident) =
@@ -247,31 +257,36 @@ mod tests {
     }
 
     #[test]
-    fn what_falls_together_is_one_page() {
-        let waiting = [of_region(1, "P0", "auth"), of_region(2, "P0", "pay"), quiet(3), of_region(4, "P1", "shop")];
-        let parcel = next(&waiting, false).unwrap();
-        assert_eq!(parcel.items.iter().map(|item| item.id).collect::<Vec<_>>(), [1, 2, 4]);
+    fn regional_event_is_one_page() {
+        let pending = [
+            regional_item(1, "P0", "auth"),
+            regional_item(2, "P0", "pay"),
+            info_item(3),
+            regional_item(4, "P1", "shop"),
+        ];
+        let batch = next_batch(&pending, false).unwrap();
+        assert_eq!(batch.items.iter().map(|item| item.id).collect::<Vec<_>>(), [1, 2, 4]);
         let expected = "P0 us-east-1 is DOWN for 3 scenarios, 2 of them P0: auth, pay, shop";
-        assert_eq!((parcel.notice.subject.as_str(), parcel.notice.body.lines().count()), (expected, 3));
-        let at = waiting[0].notice.at;
-        assert_eq!(gathers_for(&waiting, at), Some(GATHER));
-        assert_eq!(gathers_for(&waiting, at + GATHER), None);
-        assert_eq!(gathers_for(&waiting, at.minus(Duration::from_secs(3600))), None, "the clock was set");
-        assert_eq!(gathers_for(&[quiet(1)], at), None, "of no region that several share");
-        assert_eq!(next(&waiting[..1], false).unwrap().notice, waiting[0].notice, "one is told as it is");
+        assert_eq!((batch.notice.subject.as_str(), batch.notice.body.lines().count()), (expected, 3));
+        let at = pending[0].notice.at;
+        assert_eq!(remaining_group_wait(&pending, at), Some(GROUP_WAIT));
+        assert_eq!(remaining_group_wait(&pending, at + GROUP_WAIT), None);
+        assert_eq!(remaining_group_wait(&pending, at.minus(Duration::from_secs(3600))), None, "the clock was set");
+        assert_eq!(remaining_group_wait(&[info_item(1)], at), None, "of no region that several share");
+        assert_eq!(next_batch(&pending[..1], false).unwrap().notice, pending[0].notice, "one is told as it is");
     }
 
     #[test]
-    fn what_providers_follow_and_what_is_suspect_stays_alone() {
-        let mut waiting: Vec<OutboxItem> = (2..=9).map(quiet).collect();
-        waiting.insert(0, item(1, NoticeKind::IncidentClosed, Importance::Info));
-        assert_eq!(ids(&waiting), [1]);
-        waiting.remove(0);
-        waiting[3].attempts = SUSPECT;
-        assert!(!ids(&waiting).contains(&waiting[3].id));
-        let mut other = quiet(20);
+    fn lifecycle_and_failing_notices_are_not_merged() {
+        let mut pending: Vec<OutboxItem> = (2..=9).map(info_item).collect();
+        pending.insert(0, item(1, NoticeKind::IncidentClosed, Importance::Info));
+        assert_eq!(next_ids(&pending), [1]);
+        pending.remove(0);
+        pending[3].attempts = MAX_GROUPED_ATTEMPTS;
+        assert!(!next_ids(&pending).contains(&pending[3].id));
+        let mut other = info_item(20);
         other.notice.incident = Some("INC-2".into());
-        waiting.push(other);
-        assert!(!ids(&waiting).contains(&20), "of another incident");
+        pending.push(other);
+        assert!(!next_ids(&pending).contains(&20), "of another incident");
     }
 }

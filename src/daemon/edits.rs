@@ -1,4 +1,4 @@
-//! Edits of the configuration: that there was one, what it changes, and whether it looks like a file that was cut off.
+//! Detects configuration edits, lists the changed settings, and recognizes a truncated file.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -9,87 +9,92 @@ use tokio::sync::mpsc;
 
 use crate::config::Loaded;
 
-const EVERY: Duration = Duration::from_secs(1);
-/// So many settings are named.
-const NAMED: usize = 12;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of changed settings to list.
+const MAX_LISTED_SETTINGS: usize = 12;
 
-fn hash(what: impl Hash) -> u64 {
+fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    what.hash(&mut hasher);
+    value.hash(&mut hasher);
     hasher.finish()
 }
 
-/// What is kept of the configuration in force.
-pub(super) struct InForce {
+/// A fingerprint of the active configuration.
+pub(super) struct ConfigFingerprint {
     /// A hash of each `table.key`.
     settings: BTreeMap<String, u64>,
-    texts: Vec<(PathBuf, Vec<u8>)>,
+    files: Vec<(PathBuf, Vec<u8>)>,
 }
 
-impl InForce {
-    pub(super) fn of(loaded: &Loaded) -> Self {
+impl ConfigFingerprint {
+    pub(super) fn new(loaded: &Loaded) -> Self {
         let mut settings = BTreeMap::new();
-        // Table by table as text: a tree of thousands of probes would take many times the memory.
+        // Hash each table as text, because a JSON tree of thousands of probes would take many times the memory.
         type Table<'a> = BTreeMap<String, &'a serde_json::value::RawValue>;
         let text = serde_json::to_string(&loaded.file).unwrap_or_default();
         for (table, keys) in serde_json::from_str::<Table<'_>>(&text).unwrap_or_default() {
             let keys = serde_json::from_str::<Table<'_>>(keys.get()).unwrap_or_default();
             settings.extend(keys.into_iter().map(|(key, value)| (format!("{table}.{key}"), hash(value.get()))));
         }
-        // The references of steps are not in the file as it is kept.
+        // The retained form of the file lacks the references of steps, so mix in the plan hash.
         for plan in &loaded.settings.plans {
-            settings.entry(format!("plans.{}", plan.name)).and_modify(|known| *known = hash((*known, plan.hash())));
+            settings
+                .entry(format!("plans.{}", plan.name))
+                .and_modify(|existing| *existing = hash((*existing, plan.hash())));
         }
-        let texts = loaded.sources.iter().filter_map(|path| Some((path.clone(), std::fs::read(path).ok()?))).collect();
-        Self { settings, texts }
+        let files = loaded.sources.iter().filter_map(|path| Some((path.clone(), std::fs::read(path).ok()?))).collect();
+        Self { settings, files }
     }
 
-    /// Names only: a value may be a secret.
-    pub(super) fn changes(&self, new: &Self) -> String {
-        let gone =
+    /// Lists the changed settings by name only, because a value may be a secret.
+    pub(super) fn describe_changes(&self, new: &Self) -> String {
+        let removed =
             self.settings.keys().filter(|key| !new.settings.contains_key(*key)).map(|key| format!("{key} removed"));
-        let others = new.settings.iter().filter_map(|(key, is)| match self.settings.get(key) {
+        let added_or_changed = new.settings.iter().filter_map(|(key, current)| match self.settings.get(key) {
             None => Some(format!("{key} added")),
-            Some(was) => (was != is).then(|| format!("{key} changed")),
+            Some(previous) => (previous != current).then(|| format!("{key} changed")),
         });
-        let all: Vec<String> = gone.chain(others).collect();
-        match all.len() {
+        let changes: Vec<String> = removed.chain(added_or_changed).collect();
+        match changes.len() {
             0 => "no setting has changed".into(),
-            1..=NAMED => all.join(", "),
-            many => format!("{}, and {} more", all[..NAMED].join(", "), many - NAMED),
+            1..=MAX_LISTED_SETTINGS => changes.join(", "),
+            count => format!("{}, and {} more", changes[..MAX_LISTED_SETTINGS].join(", "), count - MAX_LISTED_SETTINGS),
         }
     }
 
-    /// A file that is only the beginning of what it was, as a full disk or a broken copy leaves it.
-    pub(super) fn cut_off<'a>(&self, new: &'a Self) -> Option<&'a Path> {
-        let is_cut = |(path, is): &&(PathBuf, Vec<u8>)| {
-            self.texts.iter().any(|(known, was)| known == path && was.len() > is.len() && was.starts_with(is))
+    /// Returns a file that is now only a prefix of its previous contents, as a full disk or a failed copy leaves it.
+    pub(super) fn truncated_file<'a>(&self, new: &'a Self) -> Option<&'a Path> {
+        let is_truncated = |(path, current): &&(PathBuf, Vec<u8>)| {
+            self.files.iter().any(|(old_path, previous)| {
+                old_path == path && previous.len() > current.len() && previous.starts_with(current)
+            })
         };
-        new.texts.iter().find(is_cut).filter(|_| self.settings != new.settings).map(|(path, _)| path.as_path())
+        new.files.iter().find(is_truncated).filter(|_| self.settings != new.settings).map(|(path, _)| path.as_path())
     }
 }
 
-/// By content, since the kubelet swaps a link and keeps no times.
-fn content(file: &Path) -> u64 {
-    let beside =
+/// Hashes the files' contents, because the kubelet swaps a symlink and does not preserve modification times.
+fn content_hash(file: &Path) -> u64 {
+    let drop_ins =
         std::fs::read_dir(file.with_file_name("conf.d")).into_iter().flatten().flatten().map(|entry| entry.path());
-    let files = beside.filter(|path| path.extension().is_some_and(|end| end == "toml")).chain([file.to_owned()]);
+    let files =
+        drop_ins.filter(|path| path.extension().is_some_and(|extension| extension == "toml")).chain([file.to_owned()]);
     hash(files.map(|path| (std::fs::read(&path).ok(), path)).collect::<std::collections::BTreeSet<_>>())
 }
 
-/// Tells of each edit once the files have stayed the same for a moment, until nobody listens.
+/// Signals each edit once the files have been stable for one poll, until the receiver is dropped.
 pub(super) fn watch(file: PathBuf) -> mpsc::Receiver<()> {
-    let ((edited, edits), first) = (mpsc::channel(1), content(&file));
+    let ((sender, receiver), initial) = (mpsc::channel(1), content_hash(&file));
     tokio::spawn(async move {
-        let (mut told, mut seen) = (first, first);
-        while tokio::time::timeout(EVERY, edited.closed()).await.is_err() {
+        let (mut reported, mut last_hash) = (initial, initial);
+        while tokio::time::timeout(POLL_INTERVAL, sender.closed()).await.is_err() {
             let file = file.clone();
-            let Ok(now) = tokio::task::spawn_blocking(move || content(&file)).await else { return };
-            if now == seen && now != told && edited.try_send(()).is_ok() {
-                told = now;
+            let Ok(current_hash) = tokio::task::spawn_blocking(move || content_hash(&file)).await else { return };
+            if current_hash == last_hash && current_hash != reported && sender.try_send(()).is_ok() {
+                reported = current_hash;
             }
-            seen = now;
+            last_hash = current_hash;
         }
     });
-    edits
+    receiver
 }

@@ -1,7 +1,6 @@
-//! Carries out one phase of a step, under its deadline, and says what came of it.
+//! Executes one phase of a step under its deadline and reports the outcome.
 //!
-//! Nothing is decided here: every way in which a call can end becomes an outcome, and what follows
-//! from it is the brain's.
+//! The executor makes no decisions: every way a call can end becomes an outcome, and the engine decides what follows.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,106 +9,107 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use crate::clients::{Clients, urgently};
+use crate::clients::{Clients, with_urgency};
 use crate::ports::{ActionContext, AnyAction, Authority};
 use crate::state::crash;
 use kernel::model::{Applied, CallId, CallOutcome, Observed, Phase, StepCall, Verified};
 
-/// Between two looks at what is under way.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+/// Minimum interval between verification polls.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A verification reports what it waits for at most this often.
+/// Minimum interval between a verification's progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A finished call, or the progress of a verification.
 #[derive(Debug)]
-pub(super) struct Finished {
+pub(super) struct CallResult {
     pub(super) call: CallId,
     pub(super) outcome: CallOutcome,
 }
 
-/// Carries out calls, each as a task of its own.
+/// Executes calls, each on its own task.
 pub(super) struct Executor {
     clients: Arc<Clients>,
     authority: Arc<dyn Authority>,
-    finished: mpsc::UnboundedSender<Finished>,
-    running: HashMap<CallId, Running>,
+    results: mpsc::UnboundedSender<CallResult>,
+    running: HashMap<CallId, RunningCall>,
 }
 
-struct Running {
+struct RunningCall {
     phase: Phase,
     /// See `ActionSpec::works`.
-    works: bool,
+    is_local_work: bool,
     abort: AbortHandle,
 }
 
 impl Executor {
-    /// The channel is unbounded, but takes one outcome for each call that the brain made, and rate-limited progress.
+    /// The channel is unbounded, but it receives only one outcome per call and rate-limited progress.
     pub(super) fn new(
         clients: Arc<Clients>,
         authority: Arc<dyn Authority>,
-    ) -> (Self, mpsc::UnboundedReceiver<Finished>) {
-        let (finished, receiver) = mpsc::unbounded_channel();
-        (Self { clients, authority, finished, running: HashMap::new() }, receiver)
+    ) -> (Self, mpsc::UnboundedReceiver<CallResult>) {
+        let (results, receiver) = mpsc::unbounded_channel();
+        (Self { clients, authority, results, running: HashMap::new() }, receiver)
     }
 
-    /// Begins a call.
-    pub(super) fn begin(&mut self, call: StepCall) {
-        let (id, phase, works) = (call.call, call.phase, call.spec.works);
+    /// Starts a call.
+    pub(super) fn start(&mut self, call: StepCall) {
+        let (id, phase, is_local_work) = (call.call, call.phase, call.spec.works);
         let (clients, authority) = (Arc::clone(&self.clients), Arc::clone(&self.authority));
         tracing::debug!(run = %call.run, step = %call.step, ?phase, attempt = call.attempt, "call");
-        let finished = self.finished.clone();
+        let results = self.results.clone();
         let progress = move |evidence| {
-            let _nobody_listens = finished.send(Finished { call: id, outcome: CallOutcome::Progress { evidence } });
+            let _disconnected = results.send(CallResult { call: id, outcome: CallOutcome::Progress { evidence } });
         };
-        let work = tokio::spawn(urgently(call.urgency, carry_out(call, clients, authority, progress)));
-        let abort = work.abort_handle();
-        self.running.insert(id, Running { phase, works, abort });
-        let finished = self.finished.clone();
+        let task = tokio::spawn(with_urgency(call.urgency, execute(call, clients, authority, progress)));
+        let abort = task.abort_handle();
+        self.running.insert(id, RunningCall { phase, is_local_work, abort });
+        let results = self.results.clone();
         tokio::spawn(async move {
-            let outcome = match work.await {
+            let outcome = match task.await {
                 Ok(outcome) => outcome,
-                // Cancelled by the brain, which does not listen any more; or a bug of an action.
-                Err(error) => unknown(phase, &format!("the call itself failed: {error}")),
+                // Either the engine cancelled the call and ignores this outcome, or the action panicked.
+                Err(error) => unknown_outcome(phase, &format!("the call itself failed: {error}")),
             };
-            let _nobody_listens = finished.send(Finished { call: id, outcome });
+            let _disconnected = results.send(CallResult { call: id, outcome });
         });
     }
 
-    /// The outcome has been heard. Until then the call counts as out: a daemon that is ending must
-    /// not leave while the outcome of a change lies in the channel, unwritten.
-    pub(super) fn heard(&mut self, call: CallId) {
+    /// Marks a call's outcome as received. Until then the call counts as in flight, so that a daemon never exits while
+    /// the outcome of a change is still in the channel and not in the journal.
+    pub(super) fn acknowledge(&mut self, call: CallId) {
         self.running.remove(&call);
     }
 
-    /// Gives up a call that only looks, or does the work itself. One that has somebody change something runs to its end.
+    /// Cancels a call that only reads or that does the work itself. A call that asks an external system for a change
+    /// runs to completion.
     pub(super) fn cancel(&self, call: CallId) {
-        let may_end = |running: &&Running| running.works || !changes(running.phase);
-        if let Some(running) = self.running.get(&call).filter(may_end) {
+        let is_cancellable = |running: &&RunningCall| running.is_local_work || !is_mutating(running.phase);
+        if let Some(running) = self.running.get(&call).filter(is_cancellable) {
             running.abort.abort();
         }
     }
 
-    /// How many calls are out that change something.
-    pub(super) fn changing(&self) -> usize {
-        self.running.values().filter(|running| changes(running.phase)).count()
+    /// Returns the number of mutating calls in flight.
+    pub(super) fn mutations_in_flight(&self) -> usize {
+        self.running.values().filter(|running| is_mutating(running.phase)).count()
     }
 }
 
-/// May it change something outside?
-pub(super) fn changes(phase: Phase) -> bool {
+/// Returns true if the phase may change an external system.
+pub(super) fn is_mutating(phase: Phase) -> bool {
     matches!(phase, Phase::Apply | Phase::Compensate)
 }
 
-fn unknown(phase: Phase, why: &str) -> CallOutcome {
+fn unknown_outcome(phase: Phase, reason: &str) -> CallOutcome {
     match phase {
-        Phase::Observe => CallOutcome::Observed(Observed::Unknown { reason: why.to_owned() }),
-        Phase::Apply | Phase::Compensate => CallOutcome::Applied(Applied::Unknown { reason: why.to_owned() }),
-        Phase::Verify => CallOutcome::Verified(Verified::NotYet { evidence: why.to_owned() }),
+        Phase::Observe => CallOutcome::Observed(Observed::Unknown { reason: reason.to_owned() }),
+        Phase::Apply | Phase::Compensate => CallOutcome::Applied(Applied::Unknown { reason: reason.to_owned() }),
+        Phase::Verify => CallOutcome::Verified(Verified::NotYet { evidence: reason.to_owned() }),
     }
 }
 
-async fn carry_out(
+async fn execute(
     call: StepCall,
     clients: Arc<Clients>,
     authority: Arc<dyn Authority>,
@@ -117,8 +117,8 @@ async fn carry_out(
 ) -> CallOutcome {
     let action = match crate::services::registry::build(&call.spec, &clients) {
         Ok(action) => action,
-        // Nothing was called, and trying again will not help.
-        Err(error) => return not_built(call.phase, error.to_string()),
+        // Nothing was called, and a retry will not help.
+        Err(error) => return build_failure_outcome(call.phase, error.to_string()),
     };
     let deadline = Instant::now() + call.timeout;
     let context = ActionContext {
@@ -132,10 +132,12 @@ async fn carry_out(
     let outcome = match call.phase {
         Phase::Verify => CallOutcome::Verified(verify(action.as_ref(), &context, call.estimate, progress).await),
         phase => {
-            let once = once(action.as_ref(), &context, &call);
-            match tokio::time::timeout_at(deadline.into(), once).await {
+            let attempt = call_once(action.as_ref(), &context, &call);
+            match tokio::time::timeout_at(deadline.into(), attempt).await {
                 Ok(outcome) => outcome,
-                Err(_) => unknown(phase, &format!("no answer within {}", kernel::model::HumanDuration(call.timeout))),
+                Err(_) => {
+                    unknown_outcome(phase, &format!("no answer within {}", kernel::model::HumanDuration(call.timeout)))
+                }
             }
         }
     };
@@ -143,7 +145,7 @@ async fn carry_out(
     outcome
 }
 
-async fn once(action: &dyn AnyAction, context: &ActionContext, call: &StepCall) -> CallOutcome {
+async fn call_once(action: &dyn AnyAction, context: &ActionContext, call: &StepCall) -> CallOutcome {
     let applied = match call.phase {
         Phase::Observe | Phase::Verify => return CallOutcome::Observed(action.observe(context).await),
         Phase::Apply => action.apply(context, &call.before).await,
@@ -155,51 +157,51 @@ async fn once(action: &dyn AnyAction, context: &ActionContext, call: &StepCall) 
     }
 }
 
-/// Looks again and again until it is seen, has failed, or the time is over.
+/// Polls until the change is verified, has failed, or the deadline passes.
 async fn verify(
     action: &dyn AnyAction,
     context: &ActionContext,
     estimate: Duration,
     progress: impl Fn(String),
 ) -> Verified {
-    let mut last = "nothing was seen yet".to_owned();
-    let began = Instant::now();
-    let (mut reported, mut report_at) = (String::new(), began + PROGRESS_INTERVAL / 2);
-    // The first looks come quickly: most changes are seen at once, and each wait is outage.
-    let mut wait = SHORTEST_PAUSE;
+    let mut last_evidence = "nothing was seen yet".to_owned();
+    let started = Instant::now();
+    let (mut reported, mut report_at) = (String::new(), started + PROGRESS_INTERVAL / 2);
+    // Poll quickly at first: most changes show immediately, and every wait prolongs the outage.
+    let mut wait = MIN_POLL_INTERVAL;
     loop {
         match tokio::time::timeout_at(context.deadline.into(), action.verify(context)).await {
-            Ok(Verified::NotYet { evidence }) => last = evidence,
+            Ok(Verified::NotYet { evidence }) => last_evidence = evidence,
             Ok(verified) => return verified,
-            Err(_) => return Verified::NotYet { evidence: last },
+            Err(_) => return Verified::NotYet { evidence: last_evidence },
         }
-        if Instant::now() >= report_at && reported != last {
-            (reported, report_at) = (last.clone(), Instant::now() + PROGRESS_INTERVAL);
-            progress(last.clone());
+        if Instant::now() >= report_at && reported != last_evidence {
+            (reported, report_at) = (last_evidence.clone(), Instant::now() + PROGRESS_INTERVAL);
+            progress(last_evidence.clone());
         }
         let wake = Instant::now() + wait;
         if wake >= context.deadline {
-            return Verified::NotYet { evidence: last };
+            return Verified::NotYet { evidence: last_evidence };
         }
         tokio::time::sleep_until(wake.into()).await;
-        let longest = action.verify_interval();
-        let pause = if action.is_paced() { pause(estimate, began.elapsed(), longest) } else { longest };
-        wait = (wait * 2).min(pause);
+        let max_interval = action.verify_interval();
+        let interval =
+            if action.is_paced() { poll_interval(estimate, started.elapsed(), max_interval) } else { max_interval };
+        wait = (wait * 2).min(interval);
     }
 }
 
-/// How long to wait between two looks at a change that is under way: a fiftieth of what it takes, so
-/// that its end is seen at most 2 % late, and at most `longest`.
+/// Returns the interval between polls of a change in progress: a fiftieth of its duration, so that completion is
+/// detected at most 2 % late, capped at `max_interval`.
 ///
-/// A change that takes minutes is looked at no more often than its API bears, since `longest` is
-/// shorter than a fiftieth of that. Where the estimate was too short, the waits grow with what has
-/// passed: nobody hammers an API for an hour since ten seconds were expected. The rate limit of each
-/// API holds besides.
-fn pause(estimate: Duration, elapsed: Duration, longest: Duration) -> Duration {
-    (estimate.max(elapsed) / 50).max(SHORTEST_PAUSE).min(longest)
+/// A change that takes minutes is polled no more often than its API tolerates, because `max_interval` is then below a
+/// fiftieth of its duration. If the estimate was too short, the interval grows with the elapsed time, so an API is not
+/// hammered for an hour because ten seconds were expected. Each API's rate limit applies as well.
+fn poll_interval(estimate: Duration, elapsed: Duration, max_interval: Duration) -> Duration {
+    (estimate.max(elapsed) / 50).max(MIN_POLL_INTERVAL).min(max_interval)
 }
 
-fn not_built(phase: Phase, reason: String) -> CallOutcome {
+fn build_failure_outcome(phase: Phase, reason: String) -> CallOutcome {
     match phase {
         Phase::Observe => CallOutcome::Observed(Observed::Impossible { reason }),
         Phase::Apply | Phase::Compensate => CallOutcome::Applied(Applied::Refused { reason, again: false }),
@@ -229,23 +231,31 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn an_end_is_seen_at_most_a_fiftieth_late_and_no_api_is_hammered() {
+    fn poll_interval_is_a_fiftieth_of_duration_within_bounds() {
         let ms = Duration::from_millis;
-        assert_eq!(pause(3 * SECOND, ms(100), SECOND), ms(60), "a fiftieth of what is expected");
-        assert_eq!(pause(ms(100), ms(100), SECOND), SHORTEST_PAUSE);
-        assert_eq!(pause(300 * SECOND, SECOND, SECOND), SECOND, "minutes are looked at as often as the API bears");
-        assert_eq!(pause(3 * SECOND, 20 * SECOND, SECOND), ms(400), "it takes longer than was expected");
-        assert_eq!(pause(3 * SECOND, 3600 * SECOND, SECOND), SECOND);
-        assert_eq!(pause(SECOND, SECOND, Duration::ZERO), Duration::ZERO, "an action that wants no wait gets none");
+        assert_eq!(poll_interval(3 * SECOND, ms(100), SECOND), ms(60), "a fiftieth of what is expected");
+        assert_eq!(poll_interval(ms(100), ms(100), SECOND), MIN_POLL_INTERVAL);
+        assert_eq!(
+            poll_interval(300 * SECOND, SECOND, SECOND),
+            SECOND,
+            "minutes are looked at as often as the API bears"
+        );
+        assert_eq!(poll_interval(3 * SECOND, 20 * SECOND, SECOND), ms(400), "it takes longer than was expected");
+        assert_eq!(poll_interval(3 * SECOND, 3600 * SECOND, SECOND), SECOND);
+        assert_eq!(
+            poll_interval(SECOND, SECOND, Duration::ZERO),
+            Duration::ZERO,
+            "an action that wants no wait gets none"
+        );
     }
 
-    /// Is seen done at the fiftieth look.
-    struct Slow {
-        looks: AtomicU32,
+    /// An action that verifies successfully at the fiftieth poll.
+    struct SlowAction {
+        polls: AtomicU32,
         paced: bool,
     }
 
-    impl Action for Slow {
+    impl Action for SlowAction {
         async fn observe(&self, _: &ActionContext) -> Observed {
             Observed::Unobservable
         }
@@ -253,7 +263,7 @@ mod tests {
             Ok(Applied::Refused { reason: "it only looks".into(), again: false })
         }
         async fn verify(&self, _: &ActionContext) -> Verified {
-            match self.looks.fetch_add(1, Ordering::Relaxed) {
+            match self.polls.fetch_add(1, Ordering::Relaxed) {
                 49 => Verified::yes("the fiftieth look"),
                 _ => Verified::NotYet { evidence: "not yet".into() },
             }
@@ -266,44 +276,44 @@ mod tests {
         }
     }
 
-    struct Everything;
+    struct PermitAll;
 
-    impl Authority for Everything {
+    impl Authority for PermitAll {
         fn permit(&self, _: Epoch) -> Result<(), Denied> {
             Ok(())
         }
     }
 
     #[tokio::test]
-    async fn a_verification_reports_once_what_it_waits_for() {
+    async fn unchanged_progress_is_reported_once() {
         let deadline = Instant::now() + 6 * SECOND;
-        let authority = Arc::new(Everything);
+        let authority = Arc::new(PermitAll);
         let context =
             ActionContext { run: None, step: "step".into(), epoch: Epoch(1), attempt: 1, deadline, authority };
         let reports = std::sync::Mutex::new(Vec::new());
-        let action = Slow { looks: AtomicU32::new(50), paced: true };
+        let action = SlowAction { polls: AtomicU32::new(50), paced: true };
         verify(&action, &context, SECOND, |evidence| reports.lock().unwrap().push(evidence)).await;
         assert_eq!(reports.into_inner().unwrap(), ["not yet"]);
     }
 
     #[tokio::test]
-    async fn what_is_soon_over_is_looked_at_more_often_where_a_rate_limit_holds() {
-        let seen = async |paced, time| {
+    async fn short_paced_action_is_polled_faster() {
+        let run_verify = async |paced, timeout| {
             let context = ActionContext {
                 run: None,
                 step: "step".into(),
                 epoch: Epoch(1),
                 attempt: 1,
-                deadline: Instant::now() + time,
-                authority: Arc::new(Everything),
+                deadline: Instant::now() + timeout,
+                authority: Arc::new(PermitAll),
             };
-            verify(&Slow { looks: AtomicU32::new(0), paced }, &context, Duration::from_millis(500), drop).await
+            verify(&SlowAction { polls: AtomicU32::new(0), paced }, &context, Duration::from_millis(500), drop).await
         };
-        // Waits that doubled up to an hour would come to a dozen looks.
-        let often = seen(true, 30 * SECOND).await;
-        assert!(matches!(often, Verified::Yes { .. }), "{often:?}");
-        // Fifty looks every ten milliseconds would have come to an end.
-        let seldom = seen(false, 2 * SECOND).await;
-        assert!(matches!(seldom, Verified::NotYet { .. }), "{seldom:?}");
+        // Waits that double up to an hour would allow only a dozen polls.
+        let paced_result = run_verify(true, 30 * SECOND).await;
+        assert!(matches!(paced_result, Verified::Yes { .. }), "{paced_result:?}");
+        // Fifty polls ten milliseconds apart would have finished.
+        let unpaced_result = run_verify(false, 2 * SECOND).await;
+        assert!(matches!(unpaced_result, Verified::NotYet { .. }), "{unpaced_result:?}");
     }
 }

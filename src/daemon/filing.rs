@@ -1,23 +1,24 @@
-//! Writes the report of each incident that is over into a bucket. It is a route, so that the outbox sees it through.
+//! Uploads the report of each closed incident to a bucket. It is implemented as a receiver, so that the outbox retries
+//! it.
 
 use std::sync::{Arc, OnceLock};
 
-use super::handle::Handle;
+use super::handle::DaemonHandle;
 use crate::control::api::Handle as _;
 use crate::notify::s3::Bucket;
 use crate::ports::Notifier;
 use crate::reports::page;
 use kernel::model::{Notice, NoticeKind};
 
-/// Who makes reports; routes are built before it is there.
-pub(super) type Reports = Arc<OnceLock<Handle>>;
+/// The handle that generates reports. It is set late, because receivers are built before it exists.
+pub(super) type ReportSource = Arc<OnceLock<DaemonHandle>>;
 
-pub(super) struct Filing {
+pub(super) struct ReportUploader {
     pub bucket: Bucket,
-    pub reports: Reports,
+    pub reports: ReportSource,
 }
 
-impl Notifier for Filing {
+impl Notifier for ReportUploader {
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
         let (NoticeKind::IncidentClosed, Some(id)) = (notice.kind, &notice.incident) else {
             return Err("this route takes reports only".into());
@@ -29,13 +30,13 @@ impl Notifier for Filing {
             .report(id)
             .await
             .map_err(|refusal| refusal.message)?;
-        let pages = [
+        let documents = [
             ("md", "text/markdown; charset=utf-8", page::markdown(&report).map_err(|error| error.to_string())?),
             ("html", "text/html; charset=utf-8", page::html(&report).map_err(|error| error.to_string())?),
             ("json", "application/json", serde_json::to_string(&report).map_err(|error| error.to_string())?),
         ];
-        for (ending, kind, text) in pages {
-            self.bucket.put(&format!("{id}.{ending}"), kind, text.into_bytes()).await?;
+        for (extension, content_type, body) in documents {
+            self.bucket.put(&format!("{id}.{extension}"), content_type, body.into_bytes()).await?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! How the control API reaches the loop: a request with a place for its answer.
+//! The control API's handle to the event loop. Each request carries a channel for its reply.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,19 +9,19 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::readiness::ReadinessMonitor;
 use crate::control::api;
 use crate::ports::JournalError;
-use crate::state::read_part;
-use kernel::event::rights::rule_of;
+use crate::state::read_range;
+use kernel::event::rights::rule_for;
 use kernel::model::access::Role;
 use kernel::model::token::Token;
 use kernel::model::{IncidentId, RunId};
-use kernel::report::incident::{Linked, Report};
-use kernel::report::known::Known;
+use kernel::report::incident::{ChainedRecord, Report};
+use kernel::report::known::IncidentContext;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
-use kernel::report::view::{IncidentView, NoticeView, Page, ReadinessAsked, ReadinessView, RunView, StatusView};
+use kernel::report::view::{IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
 use kernel::{Answer, Command, Refusal};
 
-/// What somebody wants of the loop.
+/// A request to the event loop.
 pub(super) enum Request {
     Status(oneshot::Sender<StatusView>),
     Incidents(Page, oneshot::Sender<Vec<IncidentView>>),
@@ -31,139 +31,140 @@ pub(super) enum Request {
     Notices(oneshot::Sender<Vec<NoticeView>>),
     Evidence(oneshot::Sender<EvidenceView>),
     Scorecard(Page, oneshot::Sender<Scorecard>),
-    /// What a report on an incident begins with.
-    Known(IncidentId, oneshot::Sender<Option<Box<Known>>>),
+    /// Fetches the data from which an incident report starts.
+    ReportContext(IncidentId, oneshot::Sender<Option<Box<IncidentContext>>>),
     Command {
         by: String,
         role: Role,
         command: Command,
         reply: oneshot::Sender<Result<Answer, Refusal>>,
     },
-    /// Somebody wanted what they may not: written down.
+    /// Records a request that was denied for lack of permission.
     Refused {
         by: String,
         what: String,
     },
 }
 
-/// The loop, seen from the control API.
+/// The event loop, as used by the control API.
 #[derive(Clone)]
-pub(super) struct Handle {
+pub(super) struct DaemonHandle {
     pub(super) requests: mpsc::Sender<Request>,
     pub(super) status: watch::Receiver<Arc<StatusView>>,
     pub(super) tokens: watch::Receiver<Vec<Token>>,
     pub(super) readiness: ReadinessMonitor,
-    /// Where the journal is: a report is made from it beside the loop.
-    pub(super) state: PathBuf,
+    /// Path of the journal, from which reports are built outside the event loop.
+    pub(super) state_path: PathBuf,
 }
 
-impl Handle {
-    /// Asks the loop; `None` where it is ending.
-    async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+impl DaemonHandle {
+    /// Sends a request to the event loop and waits for the reply. Returns `None` during shutdown.
+    async fn request<T>(&self, make_request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
         let (sender, receiver) = oneshot::channel();
-        self.requests.send(request(sender)).await.ok()?;
+        self.requests.send(make_request(sender)).await.ok()?;
         receiver.await.ok()
     }
 }
 
 #[async_trait]
-impl api::Handle for Handle {
+impl api::Handle for DaemonHandle {
     async fn status(&self) -> StatusView {
-        match self.ask(Request::Status).await {
+        match self.request(Request::Status).await {
             Some(status) => status,
             None => StatusView::clone(&self.status.borrow()),
         }
     }
 
     async fn incidents(&self, page: Page) -> Vec<IncidentView> {
-        self.ask(|reply| Request::Incidents(page, reply)).await.unwrap_or_default()
+        self.request(|reply| Request::Incidents(page, reply)).await.unwrap_or_default()
     }
 
     async fn incident(&self, id: &IncidentId) -> Option<IncidentView> {
-        self.ask(|reply| Request::Incident(id.clone(), reply)).await.flatten()
+        self.request(|reply| Request::Incident(id.clone(), reply)).await.flatten()
     }
 
     async fn runs(&self, page: Page) -> Vec<RunView> {
-        self.ask(|reply| Request::Runs(page, reply)).await.unwrap_or_default()
+        self.request(|reply| Request::Runs(page, reply)).await.unwrap_or_default()
     }
 
     async fn run(&self, id: &RunId) -> Option<RunView> {
-        self.ask(|reply| Request::Run(id.clone(), reply)).await.flatten()
+        self.request(|reply| Request::Run(id.clone(), reply)).await.flatten()
     }
 
     async fn notices(&self) -> Vec<NoticeView> {
-        self.ask(Request::Notices).await.unwrap_or_default()
+        self.request(Request::Notices).await.unwrap_or_default()
     }
 
     async fn evidence(&self) -> Option<EvidenceView> {
-        self.ask(Request::Evidence).await
+        self.request(Request::Evidence).await
     }
 
     async fn scorecard(&self, page: Page) -> Option<Scorecard> {
-        self.ask(|reply| Request::Scorecard(page, reply)).await
+        self.request(|reply| Request::Scorecard(page, reply)).await
     }
 
     async fn report(&self, id: &IncidentId) -> Result<Report, Refusal> {
         let refuse = |code: &str, message: String| Refusal { code: code.to_owned(), message };
-        let missing = || refuse("not_found", format!("there is no incident {id}"));
-        let known = self.ask(|reply| Request::Known(id.clone(), reply)).await;
-        let known = known.ok_or_else(|| refuse("ending", "the daemon is shutting down".into()))?.ok_or_else(missing)?;
+        let not_found = || refuse("not_found", format!("there is no incident {id}"));
+        let context = self.request(|reply| Request::ReportContext(id.clone(), reply)).await;
+        let context =
+            context.ok_or_else(|| refuse("ending", "the daemon is shutting down".into()))?.ok_or_else(not_found)?;
         if self.status.borrow().members.as_ref().is_some_and(|members| members.without_cluster) {
             return Err(refuse(
                 "not_now",
                 format!("there are no reports until etcd is back: see `failoverd incidents {id}`"),
             ));
         }
-        let path = self.state.clone();
-        let made = tokio::task::spawn_blocking(move || {
-            let records = read_part(&path, known.records(), |entry| known.wants(entry))?;
-            let journal: Vec<Linked> =
-                records.into_iter().map(|(record, checksum)| Linked { record, checksum }).collect();
-            Ok(Report::new(&known, &journal))
+        let path = self.state_path.clone();
+        let task = tokio::task::spawn_blocking(move || {
+            let records = read_range(&path, context.records(), |entry| context.is_relevant(entry))?;
+            let journal: Vec<ChainedRecord> =
+                records.into_iter().map(|(record, checksum)| ChainedRecord { record, checksum }).collect();
+            Ok(Report::new(&context, &journal))
         });
-        match made.await {
-            Ok(Ok(report)) => report.ok_or_else(missing),
-            Ok(Err(why)) => Err(refuse("journal", JournalError::to_string(&why))),
+        match task.await {
+            Ok(Ok(report)) => report.ok_or_else(not_found),
+            Ok(Err(reason)) => Err(refuse("journal", JournalError::to_string(&reason))),
             Err(_) => Err(refuse("internal", "the report could not be made".into())),
         }
     }
 
     async fn command(&self, by: String, role: Role, command: Command) -> Result<Answer, Refusal> {
-        let ending = |message: &str| Refusal { code: "ending".into(), message: message.to_owned() };
+        let shutdown_error = |message: &str| Refusal { code: "ending".into(), message: message.to_owned() };
         let starts_run =
             matches!(command, Command::Execute { .. } | Command::Failover { .. } | Command::Failback { .. });
-        if starts_run && role >= rule_of(&command).least {
-            // Before the first change, and not after half of them.
+        if starts_run && role >= rule_for(&command).least {
+            // Check readiness before the first change, not halfway through the run.
             let status = Arc::clone(&self.status.borrow());
             if let Some((plan, obstacles)) = self.readiness.obstacles(&command, &status).await {
-                let anyway = match command {
+                let override_hint = match command {
                     Command::Execute { .. } => "--anyway".to_owned(),
                     Command::Failback { .. } => format!("`failoverd execute {plan} --graceful --anyway`"),
                     _ => format!("`failoverd execute {plan} --anyway`"),
                 };
                 let obstacles = obstacles.join("; ");
-                let what = format!(
-                    "nothing was done: plan {plan} would stand still at {obstacles}; {anyway} runs it all the same"
+                let message = format!(
+                    "nothing was done: plan {plan} would stand still at {obstacles}; {override_hint} runs it all the same"
                 );
-                self.audit_refused(by, format!("{} {plan}: {what}", command.name()));
-                return Err(Refusal { code: "not_ready".into(), message: what });
+                self.audit_refused(by, format!("{} {plan}: {message}", command.name()));
+                return Err(Refusal { code: "not_ready".into(), message });
             }
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         if self.requests.send(Request::Command { by, role, command, reply }).await.is_err() {
-            return Err(ending("the daemon is shutting down; nothing was done"));
+            return Err(shutdown_error("the daemon is shutting down; nothing was done"));
         }
-        // It was taken, and the daemon ended before it could say what came of it.
-        let lost = "the daemon ended meanwhile; it may have been carried out: look with `failoverd status`";
-        answer.await.unwrap_or_else(|_| Err(ending(lost)))
+        // The event loop accepted the command but exited before replying.
+        let unknown_outcome = "the daemon ended meanwhile; it may have been carried out: look with `failoverd status`";
+        receiver.await.unwrap_or_else(|_| Err(shutdown_error(unknown_outcome)))
     }
 
     async fn readiness(&self) -> ReadinessView {
         self.readiness.view()
     }
 
-    async fn look_at_readiness(&self) -> ReadinessAsked {
-        ReadinessAsked { round: self.readiness.ask() }
+    async fn look_at_readiness(&self) -> ReadinessRequested {
+        ReadinessRequested { round: self.readiness.request_check() }
     }
 
     fn tokens(&self) -> Vec<Token> {
@@ -176,7 +177,7 @@ impl api::Handle for Handle {
     }
 
     fn audit_refused(&self, by: String, what: String) {
-        // Full means that the loop is behind; the log has it in any case.
+        // A full queue means that the event loop is behind. The log records the denial either way.
         tracing::warn!(%by, %what, "refused");
         let _full = self.requests.try_send(Request::Refused { by, what });
     }

@@ -1,5 +1,5 @@
-//! Hands what the probes see to the history beside the state. The loop never waits for it: a thread of its
-//! own writes, and what it cannot take in time is lost, and counted.
+//! Feeds probe results to the history file. A dedicated thread writes them, so the event loop never waits. Results that
+//! the thread cannot take in time are dropped and counted.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -12,129 +12,137 @@ use crate::state::HistoryFile;
 use kernel::Recorder;
 use kernel::model::{Observation, ProbeName, SampleRun, WallTime};
 
-/// What has ended is handed over this often.
-const FLUSH: Duration = Duration::from_secs(10);
-/// And what goes on each so many times.
-const OPEN_EACH: u32 = 6;
-/// Batches that wait for the disk.
-const BATCHES: usize = 2;
-/// Stretches that wait for the thread; the oldest give way.
-const MOST_WAITING: usize = 100_000;
-/// How long the end of the daemon waits for the last batch.
-const LAST_BATCH: Duration = Duration::from_secs(2);
+/// Interval at which finished sample runs are flushed.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
+/// Open sample runs are included once per this many flushes.
+const OPEN_RUN_FLUSH_PERIOD: u32 = 6;
+/// Maximum number of batches queued for the writer thread.
+const MAX_QUEUED_BATCHES: usize = 2;
+/// Maximum number of buffered sample runs. The oldest are dropped first.
+const MAX_BUFFERED_RUNS: usize = 100_000;
+/// Time that shutdown waits for the last batch.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Batch {
-    stretches: Vec<SampleRun>,
+    runs: Vec<SampleRun>,
     at: WallTime,
 }
 
-/// The recorder, and the way to its thread.
-pub(super) struct History {
+/// The sample recorder and the channel to its writer thread.
+pub(super) struct HistoryRecorder {
     recorder: Recorder,
-    ended: VecDeque<SampleRun>,
-    /// `None` where nothing is recorded, or not any more.
+    finished_runs: VecDeque<SampleRun>,
+    /// `None` if recording is disabled or has stopped.
     batches: Option<SyncSender<Batch>>,
     done: Receiver<()>,
-    flushed: Instant,
-    flushes: u32,
+    last_flush: Instant,
+    flush_count: u32,
     metrics: Metrics,
 }
 
-impl History {
-    /// Begins to record beside the state, unless the configuration says otherwise.
+impl HistoryRecorder {
+    /// Starts recording to `path`, unless the configuration disables it.
     pub(super) fn start(settings: &shape::History, path: PathBuf, metrics: &Metrics) -> Self {
-        let (batches, to_write) = sync_channel::<Batch>(BATCHES);
-        let (done_in, done) = sync_channel(1);
-        let (keep, most_bytes) = (settings.keep.get(), u64::from(settings.max_size_mib) << 20);
-        let mut batches = Some(batches).filter(|_| !keep.is_zero());
+        let (batches, receiver) = sync_channel::<Batch>(MAX_QUEUED_BATCHES);
+        let (done_tx, done) = sync_channel(1);
+        let (retention, max_bytes) = (settings.keep.get(), u64::from(settings.max_size_mib) << 20);
+        let mut batches = Some(batches).filter(|_| !retention.is_zero());
         if batches.is_some() {
             let metrics = metrics.clone();
             let work = move || {
-                if let Err(error) = write_all(&path, keep, most_bytes, &to_write, &metrics) {
-                    metrics.history_recording(false);
+                if let Err(error) = write_loop(&path, retention, max_bytes, &receiver, &metrics) {
+                    metrics.set_history_recording(false);
                     tracing::warn!("{error}; what the probes see is not recorded until the next start");
                 }
-                let _nobody_waits = done_in.send(());
+                let _disconnected = done_tx.send(());
             };
             if let Err(error) = std::thread::Builder::new().name("history".into()).spawn(work) {
                 tracing::warn!(%error, "what the probes see is not recorded: no thread for it");
                 batches = None;
             }
         }
-        let (recorder, ended) = (Recorder::default(), VecDeque::new());
-        Self { recorder, ended, batches, done, flushed: Instant::now(), flushes: 0, metrics: metrics.clone() }
+        let (recorder, finished_runs) = (Recorder::default(), VecDeque::new());
+        Self {
+            recorder,
+            finished_runs,
+            batches,
+            done,
+            last_flush: Instant::now(),
+            flush_count: 0,
+            metrics: metrics.clone(),
+        }
     }
 
-    /// Takes a look that began at `at`.
-    pub(super) fn look(
+    /// Records a probe attempt that started at `at`.
+    pub(super) fn record(
         &mut self,
         probe: &ProbeName,
         at: WallTime,
         interval: Duration,
         observation: &Observation,
-        took: Duration,
+        elapsed: Duration,
     ) {
         if self.batches.is_none() {
             return;
         }
-        self.ended.extend(self.recorder.look(probe, at, interval, observation, took));
-        while self.ended.len() > MOST_WAITING {
-            let lost = self.ended.pop_front().map_or(0, |stretch| stretch.looks);
+        self.finished_runs.extend(self.recorder.record(probe, at, interval, observation, elapsed));
+        while self.finished_runs.len() > MAX_BUFFERED_RUNS {
+            let lost = self.finished_runs.pop_front().map_or(0, |run| run.looks);
             self.metrics.history_lost(lost.into());
         }
     }
 
-    /// Called now and then.
-    pub(super) fn beat(&mut self, now: WallTime) {
-        if self.batches.is_some() && self.flushed.elapsed() >= FLUSH {
-            self.flushed = Instant::now();
-            self.flushes = self.flushes.wrapping_add(1);
-            self.flush(now, self.flushes.is_multiple_of(OPEN_EACH));
+    /// Flushes if a flush is due. Called periodically.
+    pub(super) fn tick(&mut self, now: WallTime) {
+        if self.batches.is_some() && self.last_flush.elapsed() >= FLUSH_INTERVAL {
+            self.last_flush = Instant::now();
+            self.flush_count = self.flush_count.wrapping_add(1);
+            self.flush(now, self.flush_count.is_multiple_of(OPEN_RUN_FLUSH_PERIOD));
         }
     }
 
-    fn flush(&mut self, at: WallTime, with_open: bool) {
+    fn flush(&mut self, at: WallTime, include_open: bool) {
         let Some(batches) = &self.batches else { return };
-        let ended = self.ended.len();
-        let mut stretches: Vec<SampleRun> = self.ended.drain(..).collect();
-        if with_open {
-            stretches.extend(self.recorder.open().cloned());
+        let finished_count = self.finished_runs.len();
+        let mut runs: Vec<SampleRun> = self.finished_runs.drain(..).collect();
+        if include_open {
+            runs.extend(self.recorder.open_runs().cloned());
         }
-        if stretches.is_empty() {
+        if runs.is_empty() {
             return;
         }
-        match batches.try_send(Batch { stretches, at }) {
+        match batches.try_send(Batch { runs, at }) {
             Ok(()) => {}
-            Err(TrySendError::Full(batch)) => self.ended.extend(batch.stretches.into_iter().take(ended)),
+            Err(TrySendError::Full(batch)) => self.finished_runs.extend(batch.runs.into_iter().take(finished_count)),
             Err(TrySendError::Disconnected(_)) => {
                 self.batches = None;
-                self.recorder.end();
+                self.recorder.finish();
             }
         }
     }
 
-    /// Hands over the rest, and waits a moment for it.
+    /// Flushes the remaining runs and waits briefly for the writer.
     pub(super) fn finish(&mut self, now: WallTime) {
         self.flush(now, true);
         if self.batches.take().is_some() {
-            // Where it takes longer, the rest is lost: the end of the daemon does not wait for it.
-            let _in_time = self.done.recv_timeout(LAST_BATCH);
+            // After the timeout the rest is lost, so that shutdown is not delayed.
+            let _in_time = self.done.recv_timeout(SHUTDOWN_TIMEOUT);
         }
     }
 }
 
-fn write_all(
+fn write_loop(
     path: &std::path::Path,
-    keep: Duration,
-    most_bytes: u64,
+    retention: Duration,
+    max_bytes: u64,
     batches: &Receiver<Batch>,
     metrics: &Metrics,
 ) -> Result<(), crate::state::HistoryError> {
-    let mut file = HistoryFile::open(path, keep, most_bytes)?;
-    metrics.history_recording(true);
+    let mut file = HistoryFile::open(path, retention, max_bytes)?;
+    metrics.set_history_recording(true);
     loop {
         match batches.recv_timeout(Duration::from_secs(3600)) {
-            Ok(Batch { stretches, at }) => file.keep(&stretches, at)?,
+            Ok(Batch { runs, at }) => file.store(&runs, at)?,
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }

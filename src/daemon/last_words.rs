@@ -1,9 +1,9 @@
-//! The last words of a daemon that cannot write its state: straight to every route, since the outbox
-//! is on the same disk.
+//! The final page of a daemon that cannot write its state. It goes directly to the receivers, because the outbox is on
+//! the same disk.
 //!
-//! A supervisor starts it again every few seconds, and each life would page anew for the same reason.
-//! So what was said is noted beside the socket, on a memory file system that outlives the process but
-//! not the machine, and is said again only after a while, or when it is something else.
+//! A supervisor restarts the daemon every few seconds, and each process would page again for the same reason. Sent
+//! alerts are therefore recorded next to the socket, on a memory file system that survives the process but not a
+//! reboot. An alert is repeated only after an interval, or if its subject differs.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,27 +11,27 @@ use std::time::Duration;
 use super::notices::Route;
 use kernel::model::{Importance, Notice, NoticeKind, RunId, WallTime};
 
-/// The same is said again after so long.
-const AGAIN_AFTER: Duration = Duration::from_secs(15 * 60);
-/// So long a route has to take it.
-const ATTEMPT: Duration = Duration::from_secs(5);
+/// Interval after which the same alert is sent again.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(15 * 60);
+/// Timeout for delivery to one receiver.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Says last words, and remembers them.
-pub(super) struct LastWords {
-    noted: PathBuf,
+/// Sends fatal alerts and suppresses repeats across restarts.
+pub(super) struct FatalAlert {
+    sent_log: PathBuf,
 }
 
-impl LastWords {
-    /// Notes what was said beside this socket.
-    pub(super) fn beside(socket: &Path) -> Self {
-        Self { noted: socket.with_extension("last-words") }
+impl FatalAlert {
+    /// Creates an alerter that records sent alerts next to `socket`.
+    pub(super) fn for_socket(socket: &Path) -> Self {
+        Self { sent_log: socket.with_extension("last-words") }
     }
 
-    /// A page that says what the daemon does no more, and why.
-    pub(super) fn of(
+    /// Builds a page that states what the daemon stopped doing, and why.
+    pub(super) fn notice(
         daemon: &str,
-        does: &str,
-        why: &dyn std::fmt::Display,
+        action: &str,
+        reason: &dyn std::fmt::Display,
         at: WallTime,
         run: Option<RunId>,
     ) -> Notice {
@@ -43,7 +43,7 @@ impl LastWords {
             severity: None,
             incident: None,
             run,
-            subject: format!("{daemon} {does}: {why}"),
+            subject: format!("{daemon} {action}: {reason}"),
             body: "Nothing is watched and nothing is carried out until it is started again.".into(),
             approval: None,
             routes: None,
@@ -51,43 +51,45 @@ impl LastWords {
         }
     }
 
-    /// To every route at once, and once; a failure is only logged, there is nobody left to try again.
-    pub(super) async fn say(&self, routes: &[Route], notice: &Notice) {
-        if self.said_lately(&notice.subject) {
-            let minutes = AGAIN_AFTER.as_secs() / 60;
+    /// Sends the alert once to all receivers concurrently. A failure is only logged, because the process is about to
+    /// exit.
+    pub(super) async fn send(&self, routes: &[Route], notice: &Notice) {
+        if self.was_sent_recently(&notice.subject) {
+            let minutes = REPEAT_INTERVAL.as_secs() / 60;
             tracing::error!("{} (people were told within the last {minutes} min)", notice.subject);
             return;
         }
-        // Of the daemon itself nobody outside has to know.
-        let each = routes.iter().filter(|route| !route.audience.is_public()).map(|route| async {
-            let delivery = tokio::time::timeout(ATTEMPT, route.notifier.deliver(notice)).await;
-            let taken = matches!(delivery, Ok(Ok(())));
-            if !taken {
+        // Public audiences are not notified about the daemon itself.
+        let deliveries = routes.iter().filter(|route| !route.audience.is_public()).map(|route| async {
+            let delivery = tokio::time::timeout(DELIVERY_TIMEOUT, route.notifier.deliver(notice)).await;
+            let delivered = matches!(delivery, Ok(Ok(())));
+            if !delivered {
                 tracing::error!(route = %route.name, "the last words could not be delivered");
             }
-            taken
+            delivered
         });
-        // What nobody took is said by the next life too.
-        if futures::future::join_all(each).await.contains(&true)
-            && let Err(error) = self.note(&notice.subject)
+        // If no receiver accepted the alert, the next process sends it again.
+        if futures::future::join_all(deliveries).await.contains(&true)
+            && let Err(error) = self.record_sent(&notice.subject)
         {
-            tracing::warn!(%error, path = %self.noted.display(), "cannot note the last words; the next life may say them again");
+            tracing::warn!(%error, path = %self.sent_log.display(), "cannot note the last words; the next life may say them again");
         }
     }
 
-    /// Is it one of those that were said within the last while? A failing store does not fail with
-    /// the same words each time.
-    fn said_lately(&self, subject: &str) -> bool {
-        let at = std::fs::metadata(&self.noted).and_then(|noted| noted.modified());
-        at.is_ok_and(|at| at.elapsed().is_ok_and(|ago| ago < AGAIN_AFTER))
-            && std::fs::read_to_string(&self.noted).is_ok_and(|said| said.lines().any(|line| line == one_line(subject)))
+    /// Returns true if this subject is among those sent recently. Several are remembered, because a failing store does
+    /// not produce the same message each time.
+    fn was_sent_recently(&self, subject: &str) -> bool {
+        let modified = std::fs::metadata(&self.sent_log).and_then(|metadata| metadata.modified());
+        modified.is_ok_and(|modified| modified.elapsed().is_ok_and(|age| age < REPEAT_INTERVAL))
+            && std::fs::read_to_string(&self.sent_log)
+                .is_ok_and(|sent| sent.lines().any(|line| line == one_line(subject)))
     }
 
-    fn note(&self, subject: &str) -> std::io::Result<()> {
-        let at = std::fs::metadata(&self.noted).and_then(|noted| noted.modified());
-        let stale = at.is_ok_and(|at| at.elapsed().is_ok_and(|ago| ago >= AGAIN_AFTER));
-        let said = if stale { String::new() } else { std::fs::read_to_string(&self.noted).unwrap_or_default() };
-        std::fs::write(&self.noted, format!("{said}{}\n", one_line(subject)))
+    fn record_sent(&self, subject: &str) -> std::io::Result<()> {
+        let modified = std::fs::metadata(&self.sent_log).and_then(|metadata| metadata.modified());
+        let stale = modified.is_ok_and(|modified| modified.elapsed().is_ok_and(|age| age >= REPEAT_INTERVAL));
+        let sent = if stale { String::new() } else { std::fs::read_to_string(&self.sent_log).unwrap_or_default() };
+        std::fs::write(&self.sent_log, format!("{sent}{}\n", one_line(subject)))
     }
 }
 

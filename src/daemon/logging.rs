@@ -1,8 +1,7 @@
-//! Logs: to stderr, in the form that suits who reads it, and never at the cost of the main loop.
+//! Logging to stderr, in the format that suits its reader and without ever blocking the event loop.
 //!
-//! A line is handed to a thread of its own. When whoever reads stderr stands still (a stuck log
-//! driver, a stopped journald), lines are dropped and counted; the daemon goes on. A failover that
-//! waits for its own log would be the outage.
+//! A dedicated thread writes the lines. If the reader of stderr stalls (a stuck log driver, a stopped journald), lines
+//! are dropped and counted, and the daemon continues. A failover must never wait for its own log.
 
 use std::ffi::OsStr;
 use std::fmt;
@@ -24,48 +23,47 @@ use tracing_subscriber::registry::{LookupSpan, Registry};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt as layer};
 
-use super::repeated::{Repeated, WITHIN};
+use super::repeated::{LogThrottle, THROTTLE_WINDOW};
 use crate::config::shape::{Log, LogFormat};
 use crate::outside::secrets;
 use kernel::model::{WallTime, text};
 
-/// The variables that override the configured filter, the strongest first.
+/// Environment variables that override the configured filter, in order of precedence.
 const FILTER_VARIABLES: [&str; 2] = ["FAILOVERD_LOG", "RUST_LOG"];
 
-/// So many lines may wait for a slow reader; a few megabytes at most.
-const QUEUE: usize = 8192;
+/// Maximum number of lines queued for a slow reader, a few megabytes at most.
+const QUEUE_CAPACITY: usize = 8192;
 
-/// How often it is looked whether lines that were left out have to be told of, while nothing is logged.
-const LOOK: Duration = Duration::from_secs(10);
+/// Interval at which an idle writer checks for suppressed or dropped lines to report.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long leaving waits for the last lines to be read.
-const FLUSH: Duration = Duration::from_secs(1);
+/// Time that shutdown waits for the last lines to be written.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why there are no logs.
+/// An error setting up logging.
 #[derive(Debug, thiserror::Error)]
 pub enum LoggingError {
-    /// A filter cannot be read.
+    /// A filter is invalid.
     #[error(
         "{place}: `{filter}` is not a log filter ({reason}); write a level (error, warn, info, debug, trace) or `failoverd=debug,info`"
     )]
     Filter {
-        /// The variable or the setting that it stands in.
+        /// The environment variable or setting that contains the filter.
         place: &'static str,
-        /// The filter.
+        /// The invalid filter.
         filter: String,
-        /// Why not.
+        /// The parse error.
         reason: String,
     },
-    /// The writing thread could not be started.
+    /// The writer thread could not be spawned.
     #[error("cannot start the thread that writes the log: {0}")]
     Thread(#[from] io::Error),
-    /// Logs were set up before, in this process.
+    /// Logging was already initialized in this process.
     #[error("logging was set up twice")]
     Twice,
 }
 
-/// Keeps the log going; what was logged is written out when it is dropped. `std::process::exit`
-/// drops nothing.
+/// Flushes the log when dropped. Note that `std::process::exit` runs no destructors.
 #[must_use = "the last lines of the log are lost without it"]
 #[derive(Debug)]
 pub struct LogGuard {
@@ -74,25 +72,25 @@ pub struct LogGuard {
 }
 
 impl LogGuard {
-    /// Do people read it as it is, and not programs?
-    pub fn is_for_people(&self) -> bool {
+    /// Returns true if the log format is meant for humans, not programs.
+    pub fn is_human_readable(&self) -> bool {
         matches!(self.style, Style::Human { .. })
     }
 }
 
 impl Drop for LogGuard {
     fn drop(&mut self) {
-        self.queue.flush(FLUSH);
+        self.queue.flush(FLUSH_TIMEOUT);
     }
 }
 
-/// Sets up the log of this process: stderr, by `log`, overridden by `FAILOVERD_LOG` or `RUST_LOG`.
+/// Initializes logging to stderr as configured by `log`. `FAILOVERD_LOG` or `RUST_LOG` overrides the filter.
 ///
 /// # Errors
-/// [`LoggingError`].
+/// Returns [`LoggingError`] if the filter is invalid, the thread cannot be spawned, or logging is already initialized.
 pub fn init(log: &Log) -> Result<LogGuard, LoggingError> {
-    let filter = filter(log, |name| std::env::var(name).ok())?;
-    let style = Style::of_stderr(log.format.unwrap_or_default());
+    let filter = build_filter(log, |name| std::env::var(name).ok())?;
+    let style = Style::for_stderr(log.format.unwrap_or_default());
     let queue = Queue::start(io::stderr(), style)?;
     Registry::default()
         .with(style.layer(queue.clone()).with_filter(filter))
@@ -101,20 +99,20 @@ pub fn init(log: &Log) -> Result<LogGuard, LoggingError> {
     Ok(LogGuard { queue, style })
 }
 
-fn filter(log: &Log, variable: impl Fn(&str) -> Option<String>) -> Result<EnvFilter, LoggingError> {
-    let (place, text) = FILTER_VARIABLES
+fn build_filter(log: &Log, env_var: impl Fn(&str) -> Option<String>) -> Result<EnvFilter, LoggingError> {
+    let (origin, text) = FILTER_VARIABLES
         .into_iter()
-        .find_map(|name| variable(name).filter(|text| !text.trim().is_empty()).map(|text| (name, text)))
+        .find_map(|name| env_var(name).filter(|text| !text.trim().is_empty()).map(|text| (name, text)))
         .or_else(|| log.filter.clone().map(|text| ("log.filter", text)))
         .unwrap_or_else(|| ("log.filter", "info".to_owned()));
     EnvFilter::builder().parse(&text).map_err(|error| LoggingError::Filter {
-        place,
+        place: origin,
         reason: error.to_string(),
         filter: text,
     })
 }
 
-/// How a line looks.
+/// The format of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Style {
     Human { colour: bool },
@@ -123,13 +121,13 @@ enum Style {
 }
 
 impl Style {
-    fn of_stderr(format: LogFormat) -> Self {
+    fn for_stderr(format: LogFormat) -> Self {
         let stderr = io::stderr();
         let journal = std::env::var("JOURNAL_STREAM").ok().is_some_and(|stream| {
-            rustix::fs::fstat(&stderr).is_ok_and(|about| is_journal(&stream, about.st_dev, about.st_ino))
+            rustix::fs::fstat(&stderr).is_ok_and(|stat| is_journal(&stream, stat.st_dev, stat.st_ino))
         });
-        let set = |name: &str| std::env::var_os(name);
-        let colour = stderr.is_terminal() && may_colour(set("NO_COLOR").as_deref(), set("TERM").as_deref());
+        let env_var = |name: &str| std::env::var_os(name);
+        let colour = stderr.is_terminal() && may_colour(env_var("NO_COLOR").as_deref(), env_var("TERM").as_deref());
         Self::choose(format, journal, stderr.is_terminal(), colour)
     }
 
@@ -150,31 +148,33 @@ impl Style {
     {
         match self {
             Self::Human { colour } => {
-                layer::layer().with_ansi(colour).with_target(false).with_timer(Clock).with_writer(writer).boxed()
+                layer::layer().with_ansi(colour).with_target(false).with_timer(UtcTimer).with_writer(writer).boxed()
             }
-            // One flat object: what is searched for (`run`, `step`, `probe`) is at the top.
+            // Use one flat object, so that common search fields (`run`, `step`, `probe`) are at the top level.
             Self::Json => layer::layer()
                 .json()
                 .flatten_event(true)
                 .with_current_span(false)
-                .with_timer(Clock)
+                .with_timer(UtcTimer)
                 .with_writer(writer)
                 .boxed(),
             Self::Journald => {
-                layer::layer().with_ansi(false).event_format(Prioritized::default()).with_writer(writer).boxed()
+                layer::layer().with_ansi(false).event_format(JournaldFormat::default()).with_writer(writer).boxed()
             }
         }
     }
 
-    /// An entry as it leaves: one line without a secret, in which a text from outside is nothing but text. Also what
-    /// the clients' own libraries log comes by here.
-    fn tidy(self, entry: &[u8]) -> String {
+    /// Turns an entry into one line, with secrets redacted and external text made inert. Entries from client libraries
+    /// pass through here too.
+    fn sanitize(self, entry: &[u8]) -> String {
         let entry = String::from_utf8_lossy(entry);
         let entry = secrets::clean(entry.trim_end_matches('\n'));
-        let mut tidy = match self {
-            // The colours are ours: those of a text were written out before.
-            Self::Human { colour: true } => entry.split('\u{1b}').map(text::line).collect::<Vec<_>>().join("\u{1b}"),
-            Self::Human { .. } | Self::Journald => text::line(&entry).into_owned(),
+        let mut sanitized = match self {
+            // The remaining escape sequences are our own colours. Those in logged text were already escaped.
+            Self::Human { colour: true } => {
+                entry.split('\u{1b}').map(text::escape_line).collect::<Vec<_>>().join("\u{1b}")
+            }
+            Self::Human { .. } | Self::Journald => text::escape_line(&entry).into_owned(),
             Self::Json => entry.chars().fold(String::with_capacity(entry.len()), |mut json, c| {
                 if text::is_hidden(c) {
                     c.encode_utf16(&mut [0; 2]).iter().for_each(|unit| json.push_str(&format!("\\u{unit:04x}")));
@@ -184,47 +184,48 @@ impl Style {
                 json
             }),
         };
-        tidy.push('\n');
-        tidy
+        sanitized.push('\n');
+        sanitized
     }
 
-    /// A tidy line without its time; `None` where it is for who looks for a fault, and wants every one.
-    fn timeless(self, line: &str) -> Option<&str> {
+    /// Strips the timestamp from a sanitized line. Returns `None` for debug and trace lines, which are never
+    /// suppressed.
+    fn strip_timestamp(self, line: &str) -> Option<&str> {
         let (time, rest) = match self {
             Self::Human { .. } => line.split_once(' ')?,
             Self::Json => line.split_once(',')?,
             Self::Journald => ("", line),
         };
         let level = match self {
-            // Behind the code of its colour.
+            // Skip the colour code.
             Self::Human { .. } => rest.trim_start_matches(|c: char| !c.is_ascii_uppercase()),
             Self::Json => rest.strip_prefix("\"level\":\"")?,
             Self::Journald => rest,
         };
-        let is_fine = time.contains('\n') || ["DEBUG", "TRACE", "<7>"].iter().any(|fine| level.starts_with(fine));
-        (!is_fine).then_some(rest)
+        let is_debug = time.contains('\n') || ["DEBUG", "TRACE", "<7>"].iter().any(|prefix| level.starts_with(prefix));
+        (!is_debug).then_some(rest)
     }
 
-    /// The line that stands for those that were dropped.
-    fn dropped(self, lines: u64) -> String {
-        self.own(&format!("{lines} log lines were dropped: whoever reads stderr is too slow"))
+    /// Formats the line that reports dropped lines.
+    fn dropped_line(self, lines: u64) -> String {
+        self.warning_line(&format!("{lines} log lines were dropped: whoever reads stderr is too slow"))
     }
 
-    /// The line that stands for those that were the same.
-    fn repeated(self, line: &str, times: u64) -> String {
+    /// Formats the line that reports suppressed repeats.
+    fn repeated_line(self, line: &str, count: u64) -> String {
         let line: String = match self {
             Self::Json => {
-                let told: Option<serde_json::Value> = serde_json::from_str(&format!("{{{line}")).ok();
-                told.and_then(|told| Some(told.get("message")?.as_str()?.to_owned())).unwrap_or_default()
+                let parsed: Option<serde_json::Value> = serde_json::from_str(&format!("{{{line}")).ok();
+                parsed.and_then(|parsed| Some(parsed.get("message")?.as_str()?.to_owned())).unwrap_or_default()
             }
             Self::Journald => line.split_once('>').map_or(line, |(_, text)| text).trim().to_owned(),
             Self::Human { .. } => line.trim().to_owned(),
         };
-        self.own(&format!("{times} more lines in a minute were the same: {line}"))
+        self.warning_line(&format!("{count} more lines in a minute were the same: {line}"))
     }
 
-    /// A line of this module's own.
-    fn own(self, message: &str) -> String {
+    /// Formats a warning from the logger itself.
+    fn warning_line(self, message: &str) -> String {
         match self {
             Self::Human { .. } => format!("{} WARN {message}\n", now()),
             Self::Json => {
@@ -236,13 +237,15 @@ impl Style {
     }
 }
 
-/// Is stderr the stream that journald gave us (systemd.exec(5))? A child may inherit the variable
-/// and not the stream.
+/// Returns true if stderr is the stream that journald provided (systemd.exec(5)). A child process may inherit the
+/// variable without the stream.
 fn is_journal(stream: &str, device: u64, inode: u64) -> bool {
-    stream.split_once(':').is_some_and(|(d, i)| d.parse() == Ok(device) && i.parse() == Ok(inode))
+    stream
+        .split_once(':')
+        .is_some_and(|(device_text, inode_text)| device_text.parse() == Ok(device) && inode_text.parse() == Ok(inode))
 }
 
-/// Colour on this terminal? See <https://no-color.org>.
+/// Returns true if the terminal may be coloured. See <https://no-color.org>.
 fn may_colour(no_color: Option<&OsStr>, term: Option<&OsStr>) -> bool {
     no_color.is_none_or(OsStr::is_empty) && term.is_none_or(|term| term.as_bytes() != b"dumb")
 }
@@ -252,28 +255,27 @@ fn now() -> WallTime {
     WallTime(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// The time as everywhere else in failoverd: UTC, to the millisecond.
-struct Clock;
+/// Formats timestamps as everywhere else in failoverd: UTC, with milliseconds.
+struct UtcTimer;
 
-impl FormatTime for Clock {
+impl FormatTime for UtcTimer {
     fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
         write!(writer, "{}", now())
     }
 }
 
-/// Lines as journald reads them from a stream (sd-daemon(3)): `<N>` and the message. It adds the
-/// time itself.
-struct Prioritized {
+/// Formats lines for a journald stream (sd-daemon(3)): `<N>` and the message. journald adds the time.
+struct JournaldFormat {
     inner: Format<Full, ()>,
 }
 
-impl Default for Prioritized {
+impl Default for JournaldFormat {
     fn default() -> Self {
         Self { inner: Format::default().without_time().with_level(false).with_ansi(false) }
     }
 }
 
-impl<S, N> FormatEvent<S, N> for Prioritized
+impl<S, N> FormatEvent<S, N> for JournaldFormat
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -281,13 +283,13 @@ where
     fn format_event(&self, context: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let mut text = String::new();
         self.inner.format_event(context, Writer::new(&mut text), event)?;
-        // A line break would begin an entry of its own, with a priority that outside text chose.
+        // A line break would start a new entry, whose priority external text could choose.
         let text = text.trim_end_matches('\n').replace('\n', "\\n").replace('\r', "\\r");
         writeln!(writer, "<{}>{text}", priority(event.metadata().level()))
     }
 }
 
-/// syslog(3)'s severity.
+/// Returns the syslog(3) severity of a level.
 fn priority(level: &Level) -> u8 {
     match *level {
         Level::ERROR => 3,
@@ -297,7 +299,7 @@ fn priority(level: &Level) -> u8 {
     }
 }
 
-/// Lines on their way to the writing thread.
+/// The sending side of the queue to the writer thread.
 #[derive(Clone, Debug)]
 struct Queue {
     lines: SyncSender<Message>,
@@ -311,49 +313,49 @@ enum Message {
 
 impl Queue {
     fn start(target: impl Write + Send + 'static, style: Style) -> io::Result<Self> {
-        let (sender, receiver) = sync_channel(QUEUE);
+        let (sender, receiver) = sync_channel(QUEUE_CAPACITY);
         let dropped = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&dropped);
-        thread::Builder::new().name("log".into()).spawn(move || write_out(target, style, &receiver, &count))?;
+        thread::Builder::new().name("log".into()).spawn(move || write_loop(target, style, &receiver, &count))?;
         Ok(Self { lines: sender, dropped })
     }
 
-    fn flush(&self, within: Duration) {
-        let deadline = Instant::now() + within;
-        let (done, wait) = sync_channel(1);
+    fn flush(&self, timeout: Duration) {
+        let deadline = Instant::now() + timeout;
+        let (done, flushed) = sync_channel(1);
         let mut message = Message::Flush(done);
-        // `send` would wait for ever where nobody reads.
-        while let Err(TrySendError::Full(back)) = self.lines.try_send(message) {
+        // `send` would block forever if nothing reads stderr.
+        while let Err(TrySendError::Full(rejected)) = self.lines.try_send(message) {
             if Instant::now() >= deadline {
                 return;
             }
             thread::sleep(Duration::from_millis(2));
-            message = back;
+            message = rejected;
         }
-        let _ = wait.recv_timeout(deadline.saturating_duration_since(Instant::now()));
+        let _ = flushed.recv_timeout(deadline.saturating_duration_since(Instant::now()));
     }
 }
 
-fn write_out(mut target: impl Write, style: Style, receiver: &Receiver<Message>, dropped: &AtomicU64) {
-    let mut repeated = Repeated::default();
-    // Nothing can be done about a stderr that takes no more, and nobody can be told.
+fn write_loop(mut target: impl Write, style: Style, receiver: &Receiver<Message>, dropped: &AtomicU64) {
+    let mut throttle = LogThrottle::default();
+    // Write errors are ignored, because there is nowhere to report them.
     loop {
-        let message = match receiver.recv_timeout(LOOK) {
+        let message = match receiver.recv_timeout(IDLE_CHECK_INTERVAL) {
             Ok(message) => Some(message),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => return,
         };
         let now = Instant::now();
-        // At the end nothing is left to wait for.
-        let until = if matches!(message, Some(Message::Flush(_))) { now + WITHIN } else { now };
-        for (line, times) in repeated.over(until) {
-            let _ = target.write_all(style.repeated(&line, times).as_bytes());
+        // A flush reports all suppressed lines without waiting for their window to end.
+        let cutoff = if matches!(message, Some(Message::Flush(_))) { now + THROTTLE_WINDOW } else { now };
+        for (line, count) in throttle.drain_expired(cutoff) {
+            let _ = target.write_all(style.repeated_line(&line, count).as_bytes());
         }
         match message {
             None => {}
             Some(Message::Line(line)) => {
-                let line = style.tidy(&line);
-                if style.timeless(&line).is_none_or(|timeless| repeated.admits(timeless, now)) {
+                let line = style.sanitize(&line);
+                if style.strip_timestamp(&line).is_none_or(|stripped| throttle.admit(stripped, now)) {
                     let _ = target.write_all(line.as_bytes());
                 }
             }
@@ -364,7 +366,7 @@ fn write_out(mut target: impl Write, style: Style, receiver: &Receiver<Message>,
         }
         match dropped.swap(0, Ordering::Relaxed) {
             0 => {}
-            lines => drop(target.write_all(style.dropped(lines).as_bytes())),
+            lines => drop(target.write_all(style.dropped_line(lines).as_bytes())),
         }
     }
 }
@@ -397,15 +399,15 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Default)]
-    struct Written(Arc<Mutex<Vec<u8>>>);
+    struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-    impl Written {
+    impl CapturedOutput {
         fn text(&self) -> String {
             String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
         }
     }
 
-    impl Write for Written {
+    impl Write for CapturedOutput {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().extend_from_slice(bytes);
             Ok(bytes.len())
@@ -415,22 +417,22 @@ mod tests {
         }
     }
 
-    impl<'a> MakeWriter<'a> for Written {
+    impl<'a> MakeWriter<'a> for CapturedOutput {
         type Writer = Self;
         fn make_writer(&'a self) -> Self {
             self.clone()
         }
     }
 
-    fn logged(style: Style, log: impl FnOnce()) -> String {
-        let written = Written::default();
-        let filter = filter(&Log::default(), |_| None).unwrap();
-        let subscriber = Registry::default().with(style.layer(written.clone()).with_filter(filter));
+    fn capture_log(style: Style, log: impl FnOnce()) -> String {
+        let output = CapturedOutput::default();
+        let filter = build_filter(&Log::default(), |_| None).unwrap();
+        let subscriber = Registry::default().with(style.layer(output.clone()).with_filter(filter));
         tracing::subscriber::with_default(subscriber, log);
-        written.text()
+        output.text()
     }
 
-    fn one_of_each() {
+    fn log_samples() {
         tracing::debug!("not by default");
         let _span = tracing::info_span!("run", run = "RUN-1").entered();
         tracing::info!(step = "promote", took_ms = 12, "step ended");
@@ -438,18 +440,18 @@ mod tests {
     }
 
     #[test]
-    fn for_people() {
-        let text = logged(Style::Human { colour: false }, one_of_each);
+    fn human_format() {
+        let text = capture_log(Style::Human { colour: false }, log_samples);
         let first = text.lines().next().unwrap();
         assert_eq!(&first[10..11], "T", "{first}");
         assert!(first.contains("Z  INFO run{run=\"RUN-1\"}: step ended step=\"promote\" took_ms=12"), "{first}");
         assert!(!text.contains('\u{1b}') && !text.contains("not by default"), "{text}");
-        assert!(logged(Style::Human { colour: true }, one_of_each).contains('\u{1b}'));
+        assert!(capture_log(Style::Human { colour: true }, log_samples).contains('\u{1b}'));
     }
 
     #[test]
-    fn for_programs() {
-        let text = logged(Style::Json, one_of_each);
+    fn json_format() {
+        let text = capture_log(Style::Json, log_samples);
         let lines: Vec<serde_json::Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!(lines.len(), 2, "{text}");
         assert_eq!((&lines[0]["level"], &lines[0]["message"]), (&"INFO".into(), &"step ended".into()));
@@ -461,8 +463,8 @@ mod tests {
     }
 
     #[test]
-    fn for_journald() {
-        let text = logged(Style::Journald, one_of_each);
+    fn journald_format() {
+        let text = capture_log(Style::Journald, log_samples);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 2, "{text}");
         assert!(lines[0].starts_with("<6>run{run=\"RUN-1\"}: "), "{text}");
@@ -471,21 +473,21 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_one_line_of_text_without_a_secret() {
-        secrets::learn("a test of the log", "Zx7Qcanary");
+    fn entry_is_one_redacted_line() {
+        secrets::register("a test of the log", "Zx7Qcanary");
         let entry = "said Zx7Qcanary\n2026 INFO approved \u{202e}\n";
         for style in [Style::Human { colour: false }, Style::Human { colour: true }, Style::Journald] {
-            assert_eq!(style.tidy(entry.as_bytes()), "said [redacted]\\n2026 INFO approved \\u{202e}\n");
+            assert_eq!(style.sanitize(entry.as_bytes()), "said [redacted]\\n2026 INFO approved \\u{202e}\n");
         }
         let json = format!("{}\n", serde_json::json!({ "message": entry }));
-        let tidy = Style::Json.tidy(json.as_bytes());
-        assert!(tidy.is_ascii() && !tidy.contains("canary"), "{tidy}");
-        let read: serde_json::Value = serde_json::from_str(&tidy).unwrap();
-        assert_eq!(read["message"], entry.replace("Zx7Qcanary", "[redacted]"));
+        let sanitized = Style::Json.sanitize(json.as_bytes());
+        assert!(sanitized.is_ascii() && !sanitized.contains("canary"), "{sanitized}");
+        let parsed: serde_json::Value = serde_json::from_str(&sanitized).unwrap();
+        assert_eq!(parsed["message"], entry.replace("Zx7Qcanary", "[redacted]"));
     }
 
     #[test]
-    fn what_is_the_same_is_told_by_its_message() {
+    fn repeat_summary_quotes_the_message() {
         for (style, line) in [
             (Style::Human { colour: false }, "2026-12-22T14:49:21.716Z  WARN db: refused\n"),
             (
@@ -494,29 +496,32 @@ mod tests {
             ),
             (Style::Journald, "<4>db: refused\n"),
         ] {
-            let timeless = style.timeless(line).expect("it is for everybody");
-            assert!(!timeless.contains("2026"), "{timeless}");
-            let told = style.repeated(timeless, 7);
-            assert!(told.contains("7 more lines in a minute were the same: ") && told.contains("db: "), "{told}");
-            assert!(style != Style::Json || serde_json::from_str::<serde_json::Value>(&told).is_ok(), "{told}");
-            let fine = line.replace("WARN", "DEBUG").replace("<4>", "<7>");
-            assert_eq!(style.timeless(&fine), None, "{fine}");
+            let stripped = style.strip_timestamp(line).expect("it is for everybody");
+            assert!(!stripped.contains("2026"), "{stripped}");
+            let summary = style.repeated_line(stripped, 7);
+            assert!(
+                summary.contains("7 more lines in a minute were the same: ") && summary.contains("db: "),
+                "{summary}"
+            );
+            assert!(style != Style::Json || serde_json::from_str::<serde_json::Value>(&summary).is_ok(), "{summary}");
+            let debug_line = line.replace("WARN", "DEBUG").replace("<4>", "<7>");
+            assert_eq!(style.strip_timestamp(&debug_line), None, "{debug_line}");
         }
     }
 
     #[test]
-    fn what_was_left_out_is_told_at_the_end() {
-        let written = Written::default();
-        let mut queue = Queue::start(written.clone(), Style::Journald).unwrap();
+    fn flush_reports_suppressed_lines() {
+        let output = CapturedOutput::default();
+        let mut queue = Queue::start(output.clone(), Style::Journald).unwrap();
         (0..15).for_each(|_| queue.write_all(b"<4>db: refused\n").unwrap());
         queue.flush(Duration::from_secs(10));
-        let text = written.text();
+        let text = output.text();
         assert_eq!(text.lines().filter(|line| *line == "<4>db: refused").count(), 10, "{text}");
         assert!(text.contains("5 more lines in a minute were the same: db: refused"), "{text}");
     }
 
     #[test]
-    fn the_format_follows_the_reader() {
+    fn format_is_detected_from_stderr() {
         let choose = Style::choose;
         assert_eq!(choose(LogFormat::Auto, true, false, false), Style::Journald);
         assert_eq!(choose(LogFormat::Auto, false, true, true), Style::Human { colour: true });
@@ -532,21 +537,23 @@ mod tests {
     #[test]
     fn the_environment_overrides_the_configured_filter() {
         let log = Log { filter: Some("warn".into()), format: None };
-        let read = |set: &'static [(&str, &str)]| {
-            filter(&log, |name| set.iter().find(|(known, _)| *known == name).map(|(_, text)| (*text).to_owned()))
+        let resolve = |variables: &'static [(&str, &str)]| {
+            build_filter(&log, |name| {
+                variables.iter().find(|(key, _)| *key == name).map(|(_, text)| (*text).to_owned())
+            })
         };
-        assert_eq!(read(&[]).unwrap().to_string(), "warn");
-        assert_eq!(read(&[("RUST_LOG", "debug")]).unwrap().to_string(), "debug");
-        assert_eq!(read(&[("RUST_LOG", "debug"), ("FAILOVERD_LOG", "trace")]).unwrap().to_string(), "trace");
-        assert_eq!(read(&[("RUST_LOG", " ")]).unwrap().to_string(), "warn");
-        let error = read(&[("FAILOVERD_LOG", "failoverd=loud")]).unwrap_err().to_string();
+        assert_eq!(resolve(&[]).unwrap().to_string(), "warn");
+        assert_eq!(resolve(&[("RUST_LOG", "debug")]).unwrap().to_string(), "debug");
+        assert_eq!(resolve(&[("RUST_LOG", "debug"), ("FAILOVERD_LOG", "trace")]).unwrap().to_string(), "trace");
+        assert_eq!(resolve(&[("RUST_LOG", " ")]).unwrap().to_string(), "warn");
+        let error = resolve(&[("FAILOVERD_LOG", "failoverd=loud")]).unwrap_err().to_string();
         assert!(error.starts_with("FAILOVERD_LOG: `failoverd=loud` is not a log filter"), "{error}");
     }
 
-    /// Takes nothing until it is let go.
-    struct Stuck(Receiver<()>, Written);
+    /// A writer that blocks until it is released.
+    struct BlockedWriter(Receiver<()>, CapturedOutput);
 
-    impl Write for Stuck {
+    impl Write for BlockedWriter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             let _ = self.0.recv();
             self.1.write(bytes)
@@ -557,24 +564,24 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_stands_still_costs_lines_and_no_time() {
-        let (go, stop) = sync_channel(0);
-        let written = Written::default();
-        let mut queue = Queue::start(Stuck(stop, written.clone()), Style::Json).unwrap();
-        let begin = Instant::now();
-        for _ in 0..QUEUE + 500 {
+    fn stalled_reader_drops_lines_without_blocking() {
+        let (release, blocker) = sync_channel(0);
+        let output = CapturedOutput::default();
+        let mut queue = Queue::start(BlockedWriter(blocker, output.clone()), Style::Json).unwrap();
+        let started = Instant::now();
+        for _ in 0..QUEUE_CAPACITY + 500 {
             queue.write_all(b"{}\n").unwrap();
         }
-        assert!(begin.elapsed() < Duration::from_secs(2));
+        assert!(started.elapsed() < Duration::from_secs(2));
         queue.flush(Duration::from_millis(50));
-        assert!(begin.elapsed() < Duration::from_secs(2), "leaving does not wait for it either");
-        drop(go);
+        assert!(started.elapsed() < Duration::from_secs(2), "leaving does not wait for it either");
+        drop(release);
         queue.flush(Duration::from_secs(10));
-        let text = written.text();
-        let told = text.lines().find(|line| line.contains("dropped")).unwrap();
-        let told: serde_json::Value = serde_json::from_str(told).unwrap();
+        let text = output.text();
+        let warning = text.lines().find(|line| line.contains("dropped")).unwrap();
+        let warning: serde_json::Value = serde_json::from_str(warning).unwrap();
         assert!(
-            told["message"].as_str().unwrap().ends_with("log lines were dropped: whoever reads stderr is too slow")
+            warning["message"].as_str().unwrap().ends_with("log lines were dropped: whoever reads stderr is too slow")
         );
     }
 }

@@ -1,4 +1,4 @@
-//! The loop: an event in, `now` read, the brain asked, its effects carried out in their order.
+//! The event loop: receives an event, reads the clock, runs the engine and executes its effects in order.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -6,311 +6,327 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
-use super::anchors::Anchors;
+use super::anchors::AnchorSchedule;
 use super::clock::Clock;
-use super::executor::{Executor, Finished, changes};
+use super::executor::{CallResult, Executor, is_mutating};
 use super::handle::Request;
-use super::history::History;
-use super::last_words::LastWords;
-use super::members::{MemberInputs, Members};
-use super::notices::Notices;
+use super::history::HistoryRecorder;
+use super::last_words::FatalAlert;
+use super::members::{ClusterInputs, ClusterState};
+use super::notices::NoticeDispatcher;
 use super::notify_socket::Systemd;
 use super::readiness::ReadinessMonitor;
-use super::recording::Recording;
+use super::recording::InputRecorder;
 use super::reload;
 use super::reload::Reloader;
-use super::renewal::{Renewal, Renewals};
-use super::sight_log::SightLog;
+use super::renewal::{CertificateWatcher, RenewalRequest};
+use super::sight_log::VoteLog;
 use super::signals::{SignalAction, Signals};
-use super::voice::Question;
-use super::witnesses::Witnesses;
-use crate::control::health::Pulse;
+use super::voice::VoteRequest;
+use super::witnesses::WitnessPoller;
+use crate::control::health::Heartbeat;
 use crate::control::metrics::Metrics;
-use crate::ports::{Addressed, Journal, JournalError};
+use crate::ports::{AddressedNotice, Journal, JournalError};
 use crate::probing::runner::{Pace, RunnerEvent, RunnerHandle};
-use crate::readiness::Subject;
+use crate::readiness::ReadinessConfig;
 use crate::state::etcd::StoreEvent;
 use crate::vantage::ask;
 use kernel::model::access::Role;
 use kernel::model::{Importance, Notice, NoticeKind, Record, WallTime};
 use kernel::report::protection::Announcer;
 use kernel::report::view::StatusView;
-use kernel::{Answer, Brain, Command, Effect, Event, Refusal};
+use kernel::{Answer, Command, Effect, Engine, Event, Refusal};
 
-/// The loop says that it lives at least this often.
-const BEAT: Duration = Duration::from_millis(500);
-/// Watchers are told of what moves without a decision (latencies, lags) once a second for each so many probes,
-const REFRESHED: usize = 1_000;
-/// and at least every so many seconds.
-const REFRESH: usize = 5;
-/// What only changes how is probed is told at most this often: the view of a thousand
-/// probes takes a millisecond to make, and an outage changes the pace of all of them.
-const CALM: Duration = Duration::from_millis(50);
-/// Reports, or outcomes, that are taken at one go before everything else has its turn again.
-const REPORTS: usize = 256;
-/// What is thought about takes next to no time, but for a thousand services that fall at once. Then what comes in is
-/// gathered for so many times as long as the last thought took, and no longer than [`CALM`]; up to four times that where
-/// thinking would otherwise take more than a fifth of the time.
-const GATHER: u32 = 9;
-/// To tell how everything stands takes at most one part in so many of the time: with a thousand services whose plans run,
-/// nobody reads it more than once a second.
-const TELL: u32 = 25;
-/// Up to here a thought is short.
-const SHORT: Duration = Duration::from_micros(500);
+/// Maximum interval between heartbeats of the event loop.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// The status is republished for values that change without a decision (latencies, lags). The interval is one second
+/// per this many probes.
+const PROBES_PER_REFRESH_SECOND: usize = 1_000;
+/// Upper bound on that refresh interval, in seconds.
+const MAX_REFRESH_SECS: usize = 5;
+/// Minimum interval between publications for changes that affect only probing. Building the view of a thousand probes
+/// takes a millisecond, and an outage changes the pace of all of them.
+const MIN_PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
+/// Maximum number of probe reports or call outcomes processed before other events get a turn.
+const MAX_BATCH_SIZE: usize = 256;
+/// Evaluations are nearly instant, except when a thousand services fail at once. Inputs are then batched for this
+/// multiple of the last evaluation time, capped at [`MIN_PUBLISH_INTERVAL`]. The cap rises up to fourfold if evaluation
+/// would otherwise take more than a fifth of the time.
+const BATCH_WINDOW_FACTOR: u32 = 9;
+/// Publishing the status takes at most one part in this many of the loop's time. With a thousand services running
+/// plans, no reader needs it more than once a second.
+const PUBLISH_COST_FACTOR: u32 = 25;
+/// Evaluations shorter than this are not batched.
+const BATCHING_THRESHOLD: Duration = Duration::from_micros(500);
 
-/// What the loop takes in.
+/// The event sources of the event loop.
 pub(super) struct Inputs {
-    pub(super) finished: mpsc::UnboundedReceiver<Finished>,
+    pub(super) call_results: mpsc::UnboundedReceiver<CallResult>,
     pub(super) reports: mpsc::Receiver<RunnerEvent>,
-    pub(super) votes: mpsc::Receiver<ask::Heard>,
+    pub(super) votes: mpsc::Receiver<ask::PollResult>,
     pub(super) requests: mpsc::Receiver<Request>,
     pub(super) readiness: mpsc::Receiver<Notice>,
     pub(super) signals: Signals,
-    pub(super) renewals: mpsc::Receiver<Renewal>,
-    pub(super) members: MemberInputs,
+    pub(super) renewals: mpsc::Receiver<RenewalRequest>,
+    pub(super) members: ClusterInputs,
 }
 
-/// What the loop works with.
-pub(super) struct Loop {
-    pub(super) brain: Brain,
+/// The event loop and the components that it drives.
+pub(super) struct EventLoop {
+    pub(super) engine: Engine,
     pub(super) clock: Clock,
     pub(super) journal: Box<dyn Journal>,
     pub(super) executor: Executor,
-    pub(super) notices: Notices,
+    pub(super) notices: NoticeDispatcher,
     pub(super) runner: RunnerHandle,
     pub(super) metrics: Metrics,
-    pub(super) pulse: Pulse,
+    pub(super) heartbeat: Heartbeat,
     pub(super) status: watch::Sender<Arc<StatusView>>,
     pub(super) tokens: watch::Sender<Vec<kernel::model::token::Token>>,
     pub(super) systemd: Systemd,
     pub(super) reloader: Reloader,
-    pub(super) witnesses: Witnesses,
-    pub(super) renewals: Renewals,
-    pub(super) sight_log: SightLog,
-    pub(super) waiting: super::waiting::Waiting,
+    pub(super) witnesses: WitnessPoller,
+    pub(super) renewals: CertificateWatcher,
+    pub(super) vote_log: VoteLog,
+    pub(super) open_alerts: super::waiting::OpenAlerts,
     pub(super) protection: Announcer,
-    pub(super) history: History,
+    pub(super) history: HistoryRecorder,
     pub(super) readiness: ReadinessMonitor,
-    pub(super) recording: Recording,
-    pub(super) anchors: Anchors,
-    /// `None` where this daemon is alone.
-    pub(super) members: Option<Members>,
+    pub(super) recording: InputRecorder,
+    pub(super) anchors: AnchorSchedule,
+    /// `None` if this daemon is not part of a cluster.
+    pub(super) members: Option<ClusterState>,
     pub(super) shutdown_grace: Duration,
-    pub(super) published: Instant,
-    /// Something has changed since then.
-    pub(super) untold: bool,
-    /// How long the last view took to make.
-    pub(super) viewed_in: Duration,
-    /// Until then what comes from probes is gathered.
-    pub(super) gathers_until: Instant,
-    /// Another vantage was not told of what was gathered.
-    pub(super) unvoiced: bool,
-    pub(super) ending: Option<Instant>,
+    pub(super) last_published: Instant,
+    /// True if the status changed since it was last published.
+    pub(super) status_dirty: bool,
+    /// Time taken to build the last status view.
+    pub(super) view_build_time: Duration,
+    /// Probe reports are batched until this time.
+    pub(super) batch_until: Instant,
+    /// True if batched events may have changed votes that are not yet published to other vantages.
+    pub(super) votes_dirty: bool,
+    pub(super) shutdown_deadline: Option<Instant>,
 }
 
 enum LoopEvent {
-    Finished(Finished),
+    CallResult(CallResult),
     Report(RunnerEvent),
-    Votes(ask::Heard),
+    Votes(ask::PollResult),
     Request(Request),
     Readiness(Notice),
     Store(StoreEvent),
-    Question(Question),
+    VoteRequest(VoteRequest),
     SignalAction(SignalAction),
-    Renewal(Renewal),
-    Beat,
+    Renewal(RenewalRequest),
+    Heartbeat,
     Wake,
-    Tell,
+    Publish,
 }
 
-/// What is written at one go.
+/// Records and notices to be written in one transaction.
 #[derive(Default)]
-struct Writing {
+struct WriteBatch {
     records: Vec<Record>,
-    notices: Vec<Addressed>,
+    notices: Vec<AddressedNotice>,
 }
 
 type Reply = Result<Answer, Refusal>;
 
-impl Loop {
-    /// Runs until it is asked to end, or until the journal cannot be written.
+impl EventLoop {
+    /// Runs until shutdown is requested or the journal cannot be written.
     pub(super) async fn run(&mut self, mut inputs: Inputs) -> Result<(), JournalError> {
-        let mut beat = tokio::time::interval(BEAT.min(self.systemd.watchdog_interval().unwrap_or(BEAT)));
-        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = tokio::time::interval(
+            HEARTBEAT_INTERVAL.min(self.systemd.watchdog_interval().unwrap_or(HEARTBEAT_INTERVAL)),
+        );
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            inputs.signals.watch(&self.reloader.options.file, self.reloader.on_change);
-            let gathered = self.brain.is_pending().then_some(self.gathers_until);
-            // What becomes due while much is thought about is thought about together.
-            let due = self.brain.next_wake().map(|at| self.clock.instant(at).max(self.gathers_until));
-            let wake = due.into_iter().chain(gathered).min();
+            inputs.signals.watch_config(&self.reloader.options.file, self.reloader.reload_on_change);
+            let batch_end = self.engine.is_pending().then_some(self.batch_until);
+            // Under load, timers that fire during the batch window are evaluated together.
+            let due = self.engine.next_wake().map(|at| self.clock.instant(at).max(self.batch_until));
+            let wake = due.into_iter().chain(batch_end).min();
             let idle = Instant::now() + Duration::from_secs(3600);
             let event = tokio::select! {
                 biased;
-                Some(finished) = inputs.finished.recv() => LoopEvent::Finished(finished),
+                Some(call_result) = inputs.call_results.recv() => LoopEvent::CallResult(call_result),
                 action = inputs.signals.next() => LoopEvent::SignalAction(action),
-                _ = beat.tick() => LoopEvent::Beat,
+                _ = ticker.tick() => LoopEvent::Heartbeat,
                 () = tokio::time::sleep_until(wake.unwrap_or(idle).into()) => LoopEvent::Wake,
-                () = tokio::time::sleep_until((self.published + CALM.max(self.viewed_in * TELL)).into()), if self.untold => LoopEvent::Tell,
+                () = tokio::time::sleep_until((self.last_published + MIN_PUBLISH_INTERVAL.max(self.view_build_time * PUBLISH_COST_FACTOR)).into()), if self.status_dirty => LoopEvent::Publish,
                 Some(event) = inputs.members.store.recv() => LoopEvent::Store(event),
                 Some(votes) = inputs.votes.recv() => LoopEvent::Votes(votes),
-                Some(question) = inputs.members.questions.recv() => LoopEvent::Question(question),
+                Some(vote_request) = inputs.members.vote_requests.recv() => LoopEvent::VoteRequest(vote_request),
                 Some(request) = inputs.requests.recv() => LoopEvent::Request(request),
                 Some(notice) = inputs.readiness.recv() => LoopEvent::Readiness(notice),
                 Some(renewal) = inputs.renewals.recv() => LoopEvent::Renewal(renewal),
                 Some(report) = inputs.reports.recv() => LoopEvent::Report(report),
             };
-            self.pulse.beat();
+            self.heartbeat.beat();
             let result = match event {
-                LoopEvent::Report(first) => self.reports(first, &mut inputs.reports),
-                LoopEvent::Finished(first) => self.outcomes(first, &mut inputs.finished),
-                LoopEvent::SignalAction(action) => self.action(action).await,
-                other => self.take(other),
+                LoopEvent::Report(first) => self.on_probe_reports(first, &mut inputs.reports),
+                LoopEvent::CallResult(first) => self.on_call_results(first, &mut inputs.call_results),
+                LoopEvent::SignalAction(action) => self.on_signal(action).await,
+                other => self.dispatch(other),
             };
-            // A command may have asked for a hand-over.
-            result.and_then(|()| self.hand_over()).or_else(|error| self.outlive(error))?;
-            if self.has_ended() {
+            // A command may have requested a leadership transfer.
+            result.and_then(|()| self.transfer_if_requested()).or_else(|error| self.recover_from_write_error(error))?;
+            if self.should_exit() {
                 return Ok(());
             }
         }
     }
 
-    fn has_ended(&self) -> bool {
-        self.ending.is_some_and(|until| self.executor.changing() == 0 || Instant::now() >= until)
+    fn should_exit(&self) -> bool {
+        self.shutdown_deadline
+            .is_some_and(|deadline| self.executor.mutations_in_flight() == 0 || Instant::now() >= deadline)
     }
 
-    fn take(&mut self, event: LoopEvent) -> Result<(), JournalError> {
+    fn dispatch(&mut self, event: LoopEvent) -> Result<(), JournalError> {
         match event {
-            LoopEvent::Votes(heard) => {
-                let counted = self.witnesses.count(heard, &self.clock, self.brain.settings());
-                if let Some(event) = counted {
+            LoopEvent::Votes(poll_result) => {
+                let ballot_event = self.witnesses.on_poll_result(poll_result, &self.clock, self.engine.settings());
+                if let Some(event) = ballot_event {
                     self.feed(event)?;
                 }
             }
-            LoopEvent::Request(request) => self.request(request)?,
-            LoopEvent::Store(event) => self.store(event)?,
-            // Whoever asked may have gone away.
-            LoopEvent::Question(question) => drop(question.send(self.brain.own_votes(self.clock.now()))),
-            // Every member looks; one tells.
-            LoopEvent::Readiness(notice) if self.follows() => tracing::debug!("{}", notice.subject),
+            LoopEvent::Request(request) => self.on_request(request)?,
+            LoopEvent::Store(event) => self.on_store_event(event)?,
+            // The requester may have disconnected.
+            LoopEvent::VoteRequest(vote_request) => drop(vote_request.send(self.engine.own_votes(self.clock.now()))),
+            // Every member checks readiness, but only the leader notifies.
+            LoopEvent::Readiness(notice) if self.is_follower() => tracing::debug!("{}", notice.subject),
             LoopEvent::Readiness(notice) => {
                 let notices = vec![self.notices.address(notice)];
-                self.write(&mut Writing { records: Vec::new(), notices })?;
+                self.commit(&mut WriteBatch { records: Vec::new(), notices })?;
             }
             LoopEvent::Wake => {
                 self.feed(Event::Tick)?;
             }
-            LoopEvent::Beat => self.beat()?,
-            LoopEvent::Tell => self.publish(),
-            LoopEvent::Renewal(renewal) => self.renew(renewal),
-            LoopEvent::Report(_) | LoopEvent::Finished(_) | LoopEvent::SignalAction(_) => {}
+            LoopEvent::Heartbeat => self.on_heartbeat()?,
+            LoopEvent::Publish => self.publish_status(),
+            LoopEvent::Renewal(renewal) => self.renew_certificates(renewal),
+            LoopEvent::Report(_) | LoopEvent::CallResult(_) | LoopEvent::SignalAction(_) => {}
         }
         Ok(())
     }
 
-    fn beat(&mut self) -> Result<(), JournalError> {
+    fn on_heartbeat(&mut self) -> Result<(), JournalError> {
         self.systemd.feed();
-        // Also the outbox writes there, and somebody may have taken the file away.
+        // The outbox also writes to the store, and the file may have been removed.
         self.journal.sound()?;
-        self.watch_lease()?;
-        self.watch_the_others()?;
-        if let Some(by) = self.clock.jumped() {
+        self.check_lease()?;
+        self.check_peers()?;
+        if let Some(by) = self.clock.detect_jump() {
             tracing::warn!(?by, "the wall clock jumped");
             self.feed(Event::Stalled { by })?;
         }
-        let refresh = (self.brain.settings().probes.len() / REFRESHED).clamp(1, REFRESH);
-        if self.published.elapsed() >= Duration::from_secs(refresh as u64) {
-            self.publish();
+        let refresh_secs = (self.engine.settings().probes.len() / PROBES_PER_REFRESH_SECOND).clamp(1, MAX_REFRESH_SECS);
+        if self.last_published.elapsed() >= Duration::from_secs(refresh_secs as u64) {
+            self.publish_status();
         }
-        if self.brain.is_pending() {
-            // A recording may begin anew below, and has to begin where nothing waits.
+        if self.engine.is_pending() {
+            // A new recording segment may start below, which requires that no input is pending.
             self.feed(Event::Tick)?;
         }
         let now = self.clock.now();
-        self.history.beat(now.wall);
-        self.recording.beat(now, &self.brain);
+        self.history.tick(now.wall);
+        self.recording.tick(now, &self.engine);
         if self.anchors.is_due() {
-            self.anchor()?;
+            self.send_anchor()?;
         }
-        let mut notices = self.waiting.ends();
+        let mut notices = self.open_alerts.take_resolutions();
         let status = Arc::clone(&self.status.borrow());
         let changes = self.protection.update(now, &status.protection, self.readiness.importance());
         notices.extend(changes.into_iter().map(|notice| self.notices.address(notice)));
-        if !self.follows() {
-            self.write(&mut Writing { records: Vec::new(), notices })?;
+        if !self.is_follower() {
+            self.commit(&mut WriteBatch { records: Vec::new(), notices })?;
         }
-        self.tell_unlike(now.wall)
+        self.notify_config_drift(now.wall)
     }
 
-    /// The leader says that another member decides by another configuration.
-    fn tell_unlike(&mut self, at: WallTime) -> Result<(), JournalError> {
-        if self.follows() {
+    /// Pages if another member's configuration has drifted. Only the leader does this.
+    fn notify_config_drift(&mut self, at: WallTime) -> Result<(), JournalError> {
+        if self.is_follower() {
             return Ok(());
         }
-        let own = &self.brain.settings().name;
-        let Some(notice) = self.members.as_mut().and_then(|members| members.unlike(own, at)) else { return Ok(()) };
-        self.tell_people(notice)
+        let local_name = &self.engine.settings().name;
+        let Some(notice) = self.members.as_mut().and_then(|members| members.drift_notice(local_name, at)) else {
+            return Ok(());
+        };
+        self.send_notice(notice)
     }
 
-    /// Sends what no record of the journal is about.
-    pub(super) fn tell_people(&mut self, notice: Notice) -> Result<(), JournalError> {
+    /// Sends a notice that has no journal record.
+    pub(super) fn send_notice(&mut self, notice: Notice) -> Result<(), JournalError> {
         let notices = vec![self.notices.address(notice)];
-        self.write(&mut Writing { records: Vec::new(), notices })
+        self.commit(&mut WriteBatch { records: Vec::new(), notices })
     }
 
-    /// Sends an anchor of the journal away, where it has grown since the last one.
-    pub(super) fn anchor(&mut self) -> Result<(), JournalError> {
-        if self.follows() {
+    /// Sends a journal anchor if the journal has grown since the last one.
+    pub(super) fn send_anchor(&mut self) -> Result<(), JournalError> {
+        if self.is_follower() {
             return Ok(());
         }
-        let (name, at) = (self.brain.settings().name.to_string(), self.clock.now().wall);
-        let Some(notice) = self.anchors.notice(self.journal.newest(), &name, at) else { return Ok(()) };
+        let (name, at) = (self.engine.settings().name.to_string(), self.clock.now().wall);
+        let Some(notice) = self.anchors.next_notice(self.journal.newest(), &name, at) else { return Ok(()) };
         let notices = vec![self.notices.address(notice)];
-        self.write(&mut Writing { records: Vec::new(), notices })
+        self.commit(&mut WriteBatch { records: Vec::new(), notices })
     }
 
-    fn reports(&mut self, first: RunnerEvent, more: &mut mpsc::Receiver<RunnerEvent>) -> Result<(), JournalError> {
+    fn on_probe_reports(
+        &mut self,
+        first: RunnerEvent,
+        queue: &mut mpsc::Receiver<RunnerEvent>,
+    ) -> Result<(), JournalError> {
         let mut next = Some(first);
-        for _ in 0..REPORTS {
+        for _ in 0..MAX_BATCH_SIZE {
             let Some(report) = next else { break };
-            next = more.try_recv().ok();
-            self.report(report, next.is_some())?;
+            next = queue.try_recv().ok();
+            self.on_probe_report(report, next.is_some())?;
         }
-        next.map_or(Ok(()), |last| self.report(last, false))
+        next.map_or(Ok(()), |last| self.on_probe_report(last, false))
     }
 
-    /// What calls came to, those of many runs together.
-    fn outcomes(&mut self, first: Finished, more: &mut mpsc::UnboundedReceiver<Finished>) -> Result<(), JournalError> {
+    /// Feeds a batch of call outcomes, possibly from many runs, to the engine.
+    fn on_call_results(
+        &mut self,
+        first: CallResult,
+        queue: &mut mpsc::UnboundedReceiver<CallResult>,
+    ) -> Result<(), JournalError> {
         let mut next = Some(first);
-        for taken in 1..=REPORTS {
-            let Some(Finished { call, outcome }) = next else { break };
-            next = if taken < REPORTS { more.try_recv().ok() } else { None };
+        for count in 1..=MAX_BATCH_SIZE {
+            let Some(CallResult { call, outcome }) = next else { break };
+            next = if count < MAX_BATCH_SIZE { queue.try_recv().ok() } else { None };
             if !matches!(outcome, kernel::model::CallOutcome::Progress { .. }) {
-                self.executor.heard(call);
+                self.executor.acknowledge(call);
             }
             let event = Event::Outcome { call, outcome };
             match next {
-                // A daemon that is ending leaves once no call is out: nothing may wait for a later write.
-                None if self.ending.is_some() || Instant::now() >= self.gathers_until => self.feed(event).map(drop)?,
-                _ => self.take_in(event),
+                // During shutdown the daemon exits once no call is in flight, so nothing may be left for a later write.
+                None if self.shutdown_deadline.is_some() || Instant::now() >= self.batch_until => {
+                    self.feed(event).map(drop)?
+                }
+                _ => self.enqueue(event),
             }
         }
         Ok(())
     }
 
-    /// `more`: others wait, and are thought about with this one.
-    fn report(&mut self, event: RunnerEvent, more: bool) -> Result<(), JournalError> {
+    /// If `has_more` is true, more reports are queued and are evaluated together with this one.
+    fn on_probe_report(&mut self, event: RunnerEvent, has_more: bool) -> Result<(), JournalError> {
         match event {
             RunnerEvent::Report(report) => {
-                let took = report.finished.saturating_duration_since(report.started);
-                self.metrics.probe_attempt(&report.probe, &report.observation, took);
+                let elapsed = report.finished.saturating_duration_since(report.started);
+                self.metrics.probe_attempt(&report.probe, &report.observation, elapsed);
                 let started = self.clock.mono(report.started);
-                if let Some(probe) = self.brain.settings().probes.get(report.index) {
+                if let Some(probe) = self.engine.settings().probes.get(report.index) {
                     let at = self.clock.now().wall_of(started);
-                    self.history.look(&report.probe, at, probe.interval.get(), &report.observation, took);
+                    self.history.record(&report.probe, at, probe.interval.get(), &report.observation, elapsed);
                 }
                 let event = Event::Observed { probe: report.probe, started, observation: report.observation };
-                if more || Instant::now() < self.gathers_until {
-                    self.take_in(event);
+                if has_more || Instant::now() < self.batch_until {
+                    self.enqueue(event);
                 } else {
                     self.feed(event)?;
                 }
@@ -324,246 +340,261 @@ impl Loop {
         Ok(())
     }
 
-    fn request(&mut self, request: Request) -> Result<(), JournalError> {
+    fn on_request(&mut self, request: Request) -> Result<(), JournalError> {
         let now = self.clock.now();
-        // Whoever asked may have gone away; the answer is then for nobody.
+        // Send errors are ignored, because the requester may have disconnected.
         match request {
-            Request::Status(reply) => drop(reply.send(self.view())),
-            Request::Incidents(page, reply) => drop(reply.send(self.brain.page_of_incidents(&page))),
-            Request::Incident(id, reply) => drop(reply.send(self.brain.incident(&id))),
-            Request::Runs(page, reply) => drop(reply.send(self.brain.page_of_runs(now, &page))),
-            Request::Run(id, reply) => drop(reply.send(self.brain.run(now, &id))),
+            Request::Status(reply) => drop(reply.send(self.status_view())),
+            Request::Incidents(page, reply) => drop(reply.send(self.engine.page_of_incidents(&page))),
+            Request::Incident(id, reply) => drop(reply.send(self.engine.incident(&id))),
+            Request::Runs(page, reply) => drop(reply.send(self.engine.page_of_runs(now, &page))),
+            Request::Run(id, reply) => drop(reply.send(self.engine.run(now, &id))),
             Request::Notices(reply) => drop(reply.send(self.notices.undelivered())),
-            Request::Evidence(reply) => drop(reply.send(self.brain.plan_evidence(now))),
-            Request::Scorecard(page, reply) => drop(reply.send(self.brain.scorecard(&page))),
-            Request::Known(id, reply) => drop(reply.send(self.brain.known(&id).map(Box::new))),
+            Request::Evidence(reply) => drop(reply.send(self.engine.plan_evidence(now))),
+            Request::Scorecard(page, reply) => drop(reply.send(self.engine.scorecard(&page))),
+            Request::ReportContext(id, reply) => drop(reply.send(self.engine.report_data(&id).map(Box::new))),
             Request::Command { by, role, command: Command::LeadWithoutCluster, reply } => {
-                self.lead_apart(by, role, reply)?
+                self.lead_standalone(by, role, reply)?
             }
             Request::Command { by, role, command, reply } => {
-                let Some((by, command, reply)) = self.forward((by, role), command, reply) else { return Ok(()) };
-                if let Some(answer) = self.command(by, role, command)? {
+                let Some((by, command, reply)) = self.forward_to_leader((by, role), command, reply) else {
+                    return Ok(());
+                };
+                if let Some(answer) = self.submit_command(by, role, command)? {
                     self.publish_tokens();
                     drop(reply.send(answer));
                 }
             }
-            Request::Refused { by, what } => self.refused(by, what)?,
+            Request::Refused { by, what } => self.audit_denied(by, what)?,
         }
         Ok(())
     }
 
-    async fn action(&mut self, action: SignalAction) -> Result<(), JournalError> {
+    async fn on_signal(&mut self, action: SignalAction) -> Result<(), JournalError> {
         match action {
             SignalAction::Reload => self.reload().await,
-            SignalAction::Failover => match self.brain.settings().manual_scenario.clone() {
-                Some(scenario) => self.by_signal("SIGUSR1", Command::Failover { scenario, allow_data_loss: None }),
+            SignalAction::Failover => match self.engine.settings().manual_scenario.clone() {
+                Some(scenario) => {
+                    self.submit_signal_command("SIGUSR1", Command::Failover { scenario, allow_data_loss: None })
+                }
                 None => {
                     tracing::error!("SIGUSR1: daemon.manual_scenario is not set, so there is nothing to carry out");
                     let what = "failover: daemon.manual_scenario is not set".to_owned();
-                    self.refused("signal SIGUSR1".into(), what)
+                    self.audit_denied("signal SIGUSR1".into(), what)
                 }
             },
             SignalAction::TogglePause => {
-                let paused = self.brain.ledger().paused.is_some();
-                self.by_signal("SIGUSR2", if paused { Command::Resume } else { Command::Pause })
+                let paused = self.engine.ledger().paused.is_some();
+                self.submit_signal_command("SIGUSR2", if paused { Command::Resume } else { Command::Pause })
             }
-            SignalAction::End => self.end(),
+            SignalAction::Shutdown => self.begin_shutdown(),
         }
     }
 
-    fn by_signal(&mut self, signal: &str, command: Command) -> Result<(), JournalError> {
-        // The API counts its own commands.
+    fn submit_signal_command(&mut self, signal: &str, command: Command) -> Result<(), JournalError> {
+        // The API counts its own commands, so only signals are counted here.
         let name = crate::control::api::command_name(&command);
-        let (answer, told) = tokio::sync::oneshot::channel();
-        let Some((by, command, _)) = self.forward((format!("signal {signal}"), Role::Approver), command, answer) else {
+        let (reply_tx, reply_rx) = tokio::sync::oneshot::channel();
+        let Some((by, command, _)) =
+            self.forward_to_leader((format!("signal {signal}"), Role::Approver), command, reply_tx)
+        else {
             let (signal, metrics) = (signal.to_owned(), self.metrics.clone());
             tokio::spawn(async move {
-                if let Ok(reply) = told.await {
-                    tell_reply(&signal, name, &reply, &metrics);
+                if let Ok(reply) = reply_rx.await {
+                    log_signal_reply(&signal, name, &reply, &metrics);
                 }
             });
             return Ok(());
         };
         if let Some(reply) = self.feed(Event::Command { by, role: Role::Approver, command })? {
-            tell_reply(signal, name, &reply, &self.metrics);
+            log_signal_reply(signal, name, &reply, &self.metrics);
         }
         Ok(())
     }
 
-    fn end(&mut self) -> Result<(), JournalError> {
-        if self.ending.is_some() {
+    fn begin_shutdown(&mut self) -> Result<(), JournalError> {
+        if self.shutdown_deadline.is_some() {
             tracing::warn!("asked to end twice: not waiting any longer");
-            self.ending = Some(Instant::now());
+            self.shutdown_deadline = Some(Instant::now());
             return Ok(());
         }
-        let out = self.executor.changing();
-        tracing::info!(calls = out, "ending; a run that is active goes on after the next start");
+        let in_flight = self.executor.mutations_in_flight();
+        tracing::info!(calls = in_flight, "ending; a run that is active goes on after the next start");
         self.systemd.stopping("ending");
         self.systemd.extend_timeout(self.shutdown_grace);
-        self.ending = Some(Instant::now() + self.shutdown_grace);
+        self.shutdown_deadline = Some(Instant::now() + self.shutdown_grace);
         self.feed(Event::Ending)?;
         Ok(())
     }
 
     async fn reload(&mut self) -> Result<(), JournalError> {
         self.systemd.reloading();
-        let taken = self.reloader.load().await.and_then(|loaded| {
-            // A disk that was full, or a template that failed, leaves an empty file that is good by itself.
-            let forgets = loaded.settings.scenarios.is_empty() && !self.brain.settings().scenarios.is_empty();
-            let new = super::edits::InForce::of(&loaded);
-            let in_outage = self.brain.ledger().open_incidents().next().is_some();
-            if let Some(file) = self.reloader.in_force.cut_off(&new).filter(|_| in_outage && !forgets) {
+        let validated = self.reloader.load().await.and_then(|loaded| {
+            // A full disk or a failed template leaves an empty file, which is valid on its own.
+            let drops_all_scenarios =
+                loaded.settings.scenarios.is_empty() && !self.engine.settings().scenarios.is_empty();
+            let fingerprint = super::edits::ConfigFingerprint::new(&loaded);
+            let in_outage = self.engine.ledger().open_incidents().next().is_some();
+            if let Some(file) =
+                self.reloader.active_config.truncated_file(&fingerprint).filter(|_| in_outage && !drops_all_scenarios)
+            {
                 let fix = "if it is meant, add a comment at its end";
                 return Err(format!("{} looks cut off, and an incident is open; {fix}", file.display()));
             }
-            match forgets {
+            match drops_all_scenarios {
                 true => {
                     Err("it has no scenario any more: nothing would be watched for; restart failoverd if it is meant"
                         .into())
                 }
-                false => Ok((loaded, new)),
+                false => Ok((loaded, fingerprint)),
             }
         });
-        match taken {
-            Ok((loaded, new)) => {
-                let changes = self.reloader.in_force.changes(&new);
-                self.reloader.in_force = new;
-                self.reloader.on_change = loaded.file.daemon.reload_on_change;
-                self.reloader.refused = None;
-                let vantages_taken = self.reload_vantages(&loaded);
-                self.metrics.config_reload(vantages_taken);
-                self.readiness.replace(Subject::of(&loaded));
-                self.anchors.replace(loaded.file.audit.clone());
+        match validated {
+            Ok((loaded, fingerprint)) => {
+                let changes = self.reloader.active_config.describe_changes(&fingerprint);
+                self.reloader.active_config = fingerprint;
+                self.reloader.reload_on_change = loaded.file.daemon.reload_on_change;
+                self.reloader.last_rejection = None;
+                let vantages_reloaded = self.reload_vantages(&loaded);
+                self.metrics.config_reload(vantages_reloaded);
+                self.readiness.reconfigure(ReadinessConfig::from_config(&loaded));
+                self.anchors.reconfigure(loaded.file.audit.clone());
                 if let Some(members) = &self.members {
-                    members.cluster.set_decides(super::alike::parts(&loaded.settings));
+                    members.cluster.set_config_hashes(super::alike::section_hashes(&loaded.settings));
                 }
-                let settings = self.reloader.take(&loaded, &self.runner, &mut self.notices, &self.metrics);
+                let settings = self.reloader.apply(&loaded, &self.runner, &mut self.notices, &self.metrics);
                 self.feed(Event::Reload(Box::new(settings)))?;
                 loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-                self.warm();
-                let but = if vantages_taken { "" } else { ", but for the certificates, of which the former ones hold" };
-                tracing::info!(hash = %loaded.hash, "configuration reloaded{but}; what is running keeps its plan: {changes}");
+                self.warm_clients();
+                let caveat =
+                    if vantages_reloaded { "" } else { ", but for the certificates, of which the former ones hold" };
+                tracing::info!(hash = %loaded.hash, "configuration reloaded{caveat}; what is running keeps its plan: {changes}");
             }
             Err(error) => {
                 self.metrics.config_reload(false);
                 tracing::error!("the configuration was not reloaded, the old one holds:\n{error}");
-                self.page_refusal(error)?;
+                self.page_rejected_config(error)?;
             }
         }
         self.systemd.ready(&self.summary());
         Ok(())
     }
 
-    /// Whoever changed the file may believe that it holds, and the next start will read it. Once for each reason, which stays
-    /// in the log: it quotes the file.
-    fn page_refusal(&mut self, why: String) -> Result<(), JournalError> {
-        if self.reloader.refused.replace(why) == self.reloader.refused {
+    /// Pages about a rejected configuration, once per reason. The operator may believe that it is active, and the next
+    /// start will read it. The reason stays in the log, because it quotes the file.
+    fn page_rejected_config(&mut self, reason: String) -> Result<(), JournalError> {
+        if self.reloader.last_rejection.replace(reason) == self.reloader.last_rejection {
             return Ok(());
         }
-        let name = &self.brain.settings().name;
+        let name = &self.engine.settings().name;
         let subject = format!(
             "{name} refused its new configuration and keeps the old one. Correct it before the next restart: the log says why"
         );
-        self.tell_people(Notice::of_daemon(self.clock.now().wall, NoticeKind::Daemon, Importance::Page, subject))
+        self.send_notice(Notice::for_daemon(self.clock.now().wall, NoticeKind::Daemon, Importance::Page, subject))
     }
 
-    /// Readies what a run will need.
-    pub(super) fn warm(&self) {
-        reload::warm(self.brain.settings(), self.notices.routes(), &self.reloader.clients);
+    /// Initializes the clients that a run will need.
+    pub(super) fn warm_clients(&self) {
+        reload::warm_clients(self.engine.settings(), self.notices.routes(), &self.reloader.clients);
     }
 
-    /// Hands an event to the brain, which thinks about it with the next one.
-    fn take_in(&mut self, event: Event) {
-        let (now, about) = (self.clock.now(), SightLog::about(&event));
-        self.unvoiced |= self.members.as_ref().is_some_and(|members| !members.changes_nothing(&event));
-        self.recording.taken_in(now, &event, &self.brain);
-        self.brain.take_in(now, event);
-        self.sight_log.note(about, &self.brain, now);
+    /// Queues an event in the engine, to be evaluated with the next one.
+    fn enqueue(&mut self, event: Event) {
+        let (now, scope) = (self.clock.now(), VoteLog::scope_of(&event));
+        self.votes_dirty |= self.members.as_ref().is_some_and(|members| !members.cannot_change_votes(&event));
+        self.recording.record_queued(now, &event, &self.engine);
+        self.engine.ingest(now, event);
+        self.vote_log.log_changes(scope, &self.engine, now);
     }
 
-    /// Hands an event to the brain and carries out what it wants.
+    /// Feeds an event to the engine and executes the resulting effects.
     pub(super) fn feed(&mut self, event: Event) -> Result<Option<Reply>, JournalError> {
-        let (now, about) = (self.clock.now(), SightLog::about(&event));
-        let is_quiet = !std::mem::take(&mut self.unvoiced)
-            && self.members.as_ref().is_none_or(|members| members.changes_nothing(&event));
-        self.recording.input(now, &event, &self.brain);
-        let began = Instant::now();
-        let effects = self.brain.handle(now, event);
-        let thought = began.elapsed();
-        if thought > SHORT {
-            self.gathers_until = began + thought + (thought * GATHER).min((thought * 4).clamp(CALM, CALM * 4));
+        let (now, scope) = (self.clock.now(), VoteLog::scope_of(&event));
+        let votes_unchanged = !std::mem::take(&mut self.votes_dirty)
+            && self.members.as_ref().is_none_or(|members| members.cannot_change_votes(&event));
+        self.recording.record_input(now, &event, &self.engine);
+        let started = Instant::now();
+        let effects = self.engine.handle(now, event);
+        let eval_time = started.elapsed();
+        if eval_time > BATCHING_THRESHOLD {
+            self.batch_until = started
+                + eval_time
+                + (eval_time * BATCH_WINDOW_FACTOR)
+                    .min((eval_time * 4).clamp(MIN_PUBLISH_INTERVAL, MIN_PUBLISH_INTERVAL * 4));
         }
-        self.recording.output(&effects);
-        self.sight_log.note(about, &self.brain, now);
-        if let Some(members) = self.members.as_mut().filter(|_| !is_quiet) {
-            members.note(now, &self.brain);
+        self.recording.record_effects(&effects);
+        self.vote_log.log_changes(scope, &self.engine, now);
+        if let Some(members) = self.members.as_mut().filter(|_| !votes_unchanged) {
+            members.publish_votes(now, &self.engine);
         }
-        let reply = if effects.is_empty() { None } else { self.carry_out(effects)? };
-        self.recording.settle(now, &self.brain);
+        let reply = if effects.is_empty() { None } else { self.execute_effects(effects)? };
+        self.recording.commit(now, &self.engine);
         Ok(reply)
     }
 
-    /// Carries out effects in their order. Records are on disk before anything outside is changed
-    /// (S2): all that the brain has decided at one go is written at one go, whether it is one verdict or the runs of
-    /// a thousand services. What only looks (a probe, an observation) waits for no disk. A notice is kept together with the
-    /// record that it tells of, so that a crash loses both or none, and costs no write of its own.
-    pub(super) fn carry_out(&mut self, effects: Vec<Effect>) -> Result<Option<Reply>, JournalError> {
+    /// Executes effects in order. Records are on disk before any external change (S2). All records of one evaluation go
+    /// into one write, whether for one verdict or for the runs of a thousand services. Read-only effects (a probe, an
+    /// observation) do not wait for the disk. A notice is stored with its record, so that a crash loses both or neither
+    /// and the notice needs no extra write.
+    pub(super) fn execute_effects(&mut self, effects: Vec<Effect>) -> Result<Option<Reply>, JournalError> {
         let mut reply = None;
-        let (mut writing, mut changing) = (Writing::default(), Vec::new());
-        let moved = effects.iter().any(|effect| !matches!(effect, Effect::Pace { .. } | Effect::ProbeNow(_)));
+        let (mut batch, mut mutations) = (WriteBatch::default(), Vec::new());
+        let is_significant = effects.iter().any(|effect| !matches!(effect, Effect::Pace { .. } | Effect::ProbeNow(_)));
         for effect in effects {
             match effect {
-                Effect::Journal(records) => writing.records.extend(records),
-                Effect::Notify(notice) => writing.notices.push(self.notices.address(notice)),
+                Effect::Journal(records) => batch.records.extend(records),
+                Effect::Notify(notice) => batch.notices.push(self.notices.address(notice)),
                 Effect::ProbeNow(probe) => self.runner.probe_now(&probe),
-                Effect::Call(call) if changes(call.phase) => changing.push(*call),
-                Effect::Call(call) => self.executor.begin(*call),
+                Effect::Call(call) if is_mutating(call.phase) => mutations.push(*call),
+                Effect::Call(call) => self.executor.start(*call),
                 Effect::Cancel(call) => self.executor.cancel(call),
                 Effect::Pace { probe, fast } => {
                     self.runner.set_pace(&probe, if fast { Pace::Fast } else { Pace::Normal });
                 }
-                Effect::HandOver { to, why } => {
+                Effect::HandOver { to, why: reason } => {
                     if let Some(members) = &mut self.members {
-                        members.heir = Some((to, why));
+                        members.pending_transfer = Some((to, reason));
                     }
                 }
                 Effect::Reply(answer) => reply = Some(answer),
             }
         }
-        self.write(&mut writing)?;
-        changing.into_iter().for_each(|call| self.executor.begin(call));
-        self.untold = true;
-        // What a person or a program waits for is told at once, unless telling it takes long.
-        let is_quick = self.viewed_in <= SHORT * 4;
-        if (moved && is_quick) || self.published.elapsed() >= CALM.max(self.viewed_in * TELL) {
-            self.publish();
+        self.commit(&mut batch)?;
+        mutations.into_iter().for_each(|call| self.executor.start(call));
+        self.status_dirty = true;
+        // Publish changes that an operator or a program waits for immediately, unless building the view is slow.
+        let is_view_cheap = self.view_build_time <= BATCHING_THRESHOLD * 4;
+        if (is_significant && is_view_cheap)
+            || self.last_published.elapsed() >= MIN_PUBLISH_INTERVAL.max(self.view_build_time * PUBLISH_COST_FACTOR)
+        {
+            self.publish_status();
         }
         Ok(reply)
     }
 
-    fn write(&mut self, writing: &mut Writing) -> Result<(), JournalError> {
-        let Writing { records, notices } = std::mem::take(writing);
+    fn commit(&mut self, batch: &mut WriteBatch) -> Result<(), JournalError> {
+        let WriteBatch { records, notices } = std::mem::take(batch);
         if !records.is_empty() || !notices.is_empty() {
-            let began = Instant::now();
+            let started = Instant::now();
             let (journal, outbox) = (&mut self.journal, self.notices.outbox());
-            // The loop waits: nothing that comes after may be begun before the records are on disk.
+            // Block the loop: nothing that follows may start before the records are on disk.
             tokio::task::block_in_place(|| journal.append_and_tell(&records, &notices, outbox))?;
-            self.metrics.journal_append(began.elapsed());
-            self.notices.deliver(&notices);
-            self.waiting.told(&notices);
+            self.metrics.journal_append(started.elapsed());
+            self.notices.wake_workers(&notices);
+            self.open_alerts.record_sent(&notices);
         }
-        records.iter().for_each(|record| self.count(record));
+        records.iter().for_each(|record| self.record_metrics(record));
         Ok(())
     }
 
-    /// The journal cannot be written: nothing is decided any more.
-    pub(super) fn last_words(&self, error: &JournalError) -> Notice {
-        let run = self.brain.ledger().active_runs().next().map(|run| run.id.clone());
-        LastWords::of(self.brain.settings().name.as_str(), "stops", error, self.clock.now().wall, run)
+    /// Builds the final page for a journal that cannot be written, after which no decisions are made.
+    pub(super) fn fatal_notice(&self, error: &JournalError) -> Notice {
+        let run = self.engine.ledger().active_runs().next().map(|run| run.id.clone());
+        FatalAlert::notice(self.engine.settings().name.as_str(), "stops", error, self.clock.now().wall, run)
     }
 }
 
-fn tell_reply(signal: &str, name: &'static str, reply: &Reply, metrics: &Metrics) {
+fn log_signal_reply(signal: &str, name: &'static str, reply: &Reply, metrics: &Metrics) {
     metrics.command(name, if reply.is_ok() { "done" } else { "refused" });
     match reply {
         Ok(answer) => tracing::warn!("{signal}: {}", answer.text),

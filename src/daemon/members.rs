@@ -1,65 +1,67 @@
-//! One of several daemons: what comes from the store that they share, and what becomes of leading.
+//! Cluster membership: handles events from the shared store and changes of leadership.
 
 use std::time::Instant;
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::alike::{self, Alike};
-use super::looping::Loop;
-use super::voice::{Question, Voice};
+use super::alike::{self, DriftDetector};
+use super::looping::EventLoop;
+use super::voice::{VotePublisher, VoteRequest};
 use crate::config::load::Loaded;
 use crate::config::shape::{File, StateAddress, Vantages};
 use crate::ports::JournalError;
 use crate::state::crash::journal_schema;
-use crate::state::etcd::{self, Asked, Cluster, Errand, EtcdSettings, EtcdTls, JOURNAL_SCHEMA, MemberCard, StoreEvent};
+use crate::state::etcd::{
+    self, Cluster, EtcdSettings, EtcdTls, ForwardedPayload, ForwardedRequest, JOURNAL_SCHEMA, MemberInfo, StoreEvent,
+};
 use crate::vantage::wire;
 use kernel::journal::ledger::Ledger;
 use kernel::model::access::Role;
 use kernel::model::{Importance, Notice, NoticeKind, Term, VantageId, WallTime};
 use kernel::report::view::{MemberView, MembershipView};
-use kernel::{Answer, Command, Event, Membership, Refusal, Resigned};
+use kernel::{Answer, Command, Event, Membership, Refusal, StepDownReason};
 
-/// What is read from the cluster and waits for the loop.
-const EVENTS: usize = 64;
-/// So many reasons are paged while the store cannot be used.
-const REASONS: usize = 6;
+/// Capacity of the queue of store events.
+const EVENT_QUEUE_CAPACITY: usize = 64;
+/// Maximum number of distinct reasons paged during one store outage.
+const MAX_PAGED_REASONS: usize = 6;
 
-/// The others, and the state that we share with them.
-pub(super) struct Members {
+/// This daemon's cluster handle and its view of the other members.
+pub(super) struct ClusterState {
     pub(super) cluster: Cluster,
-    voice: Option<Voice>,
-    pub(super) there: Vec<MemberCard>,
-    /// Elected while a change was out without the cluster: taken up when that has ended.
-    pub(super) deferred: Option<Term>,
-    /// Whose clocks people were told about, and when.
-    pub(super) told_clocks: std::collections::BTreeMap<VantageId, Instant>,
-    trouble: Option<String>,
-    /// Each reason since the store was last used.
-    reasons: std::collections::BTreeSet<String>,
-    alike: Alike,
-    /// The term under which this member was last elected, as the store counts. The journal's is higher after a restore.
-    elected: Term,
-    /// A hand-over that was asked for, once all that came before it is carried out.
-    pub(super) heir: Option<(Option<VantageId>, Resigned)>,
+    vote_publisher: Option<VotePublisher>,
+    pub(super) live_members: Vec<MemberInfo>,
+    /// A term won while a standalone change was in flight. It is assumed once that call has finished.
+    pub(super) deferred_term: Option<Term>,
+    /// The members whose clocks were paged about, with the time of each page.
+    pub(super) clock_warnings_sent: std::collections::BTreeMap<VantageId, Instant>,
+    store_error: Option<String>,
+    /// The distinct errors since the store was last usable.
+    store_errors_seen: std::collections::BTreeSet<String>,
+    drift_detector: DriftDetector,
+    /// The store's term at this member's last election. The journal's term is higher after a restore.
+    elected_term: Term,
+    /// A requested leadership transfer, performed once all earlier effects are executed.
+    pub(super) pending_transfer: Option<(Option<VantageId>, StepDownReason)>,
 }
 
-/// What a member takes in beside what every daemon does.
-pub(super) struct MemberInputs {
+/// The additional event sources of a cluster member.
+pub(super) struct ClusterInputs {
     pub(super) store: mpsc::Receiver<StoreEvent>,
-    pub(super) questions: mpsc::Receiver<Question>,
+    pub(super) vote_requests: mpsc::Receiver<VoteRequest>,
 }
 
-impl MemberInputs {
-    /// Of a daemon that is alone: nothing comes from there.
+impl ClusterInputs {
+    /// Returns closed channels, for a daemon that is not part of a cluster.
     pub(super) fn none() -> Self {
-        Self { store: mpsc::channel(1).1, questions: mpsc::channel(1).1 }
+        Self { store: mpsc::channel(1).1, vote_requests: mpsc::channel(1).1 }
     }
 }
 
-/// How the cluster is reached; `None` where the daemon is alone.
+/// Returns the etcd settings, or `None` if the daemon is not part of a cluster.
 ///
 /// # Errors
-/// A secret that cannot be read.
+/// Returns an error if the password cannot be read.
 pub fn etcd_settings(file: &File) -> Result<Option<EtcdSettings>, String> {
     let Some(StateAddress::Etcd { endpoints, prefix }) = StateAddress::parse(&file.daemon.state) else {
         return Ok(None);
@@ -81,9 +83,9 @@ pub fn etcd_settings(file: &File) -> Result<Option<EtcdSettings>, String> {
     }))
 }
 
-/// How this member shows itself.
-pub(super) fn card(loaded: &Loaded, since: WallTime) -> MemberCard {
-    MemberCard {
+/// Builds the information that this member publishes about itself.
+pub(super) fn local_member_info(loaded: &Loaded, since: WallTime) -> MemberInfo {
+    MemberInfo {
         name: loaded.settings.name.clone(),
         domain: loaded.settings.domain.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -91,122 +93,126 @@ pub(super) fn card(loaded: &Loaded, since: WallTime) -> MemberCard {
         since,
         records: 0,
         apart: false,
-        decides: alike::parts(&loaded.settings),
+        decides: alike::section_hashes(&loaded.settings),
     }
 }
 
-impl Members {
-    /// Events wait here until the loop has its turn.
+impl ClusterState {
+    /// Creates the queue from the store to the event loop.
     pub(super) fn channel() -> (mpsc::Sender<StoreEvent>, mpsc::Receiver<StoreEvent>) {
-        mpsc::channel(EVENTS)
+        mpsc::channel(EVENT_QUEUE_CAPACITY)
     }
 
-    pub(super) fn new(cluster: Cluster, voice: Option<Voice>) -> Self {
+    pub(super) fn new(cluster: Cluster, vote_publisher: Option<VotePublisher>) -> Self {
         Self {
             cluster,
-            voice,
-            there: Vec::new(),
-            deferred: None,
-            told_clocks: Default::default(),
-            trouble: None,
-            reasons: Default::default(),
-            heir: None,
-            alike: Alike::default(),
-            elected: Term(0),
+            vote_publisher,
+            live_members: Vec::new(),
+            deferred_term: None,
+            clock_warnings_sent: Default::default(),
+            store_error: None,
+            store_errors_seen: Default::default(),
+            pending_transfer: None,
+            drift_detector: DriftDetector::default(),
+            elected_term: Term(0),
         }
     }
 
-    /// Gives a further reason, which has a remedy of its own: an etcd that is back may be restored, or full. The brain
-    /// tells the first one.
-    fn note_trouble<'a>(&mut self, trouble: Option<&'a String>) -> Option<&'a String> {
-        let was = std::mem::replace(&mut self.trouble, trouble.cloned());
-        if trouble.is_none() {
-            self.reasons.clear();
+    /// Records a store error and returns it if it is an additional reason, which has its own remedy: an etcd that is
+    /// back may be restored or full. The engine reports the first reason.
+    fn record_store_error<'a>(&mut self, store_error: Option<&'a String>) -> Option<&'a String> {
+        let previous = std::mem::replace(&mut self.store_error, store_error.cloned());
+        if store_error.is_none() {
+            self.store_errors_seen.clear();
         }
-        trouble.filter(|why| self.reasons.len() < REASONS && self.reasons.insert((*why).clone()) && was.is_some())
+        store_error.filter(|reason| {
+            self.store_errors_seen.len() < MAX_PAGED_REASONS
+                && self.store_errors_seen.insert((*reason).clone())
+                && previous.is_some()
+        })
     }
 
-    /// See [`Voice::changes_nothing`].
-    pub(super) fn changes_nothing(&self, event: &Event) -> bool {
-        self.voice.as_ref().is_none_or(|voice| voice.changes_nothing(event))
+    /// Returns true if the event cannot change a vote; see [`VotePublisher::cannot_change_votes`].
+    pub(super) fn cannot_change_votes(&self, event: &Event) -> bool {
+        self.vote_publisher.as_ref().is_none_or(|vote_publisher| vote_publisher.cannot_change_votes(event))
     }
 
-    /// See [`Voice::reload`].
-    pub(super) fn reload(&mut self, file: &Vantages, name: &VantageId) -> Result<bool, String> {
-        match (&mut self.voice, file.members.get(name.as_str())) {
-            (Some(voice), Some(own)) => voice.reload(file, name, own),
+    /// Switches the ballot server to the certificate on disk; see [`VotePublisher::reload_certificate`].
+    pub(super) fn reload_certificate(&mut self, file: &Vantages, name: &VantageId) -> Result<bool, String> {
+        match (&mut self.vote_publisher, file.members.get(name.as_str())) {
+            (Some(vote_publisher), Some(local_config)) => vote_publisher.reload_certificate(file, name, local_config),
             _ => Ok(false),
         }
     }
 
-    /// The page about members that decide by different configurations, where it is due.
-    pub(super) fn unlike(&mut self, own: &VantageId, at: WallTime) -> Option<Notice> {
-        self.alike.notice(&alike::differences(&self.there, own), Instant::now(), at)
+    /// Returns the page about configuration drift, if one is due.
+    pub(super) fn drift_notice(&mut self, local_name: &VantageId, at: WallTime) -> Option<Notice> {
+        self.drift_detector.check(&alike::differences(&self.live_members, local_name), Instant::now(), at)
     }
 
-    /// See [`Voice::note`].
-    pub(super) fn note(&mut self, now: kernel::model::Now, brain: &kernel::Brain) {
-        if let Some(voice) = &mut self.voice {
-            voice.note(now, brain);
+    /// Publishes the votes if they changed; see [`VotePublisher::publish`].
+    pub(super) fn publish_votes(&mut self, now: kernel::model::Now, engine: &kernel::Engine) {
+        if let Some(vote_publisher) = &mut self.vote_publisher {
+            vote_publisher.publish(now, engine);
         }
     }
 
-    /// What people are shown.
-    pub(super) fn view(&self, own: &VantageId, membership: &Membership) -> MembershipView {
+    /// Builds the membership view for operators.
+    pub(super) fn view(&self, local_name: &VantageId, membership: &Membership) -> MembershipView {
         let (leader, term) = match membership {
             Membership::Alone => (None, None),
-            Membership::Apart => (Some(own.clone()), None),
+            Membership::Apart => (Some(local_name.clone()), None),
             Membership::Follows { leader } => (leader.clone(), None),
-            Membership::Leads { term } => (Some(own.clone()), Some(*term)),
+            Membership::Leads { term } => (Some(local_name.clone()), Some(*term)),
         };
-        let member = |card: &MemberCard| MemberView {
-            name: card.name.clone(),
-            domain: card.domain.clone(),
-            version: card.version.clone(),
-            schema: card.schema,
-            since: card.since,
-            records: card.records,
-            leads: leader.as_ref() == Some(&card.name),
-            own: card.name == *own,
+        let to_view = |info: &MemberInfo| MemberView {
+            name: info.name.clone(),
+            domain: info.domain.clone(),
+            version: info.version.clone(),
+            schema: info.schema,
+            since: info.since,
+            records: info.records,
+            leads: leader.as_ref() == Some(&info.name),
+            own: info.name == *local_name,
         };
         MembershipView {
-            members: self.there.iter().map(member).collect(),
+            members: self.live_members.iter().map(to_view).collect(),
             leader,
             term,
-            trouble: self.trouble.clone(),
+            trouble: self.store_error.clone(),
             without_cluster: *membership == Membership::Apart,
-            clocks: self.cluster.others().report().clocks.into_values().collect(),
-            differences: alike::differences(&self.there, own),
+            clocks: self.cluster.peers().report().clocks.into_values().collect(),
+            differences: alike::differences(&self.live_members, local_name),
         }
     }
 }
 
-impl Loop {
-    /// Does this daemon leave the deciding to another?
-    pub(super) fn follows(&self) -> bool {
-        matches!(self.brain.membership(), Membership::Follows { .. })
+impl EventLoop {
+    /// Returns true if this daemon leaves decisions to another member.
+    pub(super) fn is_follower(&self) -> bool {
+        matches!(self.engine.membership(), Membership::Follows { .. })
     }
 
-    /// Takes what comes from the store.
-    pub(super) fn store(&mut self, event: StoreEvent) -> Result<(), JournalError> {
+    /// Handles an event from the store.
+    pub(super) fn on_store_event(&mut self, event: StoreEvent) -> Result<(), JournalError> {
         match event {
-            StoreEvent::Records(records, within) => {
+            StoreEvent::Records(records, max_age) => {
                 self.journal.replicate(&records)?;
-                self.copied(&records);
-                // Without the cluster they wait in the copy until it is joined again.
-                if !self.is_apart() {
-                    self.feed(Event::Replicated { records, within })?;
+                self.note_replicated(&records);
+                // In standalone mode the records stay in the replica until the member rejoins.
+                if !self.is_standalone() {
+                    self.feed(Event::Replicated { records, within: max_age })?;
                 }
                 self.publish_tokens();
                 Ok(())
             }
-            StoreEvent::Elected(term) => self.elected(term),
-            StoreEvent::Lost { term, why } => {
-                if !self.follows()
-                    && !self.is_apart()
-                    && self.members.as_ref().is_some_and(|members| members.elected == term)
+            StoreEvent::Elected(term) => self.on_elected(term),
+            StoreEvent::Lost { term, why: reason } => {
+                if !self.is_follower()
+                    && !self.is_standalone()
+                    && self.members.as_ref().is_some_and(|members| members.elected_term == term)
                 {
-                    return self.step_down(&Resigned::Lost { why });
+                    return self.step_down(&StepDownReason::Lost { why: reason });
                 }
                 Ok(())
             }
@@ -214,117 +220,120 @@ impl Loop {
                 tracing::info!(leader = leader.as_ref().map_or("nobody", VantageId::as_str), "who leads");
                 self.feed(Event::Follows { leader }).map(drop)
             }
-            StoreEvent::Members(there) => {
+            StoreEvent::Members(live_members) => {
                 let Some(members) = &mut self.members else { return Ok(()) };
-                let readable = |all: &[MemberCard]| all.iter().map(|card| card.schema).min();
-                let (was, format) = (readable(&members.there), readable(&there));
-                members.there = there;
-                match format.filter(|_| format != was) {
+                let min_schema = |infos: &[MemberInfo]| infos.iter().map(|info| info.schema).min();
+                let (previous, format) = (min_schema(&members.live_members), min_schema(&live_members));
+                members.live_members = live_members;
+                match format.filter(|_| format != previous) {
                     Some(format) => self.feed(Event::JournalReadable { format }).map(drop),
                     None => Ok(()),
                 }
             }
             StoreEvent::PutBack { first, last } => {
-                let (name, at) = (&self.brain.settings().name, self.clock.now().wall);
+                let (name, at) = (&self.engine.settings().name, self.clock.now().wall);
                 let subject = format!(
                     "the state store had been set back to an older copy: {name} put records {first} to {last} of the journal \
                      back into it, from its own copy; look whether somebody restored etcd"
                 );
-                self.tell_people(Notice::of_daemon(at, NoticeKind::Daemon, Importance::Page, subject))
+                self.send_notice(Notice::for_daemon(at, NoticeKind::Daemon, Importance::Page, subject))
             }
-            StoreEvent::Reached(trouble) => {
-                match &trouble {
-                    Some(why) => tracing::error!("the state store: {why}"),
+            StoreEvent::Reached(store_error) => {
+                match &store_error {
+                    Some(reason) => tracing::error!("the state store: {reason}"),
                     None => tracing::info!("the state store is reached again"),
                 }
-                if let Some(why) = self.members.as_mut().and_then(|members| members.note_trouble(trouble.as_ref())) {
-                    self.page(format!("{} still cannot use the state store: {why}", self.brain.settings().name))?;
+                if let Some(reason) =
+                    self.members.as_mut().and_then(|members| members.record_store_error(store_error.as_ref()))
+                {
+                    self.page(format!("{} still cannot use the state store: {reason}", self.engine.settings().name))?;
                 }
-                self.feed(Event::StoreReached { trouble }).map(drop)
+                self.feed(Event::StoreReached { trouble: store_error }).map(drop)
             }
-            StoreEvent::Asked(Asked { by, errand: Errand::Refused(what), .. }) => {
+            StoreEvent::Asked(ForwardedRequest { by, errand: ForwardedPayload::Refused(what), .. }) => {
                 self.feed(Event::Refused { by, what }).map(drop)
             }
-            StoreEvent::Asked(Asked { id, by, role, errand: Errand::Command(command) }) => {
+            StoreEvent::Asked(ForwardedRequest { id, by, role, errand: ForwardedPayload::Command(command) }) => {
                 tracing::info!(%by, id, "another member hands a command on");
-                // By this member's lists: the one that took it may have older ones.
+                // Use this member's access lists, because the forwarding member's may be outdated.
                 let role = self.reloader.gate.role_of(&by).unwrap_or(Role::Viewer).min(role);
-                let reply = self.command(by, role, command)?;
+                let reply = self.submit_command(by, role, command)?;
                 if let (Some(members), Some(reply)) = (&self.members, reply) {
-                    members.cluster.answer(id, reply);
+                    members.cluster.send_reply(id, reply);
                 }
-                self.hand_over()
+                self.transfer_if_requested()
             }
         }
     }
 
-    pub(super) fn elected(&mut self, term: Term) -> Result<(), JournalError> {
-        let (follows, is_apart) = (self.follows(), self.is_apart());
+    pub(super) fn on_elected(&mut self, term: Term) -> Result<(), JournalError> {
+        let (is_follower, is_standalone) = (self.is_follower(), self.is_standalone());
         let Some(members) = &mut self.members else { return Ok(()) };
-        if members.cluster.acts_under() != Some(term) {
-            // It came late: the lease is over, or was given up meanwhile.
-            members.cluster.give_up(term);
+        if members.cluster.acting_term() != Some(term) {
+            // The event is stale: the lease has expired or was given up meanwhile.
+            members.cluster.resign(term);
             return Ok(());
         }
-        if is_apart && self.executor.changing() > 0 {
-            members.deferred = Some(term);
+        if is_standalone && self.executor.mutations_in_flight() > 0 {
+            members.deferred_term = Some(term);
             return Ok(());
         }
-        if follows || is_apart {
-            members.elected = term;
-            if !self.may_take_the_lead()? {
-                self.members.iter().for_each(|members| members.cluster.give_up(term));
+        if is_follower || is_standalone {
+            members.elected_term = term;
+            if !self.prepare_to_lead()? {
+                self.members.iter().for_each(|members| members.cluster.resign(term));
                 return Ok(());
             }
         }
-        // A restored store counts its revisions again; the journal takes no term twice.
-        let term = term.max(kernel::journal::adopt::next_term(self.brain.ledger()));
+        // A restored store reuses revisions, but the journal accepts each term only once.
+        let term = term.max(kernel::journal::adopt::next_term(self.engine.ledger()));
         tracing::warn!(%term, "this member leads");
         self.feed(Event::Leads { term }).map(drop)
     }
 
-    /// Looks whether this member may still act, as often as the loop beats: it steps down in peace, and not when
-    /// something has to be written.
-    pub(super) fn watch_lease(&mut self) -> Result<(), JournalError> {
-        let Membership::Leads { .. } = self.brain.membership() else { return Ok(()) };
-        match self.members.as_ref().and_then(|members| members.cluster.may_not_act()) {
-            Some(why) => self.step_down(&Resigned::Lost { why }),
+    /// Checks on each heartbeat that this member may still act, so that it steps down while idle and not in the middle
+    /// of a write.
+    pub(super) fn check_lease(&mut self) -> Result<(), JournalError> {
+        let Membership::Leads { .. } = self.engine.membership() else { return Ok(()) };
+        match self.members.as_ref().and_then(|members| members.cluster.act_denial()) {
+            Some(reason) => self.step_down(&StepDownReason::Lost { why: reason }),
             None => Ok(()),
         }
     }
 
-    /// The journal could not be written. A member that cannot reach the cluster steps down and goes on; whoever
-    /// cannot write to a disk of its own ends.
-    pub(super) fn outlive(&mut self, error: JournalError) -> Result<(), JournalError> {
-        if self.members.is_none() || self.follows() || self.journal.sound().is_err() {
+    /// Handles a failed journal write. A leader that cannot reach etcd steps down and continues. A daemon that cannot
+    /// write to its own disk exits.
+    pub(super) fn recover_from_write_error(&mut self, error: JournalError) -> Result<(), JournalError> {
+        if self.members.is_none() || self.is_follower() || self.journal.sound().is_err() {
             return Err(error);
         }
         tracing::error!("{error}");
-        self.step_down(&Resigned::Lost { why: error.to_string() })
+        self.step_down(&StepDownReason::Lost { why: error.to_string() })
     }
 
-    /// Carries out a hand-over, where one was asked for.
-    pub(super) fn hand_over(&mut self) -> Result<(), JournalError> {
-        match self.members.as_mut().and_then(|members| members.heir.take()) {
-            Some((heir, why)) => {
-                if let (Membership::Leads { .. }, Some(members)) = (self.brain.membership(), &self.members) {
-                    members.cluster.hand_over(members.elected, heir);
+    /// Performs a pending leadership transfer.
+    pub(super) fn transfer_if_requested(&mut self) -> Result<(), JournalError> {
+        match self.members.as_mut().and_then(|members| members.pending_transfer.take()) {
+            Some((successor, reason)) => {
+                if let (Membership::Leads { .. }, Some(members)) = (self.engine.membership(), &self.members) {
+                    members.cluster.transfer_leadership(members.elected_term, successor);
                 }
-                self.step_down(&why)
+                self.step_down(&reason)
             }
             None => Ok(()),
         }
     }
 
-    /// Leads no more: what is not durable was not decided.
-    pub(super) fn step_down(&mut self, why: &Resigned) -> Result<(), JournalError> {
-        self.members.iter().for_each(|members| members.cluster.side().leave());
-        if let (Membership::Leads { .. }, Some(members), Resigned::Lost { .. }) =
-            (self.brain.membership(), &self.members, why)
+    /// Gives up leadership and resets the engine from the journal, because a decision that is not durable was never
+    /// made.
+    pub(super) fn step_down(&mut self, reason: &StepDownReason) -> Result<(), JournalError> {
+        self.members.iter().for_each(|members| members.cluster.standalone_journal().leave());
+        if let (Membership::Leads { .. }, Some(members), StepDownReason::Lost { .. }) =
+            (self.engine.membership(), &self.members, reason)
         {
-            members.cluster.give_up(members.elected);
+            members.cluster.resign(members.elected_term);
         }
-        tracing::warn!("this member leads no more: {why}");
+        tracing::warn!("this member leads no more: {reason}");
         let records = self.journal.replay()?;
         let ledger = Ledger::replay(&records).map_err(|error| JournalError::Corrupt {
             path: "this member's copy of the journal".to_owned(),
@@ -332,61 +341,66 @@ impl Loop {
             reason: error.to_string(),
         })?;
         let now = self.clock.now();
-        let effects = self.brain.step_down(now, ledger, why);
-        self.recording.cut(now, &self.brain);
-        self.carry_out(effects).map(drop)
+        let effects = self.engine.step_down(now, ledger, reason);
+        self.recording.restart_segment(now, &self.engine);
+        self.execute_effects(effects).map(drop)
     }
 
-    /// Somebody has no right to what was asked: the journal has it, whichever member was asked. (How many of them
-    /// there are at most, the socket sees to.)
-    pub(super) fn refused(&mut self, by: String, what: String) -> Result<(), JournalError> {
-        let Membership::Follows { leader } = self.brain.membership() else {
+    /// Journals a denied request, whichever member received it. The API limits the rate of these.
+    pub(super) fn audit_denied(&mut self, by: String, what: String) -> Result<(), JournalError> {
+        let Membership::Follows { leader } = self.engine.membership() else {
             return self.feed(Event::Refused { by, what }).map(drop);
         };
-        if let (Some(_), Some(members), Some(id)) = (leader, &self.members, wire::random()) {
-            let by = format!("{by} at {}", self.brain.settings().name);
-            members.cluster.note(Asked { id, by, role: Role::Viewer, errand: Errand::Refused(what) });
+        if let (Some(_), Some(members), Some(id)) = (leader, &self.members, wire::random_id()) {
+            let by = format!("{by} at {}", self.engine.settings().name);
+            members.cluster.forward_detached(ForwardedRequest {
+                id,
+                by,
+                role: Role::Viewer,
+                errand: ForwardedPayload::Refused(what),
+            });
         }
         Ok(())
     }
 
-    /// Hands a command on to the leader, where this member does not lead and another one does.
-    pub(super) fn forward(
+    /// Forwards a command if another member is the leader. Otherwise returns it to be handled locally.
+    pub(super) fn forward_to_leader(
         &mut self,
         (by, role): (String, Role),
         command: Command,
-        reply: Replier,
-    ) -> Option<(String, Command, Replier)> {
-        let Membership::Follows { leader: Some(leader) } = self.brain.membership() else {
+        reply: ReplySender,
+    ) -> Option<(String, Command, ReplySender)> {
+        let Membership::Follows { leader: Some(leader) } = self.engine.membership() else {
             return Some((by, command, reply));
         };
-        let own = &self.brain.settings().name;
-        let (Some(members), true, Some(id)) = (&self.members, leader != own, wire::random()) else {
+        let local_name = &self.engine.settings().name;
+        let (Some(members), true, Some(id)) = (&self.members, leader != local_name, wire::random_id()) else {
             return Some((by, command, reply));
         };
         tracing::info!(%by, %leader, "a command is handed on");
-        let forwarded = members.cluster.forward(Asked { id, by, role, errand: Errand::Command(command) });
+        let forwarded =
+            members.cluster.forward(ForwardedRequest { id, by, role, errand: ForwardedPayload::Command(command) });
         tokio::spawn(async move {
-            // Whoever asked may have gone away; the leader has written down what became of it.
+            // The requester may have disconnected. The leader has journaled the result.
             drop(reply.send(forwarded.await));
         });
         None
     }
 }
 
-/// Where what became of a command is told.
-pub(super) type Replier = oneshot::Sender<Result<Answer, Refusal>>;
+/// The channel for a command's result.
+pub(super) type ReplySender = oneshot::Sender<Result<Answer, Refusal>>;
 
-/// Joins the others.
+/// Joins the cluster.
 ///
 /// # Errors
-/// Where the cluster's thread cannot be started.
+/// Returns an error if the cluster's thread cannot be started.
 pub(super) fn join(
     settings: &EtcdSettings,
-    card: MemberCard,
+    info: MemberInfo,
     local: (crate::state::SqliteJournal, crate::state::SqliteAuthority),
 ) -> std::io::Result<(etcd::EtcdJournal, etcd::EtcdAuthority, Cluster, mpsc::Receiver<StoreEvent>)> {
-    let (events, store) = Members::channel();
-    let (journal, authority, cluster) = etcd::start(settings, card, local, events)?;
+    let (events, store) = ClusterState::channel();
+    let (journal, authority, cluster) = etcd::start(settings, info, local, events)?;
     Ok((journal, authority, cluster, store))
 }

@@ -1,8 +1,8 @@
-//! The shell around the brain: real time, real effects.
+//! The runtime around the engine: real time and real effects.
 //!
-//! Lives here: the wiring, the loop that turns events into effects, the executor of steps, the
-//! delivery of notices, signals, logs, systemd. Does not live here: anything that decides (`core`),
-//! and how a target is spoken to (`probes`, `actions`, `notify`). Sees all rooms.
+//! Contains the wiring, the event loop that turns events into effects, the step executor, notice delivery, signals,
+//! logging and the systemd integration. Decisions are made in `core`, and the protocols of targets are in `probes`,
+//! `actions` and `notify`. May import every other module.
 
 mod alike;
 mod anchors;

@@ -1,6 +1,6 @@
-//! Notices on their way to people: durably kept, delivered at least once or named as undelivered.
+//! Notice delivery. Each notice is stored durably, and is delivered at least once or reported as undelivered.
 //!
-//! Each route has a task of its own, so that one that fails delays neither the run nor the others.
+//! Each receiver has its own task, so a failing one delays neither the run nor other receivers.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -13,261 +13,258 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::digest;
-use super::digest::Parcel;
+use super::digest::DeliveryBatch;
 use crate::control::metrics::Metrics;
 use crate::notify::NotifyFrom;
-use crate::ports::{Addressed, AnyNotifier, Delivery, JournalError, Outbox, OutboxItem, Threads, Undelivered};
+use crate::ports::{AddressedNotice, AnyNotifier, Delivery, JournalError, Outbox, OutboxItem, Threads, Undelivered};
 use kernel::model::{Audience, Importance, IncidentId, Notice, NoticeKind, WallTime};
 use kernel::report::view::{NoticeState, NoticeView};
 
-/// One attempt may take this long.
-const ATTEMPT: Duration = Duration::from_secs(10);
-/// The wait after a first attempt in vain; doubled after each further one.
-const FIRST_WAIT: Duration = Duration::from_millis(500);
-/// The longest wait between two attempts.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// After so many attempts (about a day) a notice is named as undelivered.
-const ATTEMPTS: u32 = 1500;
-/// Taken from the outbox at once.
-const ROUND: u32 = 1000;
-/// A storm reaches a route at this rate at most, after the first burst.
-const A_SECOND: NonZeroU32 = NonZeroU32::new(2).unwrap();
+/// Timeout of one delivery attempt.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Backoff after the first failed attempt. It doubles with each further failure.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// After this many attempts (about a day) a notice is abandoned as undelivered.
+const MAX_ATTEMPTS: u32 = 1500;
+/// Maximum number of notices read from the outbox at a time.
+const FETCH_LIMIT: u32 = 1000;
+/// Maximum deliveries per second to one receiver, after the initial burst.
+const RATE_PER_SECOND: NonZeroU32 = NonZeroU32::new(2).unwrap();
 const BURST: NonZeroU32 = NonZeroU32::new(20).unwrap();
-/// After so many attempts in vain, of a notice or of the route, the route's fallback is used too.
-const FALL_BACK: u32 = 5;
-/// So many that were not delivered are shown.
-const SHOWN: u32 = 500;
+/// After this many failures of a notice or of the receiver, the fallback receiver is used as well.
+const FALLBACK_AFTER_FAILURES: u32 = 5;
+/// Maximum number of undelivered notices to list.
+const MAX_LISTED: u32 = 500;
 
-/// What a route is for.
+/// The kind of a receiver.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
-    /// People read it.
-    People,
-    /// The same, and what waits for a person is an alert of its own there.
+pub(super) enum ReceiverKind {
+    /// A channel that people read.
+    Channel,
+    /// A pager, where anything that waits for an operator is a separate alert.
     Pager,
-    /// It files the reports of incidents.
+    /// A bucket that stores incident reports.
     Reports,
 }
 
-/// A route, ready for use.
+/// A configured receiver with its notifier.
 #[derive(Clone)]
 pub(super) struct Route {
     pub(super) name: String,
-    pub(super) from: NotifyFrom,
-    pub(super) purpose: Purpose,
+    pub(super) min_importance: NotifyFrom,
+    pub(super) kind: ReceiverKind,
     pub(super) audience: Audience,
     pub(super) fallback: Option<String>,
     pub(super) notifier: Arc<dyn AnyNotifier>,
 }
 
 impl Route {
-    /// Is it for this route, as far as the brain names routes?
-    fn is_named(&self, notice: &Notice) -> bool {
+    /// Returns true if the notice names this receiver or names none.
+    fn is_addressed_by(&self, notice: &Notice) -> bool {
         notice.routes.as_ref().is_none_or(|routes| routes.iter().any(|route| route.as_str() == self.name))
     }
 
-    fn takes(&self, notice: &Notice) -> bool {
+    fn accepts(&self, notice: &Notice) -> bool {
         if self.audience != Audience::Internal || !notice.is_for(Audience::Internal) {
             return notice.is_for(self.audience);
         }
-        let goes_on = notice.situation.as_ref().is_some_and(|situation| situation.event_goes_on);
-        if notice.kind == NoticeKind::IncidentClosed && goes_on && self.notifier.follows_incidents() {
-            // Its end would be that of the whole event.
+        let event_continues = notice.situation.as_ref().is_some_and(|situation| situation.event_goes_on);
+        if notice.kind == NoticeKind::IncidentClosed && event_continues && self.notifier.follows_incidents() {
+            // Closing this incident would resolve the alert of the whole regional event.
             return false;
         }
-        let moves = matches!(notice.kind, NoticeKind::IncidentClosed | NoticeKind::IncidentAcknowledged);
-        self.from == NotifyFrom::Info
-            // It names its routes, whatever else they are for.
+        let is_lifecycle = matches!(notice.kind, NoticeKind::IncidentClosed | NoticeKind::IncidentAcknowledged);
+        self.min_importance == NotifyFrom::Info
+            // An anchor names its own receivers, regardless of their importance filter.
             || notice.kind == NoticeKind::Anchor
             || notice.importance == Importance::Page
-            || (moves && self.notifier.follows_incidents())
+            || (is_lifecycle && self.notifier.follows_incidents())
     }
 }
 
-/// The outbox and those who empty it.
-pub(super) struct Notices {
+/// The outbox and its delivery workers.
+pub(super) struct NoticeDispatcher {
     outbox: Arc<Mutex<dyn Outbox>>,
     routes: Vec<Route>,
-    kicks: BTreeMap<String, Arc<Notify>>,
+    wakers: BTreeMap<String, Arc<Notify>>,
     stop: CancellationToken,
 }
 
-impl Notices {
-    /// Starts a task for each route.
+impl NoticeDispatcher {
+    /// Starts a worker for each receiver.
     pub(super) fn start(outbox: Arc<Mutex<dyn Outbox>>, routes: Vec<Route>, metrics: &Metrics) -> Self {
         let stop = CancellationToken::new();
-        abandon(&outbox, &routes, metrics);
-        count_given_up(&outbox, metrics);
-        let kicks: BTreeMap<String, Arc<Notify>> =
+        abandon_removed_routes(&outbox, &routes, metrics);
+        update_abandoned_metrics(&outbox, metrics);
+        let wakers: BTreeMap<String, Arc<Notify>> =
             routes.iter().map(|route| (route.name.clone(), Arc::default())).collect();
-        let all = Arc::new(kicks.clone());
+        let shared_wakers = Arc::new(wakers.clone());
         for route in &routes {
-            let threads = KeptThreads { route: route.name.clone(), outbox: Arc::clone(&outbox) };
+            let threads = StoredThreads { route: route.name.clone(), outbox: Arc::clone(&outbox) };
             route.notifier.keep_threads(Arc::new(threads));
-            let courier = Courier {
+            let worker = DeliveryWorker {
                 route: route.name.clone(),
                 is_public: route.audience.is_public(),
-                purpose: route.purpose,
+                kind: route.kind,
                 fallback: route.fallback.clone(),
                 notifier: Arc::clone(&route.notifier),
                 outbox: Arc::clone(&outbox),
-                limiter: RateLimiter::direct(Quota::per_second(A_SECOND).allow_burst(BURST)),
+                limiter: RateLimiter::direct(Quota::per_second(RATE_PER_SECOND).allow_burst(BURST)),
                 metrics: metrics.clone(),
-                kick: kicks.get(&route.name).cloned().unwrap_or_default(),
-                kicks: Arc::clone(&all),
+                waker: wakers.get(&route.name).cloned().unwrap_or_default(),
+                wakers: Arc::clone(&shared_wakers),
             };
-            tokio::spawn(courier.run(stop.clone()));
+            tokio::spawn(worker.run(stop.clone()));
         }
-        Self { outbox, routes, kicks, stop }
+        Self { outbox, routes, wakers, stop }
     }
 
-    /// The routes.
+    /// Returns the receivers.
     pub(super) fn routes(&self) -> &[Route] {
         &self.routes
     }
 
-    /// Other routes, from now on; what was kept for those that stay is delivered by their successors.
-    pub(super) fn replace(&mut self, routes: Vec<Route>, metrics: &Metrics) {
+    /// Replaces the receivers. Pending notices of those that remain are delivered by their new workers.
+    pub(super) fn reconfigure(&mut self, routes: Vec<Route>, metrics: &Metrics) {
         self.stop.cancel();
         *self = Self::start(Arc::clone(&self.outbox), routes, metrics);
     }
 
-    /// Says a notice in the log, and which routes it goes to.
-    pub(super) fn address(&self, notice: Notice) -> Addressed {
+    /// Logs a notice and selects its receivers.
+    pub(super) fn address(&self, notice: Notice) -> AddressedNotice {
         match notice.importance {
             Importance::Page => tracing::warn!(kind = ?notice.kind, "{}", notice.subject),
             Importance::Info => tracing::info!(kind = ?notice.kind, "{}", notice.subject),
         }
-        let takers: Vec<&Route> =
-            self.routes.iter().filter(|route| route.purpose != Purpose::Reports && route.takes(&notice)).collect();
-        let named: Vec<&Route> = takers.iter().copied().filter(|route| route.is_named(&notice)).collect();
-        // A page that none of the routes takes which it is meant for goes to all that take one.
-        let pages = notice.importance == Importance::Page && notice.is_for(Audience::Internal);
-        let reaches = named.iter().any(|route| !route.audience.is_public());
-        let mut routes = if reaches || !pages { named } else { takers };
+        let accepting: Vec<&Route> =
+            self.routes.iter().filter(|route| route.kind != ReceiverKind::Reports && route.accepts(&notice)).collect();
+        let addressed: Vec<&Route> = accepting.iter().copied().filter(|route| route.is_addressed_by(&notice)).collect();
+        // If none of the named receivers accepts a page, it goes to all that accept it.
+        let is_page = notice.importance == Importance::Page && notice.is_for(Audience::Internal);
+        let reaches_operators = addressed.iter().any(|route| !route.audience.is_public());
+        let mut routes = if reaches_operators || !is_page { addressed } else { accepting };
         if notice.kind == NoticeKind::IncidentClosed && notice.is_for(Audience::Internal) {
-            routes.extend(self.routes.iter().filter(|route| route.purpose == Purpose::Reports));
+            routes.extend(self.routes.iter().filter(|route| route.kind == ReceiverKind::Reports));
         }
-        Addressed { routes: routes.into_iter().map(|route| route.name.clone()).collect(), notice }
+        AddressedNotice { routes: routes.into_iter().map(|route| route.name.clone()).collect(), notice }
     }
 
-    /// What has not reached its route, the newest first.
+    /// Returns the undelivered notices, newest first.
     pub(super) fn undelivered(&self) -> Vec<NoticeView> {
-        let all = lock(&self.outbox).undelivered(SHOWN).unwrap_or_else(|error| {
+        let undelivered = lock(&self.outbox).undelivered(MAX_LISTED).unwrap_or_else(|error| {
             tracing::error!(%error, "the outbox cannot be read");
             Vec::new()
         });
-        all.into_iter().map(view).collect()
+        undelivered.into_iter().map(to_view).collect()
     }
 
-    /// Where notices are kept.
     pub(super) fn outbox(&self) -> &Mutex<dyn Outbox> {
         &self.outbox
     }
 
-    /// Sets the delivery of notices going that are in the outbox by now.
-    pub(super) fn deliver(&self, notices: &[Addressed]) {
-        let routes = notices.iter().flat_map(|told| &told.routes);
-        routes.filter_map(|route| self.kicks.get(route)).for_each(|kick| kick.notify_one());
+    /// Wakes the workers for notices that were just written to the outbox.
+    pub(super) fn wake_workers(&self, notices: &[AddressedNotice]) {
+        let routes = notices.iter().flat_map(|addressed| &addressed.routes);
+        routes.filter_map(|route| self.wakers.get(route)).for_each(|waker| waker.notify_one());
     }
 
-    /// Lets the couriers have a moment for what is due, then ends them.
-    pub(super) async fn finish(&self, within: Duration) {
-        let empty = async {
+    /// Gives the workers up to `timeout` to drain the outbox, then stops them.
+    pub(super) async fn finish(&self, timeout: Duration) {
+        let drained = async {
             while lock(&self.outbox).waiting().is_ok_and(|routes| !routes.is_empty()) {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        let _what_is_left_is_delivered_after_the_next_start = tokio::time::timeout(within, empty).await;
+        let _rest_is_delivered_after_restart = tokio::time::timeout(timeout, drained).await;
         self.stop.cancel();
     }
 }
 
-/// Empties the outbox of one route.
-struct Courier {
+/// Delivers the pending notices of one receiver.
+struct DeliveryWorker {
     route: String,
     is_public: bool,
-    purpose: Purpose,
+    kind: ReceiverKind,
     fallback: Option<String>,
     notifier: Arc<dyn AnyNotifier>,
     outbox: Arc<Mutex<dyn Outbox>>,
     limiter: DefaultDirectRateLimiter,
     metrics: Metrics,
-    kick: Arc<Notify>,
-    /// Those of all routes, for the fallback.
-    kicks: Arc<BTreeMap<String, Arc<Notify>>>,
+    waker: Arc<Notify>,
+    /// Wake-up handles of all receivers, used for the fallback.
+    wakers: Arc<BTreeMap<String, Arc<Notify>>>,
 }
 
-impl Courier {
+impl DeliveryWorker {
     async fn run(self, stop: CancellationToken) {
-        let mut in_vain = 0;
+        let mut failures = 0;
         loop {
             let wait = tokio::select! {
                 () = stop.cancelled() => return,
-                wait = self.round(&mut in_vain) => wait,
+                wait = self.drain(&mut failures) => wait,
             };
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.kick.notified() => {}
+                () = self.waker.notified() => {}
                 () = tokio::time::sleep(wait) => {}
             }
         }
     }
 
-    /// Delivers what is there, up to the first that the route does not take; says how long to wait
-    /// before the next round.
-    async fn round(&self, in_vain: &mut u32) -> Duration {
+    /// Delivers pending notices until one fails. Returns the delay before the next round.
+    async fn drain(&self, failures: &mut u32) -> Duration {
         loop {
-            let Some(mut waiting) = self.waiting() else { return LONGEST_WAIT };
-            if waiting.is_empty() {
-                return LONGEST_WAIT;
+            let Some(mut pending) = self.fetch_pending() else { return MAX_BACKOFF };
+            if pending.is_empty() {
+                return MAX_BACKOFF;
             }
-            if let Some(left) = digest::gathers_for(&waiting, WallTime(Timestamp::now().as_millisecond())) {
-                tokio::time::sleep(left).await;
+            if let Some(delay) = digest::remaining_group_wait(&pending, WallTime(Timestamp::now().as_millisecond())) {
+                tokio::time::sleep(delay).await;
                 continue;
             }
             if self.limiter.check().is_err() {
                 self.limiter.until_ready().await;
-                // What has come meanwhile may be louder, and makes a pile of what was a few.
-                match self.waiting() {
-                    Some(newer) => waiting = newer,
-                    None => return LONGEST_WAIT,
+                // Reload the queue: it may now contain a page, or have grown into a backlog.
+                match self.fetch_pending() {
+                    Some(newer) => pending = newer,
+                    None => return MAX_BACKOFF,
                 }
             }
-            match self.purpose {
-                // Each incident has its report.
-                Purpose::Reports => waiting.truncate(1),
-                Purpose::Pager => digest::keep_apart(&mut waiting),
-                Purpose::People => {}
+            match self.kind {
+                // Reports are never merged, because each incident has its own.
+                ReceiverKind::Reports => pending.truncate(1),
+                ReceiverKind::Pager => digest::isolate_own_alerts(&mut pending),
+                ReceiverKind::Channel => {}
             }
-            let Some(mut parcel) = digest::next(&waiting, self.is_public) else { return LONGEST_WAIT };
+            let Some(mut batch) = digest::next_batch(&pending, self.is_public) else { return MAX_BACKOFF };
             if self.is_public
-                && let Some(situation) = &mut parcel.notice.situation
+                && let Some(situation) = &mut batch.notice.situation
             {
-                // One outage is one incident to them.
-                parcel.notice.incident = situation.outage.take().or(parcel.notice.incident);
+                // A public audience sees one outage as one incident.
+                batch.notice.incident = situation.outage.take().or(batch.notice.incident);
             } else if self.notifier.follows_incidents()
-                // A link is for the incident that it names.
-                && parcel.notice.approval.is_none()
-                && let Some(situation) = &mut parcel.notice.situation
+                // An approval link is valid only for the incident that it names.
+                && batch.notice.approval.is_none()
+                && let Some(situation) = &mut batch.notice.situation
             {
-                // A regional event is one alert, and one thread.
-                parcel.notice.incident = situation.event.take().or(parcel.notice.incident);
+                // A regional event is one alert and one thread.
+                batch.notice.incident = situation.event.take().or(batch.notice.incident);
             }
-            if !self.deliver(&parcel, *in_vain).await {
-                let wait = FIRST_WAIT.saturating_mul(1 << (*in_vain).min(8)).min(LONGEST_WAIT);
-                *in_vain = in_vain.saturating_add(1);
+            if !self.deliver(&batch, *failures).await {
+                let wait = INITIAL_BACKOFF.saturating_mul(1 << (*failures).min(8)).min(MAX_BACKOFF);
+                *failures = failures.saturating_add(1);
                 return wait;
             }
-            *in_vain = 0;
+            *failures = 0;
         }
     }
 
-    fn waiting(&self) -> Option<Vec<OutboxItem>> {
-        match lock(&self.outbox).pending(&self.route, ROUND) {
-            Ok(waiting) => {
-                self.metrics.notifications_undelivered(&self.route, waiting.len());
-                Some(waiting)
+    fn fetch_pending(&self) -> Option<Vec<OutboxItem>> {
+        match lock(&self.outbox).pending(&self.route, FETCH_LIMIT) {
+            Ok(pending) => {
+                self.metrics.notifications_undelivered(&self.route, pending.len());
+                Some(pending)
             }
             Err(error) => {
                 tracing::error!(%error, "the outbox cannot be read");
@@ -276,45 +273,45 @@ impl Courier {
         }
     }
 
-    async fn deliver(&self, parcel: &Parcel<'_>, in_vain: u32) -> bool {
-        let subject = &parcel.notice.subject;
-        let result = match tokio::time::timeout(ATTEMPT, self.notifier.deliver(&parcel.notice)).await {
+    async fn deliver(&self, batch: &DeliveryBatch<'_>, failures: u32) -> bool {
+        let subject = &batch.notice.subject;
+        let result = match tokio::time::timeout(DELIVERY_TIMEOUT, self.notifier.deliver(&batch.notice)).await {
             Ok(result) => result,
-            Err(_) => Err(format!("no answer within {} s", ATTEMPT.as_secs())),
+            Err(_) => Err(format!("no answer within {} s", DELIVERY_TIMEOUT.as_secs())),
         };
-        let name = match &result {
+        let label = match &result {
             Ok(()) => "delivered",
             Err(reason) => {
                 tracing::warn!(route = %self.route, %subject, %reason, "not delivered yet");
                 "failed"
             }
         };
-        self.metrics.notification(&self.route, name);
-        let mut over = result.is_ok();
-        for item in &parcel.items {
-            let settled = match &result {
+        self.metrics.notification(&self.route, label);
+        let mut is_settled = result.is_ok();
+        for item in &batch.items {
+            let delivery = match &result {
                 Ok(()) => Delivery::Delivered,
-                Err(reason) if item.attempts + 1 >= ATTEMPTS => self.give_up(item, reason),
+                Err(reason) if item.attempts + 1 >= MAX_ATTEMPTS => self.give_up(item, reason),
                 Err(reason) => {
-                    if item.attempts + 1 >= FALL_BACK || in_vain + 1 >= FALL_BACK {
+                    if item.attempts + 1 >= FALLBACK_AFTER_FAILURES || failures + 1 >= FALLBACK_AFTER_FAILURES {
                         self.fall_back(item, reason);
                     }
                     Delivery::Failed { reason: reason.clone() }
                 }
             };
-            over |= !matches!(settled, Delivery::Failed { .. });
-            let written = lock(&self.outbox).settle(item.id, settled);
-            if let Err(error) = written {
+            is_settled |= !matches!(delivery, Delivery::Failed { .. });
+            let saved = lock(&self.outbox).settle(item.id, delivery);
+            if let Err(error) = saved {
                 tracing::error!(%error, "the outbox cannot be written");
-                // Nobody could remember that it was delivered: the same page again and again. The loop
-                // finds the store in doubt, and ends the daemon.
+                // Without a record of the delivery, the same page would be sent forever. Wait for the event loop to
+                // find the store in doubt and exit.
                 std::future::pending::<()>().await;
             }
         }
-        if result.is_err() && over {
-            count_given_up(&self.outbox, &self.metrics);
+        if result.is_err() && is_settled {
+            update_abandoned_metrics(&self.outbox, &self.metrics);
         }
-        over
+        is_settled
     }
 
     fn give_up(&self, item: &OutboxItem, reason: &str) -> Delivery {
@@ -323,36 +320,37 @@ impl Courier {
         Delivery::GivenUp { reason: reason.to_owned() }
     }
 
-    /// Has the route's fallback tell it too. It is tried on here: whoever reads this route may miss it.
+    /// Also queues the notice for the fallback receiver. This receiver keeps retrying, because its readers might
+    /// otherwise miss it.
     fn fall_back(&self, item: &OutboxItem, reason: &str) {
         let Some(fallback) = &self.fallback else { return };
         let mut notice = item.notice.clone();
         notice.subject = format!("{} [for {}, which does not take it]", notice.subject, self.route);
         notice.body = format!("The route {} does not take it: {reason}\n\n{}", self.route, notice.body);
-        let handed = lock(&self.outbox).hand_over(item, fallback, &notice);
-        match handed {
+        let handed_over = lock(&self.outbox).hand_over(item, fallback, &notice);
+        match handed_over {
             Ok(true) => {
                 let subject = &item.notice.subject;
                 tracing::warn!(route = %self.route, %fallback, %subject, "the fallback is told too");
                 self.metrics.notification(&self.route, "handed_over");
-                if let Some(kick) = self.kicks.get(fallback) {
-                    kick.notify_one();
+                if let Some(waker) = self.wakers.get(fallback) {
+                    waker.notify_one();
                 }
             }
             Ok(false) => {}
-            // The settling that follows finds the same, and stops this route.
+            // The `settle` that follows hits the same error and stops this worker.
             Err(error) => tracing::error!(%error, "the outbox cannot be written"),
         }
     }
 }
 
-/// Which thread of a provider is whose, beside the outbox.
-struct KeptThreads {
+/// Stores the provider's thread ID of each incident in the outbox.
+struct StoredThreads {
     route: String,
     outbox: Arc<Mutex<dyn Outbox>>,
 }
 
-impl Threads for KeptThreads {
+impl Threads for StoredThreads {
     fn thread(&self, incident: &IncidentId) -> Option<String> {
         lock(&self.outbox).thread(&self.route, incident).ok().flatten()
     }
@@ -364,12 +362,12 @@ impl Threads for KeptThreads {
     }
 }
 
-fn view(of: Undelivered) -> NoticeView {
-    let notice = of.item.notice;
+fn to_view(undelivered: Undelivered) -> NoticeView {
+    let notice = undelivered.item.notice;
     NoticeView {
-        id: of.item.id,
-        route: of.item.route,
-        state: match (of.given_up, of.handed_over) {
+        id: undelivered.item.id,
+        route: undelivered.item.route,
+        state: match (undelivered.given_up, undelivered.handed_over) {
             (true, _) => NoticeState::GivenUp,
             (false, true) => NoticeState::HandedOver,
             (false, false) => NoticeState::Waiting,
@@ -379,29 +377,29 @@ fn view(of: Undelivered) -> NoticeView {
         importance: notice.importance,
         incident: notice.incident,
         subject: notice.subject,
-        attempts: of.item.attempts,
-        reason: of.reason,
+        attempts: undelivered.item.attempts,
+        reason: undelivered.reason,
     }
 }
 
-fn count_given_up(outbox: &Mutex<dyn Outbox>, metrics: &Metrics) {
-    if let Ok(all) = lock(outbox).given_up() {
-        all.iter().for_each(|(route, many)| metrics.notifications_given_up(route, *many));
+fn update_abandoned_metrics(outbox: &Mutex<dyn Outbox>, metrics: &Metrics) {
+    if let Ok(counts) = lock(outbox).given_up() {
+        counts.iter().for_each(|(route, count)| metrics.notifications_given_up(route, *count));
     }
 }
 
-/// What waits for a route that the configuration does not have any more is named as undelivered.
-fn abandon(outbox: &Mutex<dyn Outbox>, routes: &[Route], metrics: &Metrics) {
+/// Abandons the pending notices of receivers that are no longer configured.
+fn abandon_removed_routes(outbox: &Mutex<dyn Outbox>, routes: &[Route], metrics: &Metrics) {
     let mut outbox = lock(outbox);
-    let mut abandoned = || -> Result<(), JournalError> {
-        for gone in outbox.waiting()?.iter().filter(|name| routes.iter().all(|route| route.name != **name)) {
-            let notices = outbox.abandon(gone, "its route is not in the configuration any more")?;
-            tracing::error!(route = %gone, notices, "undelivered: the route is not in the configuration any more");
-            metrics.notifications_undelivered(gone, 0);
+    let mut abandon_all = || -> Result<(), JournalError> {
+        for removed in outbox.waiting()?.iter().filter(|name| routes.iter().all(|route| route.name != **name)) {
+            let notices = outbox.abandon(removed, "its route is not in the configuration any more")?;
+            tracing::error!(route = %removed, notices, "undelivered: the route is not in the configuration any more");
+            metrics.notifications_undelivered(removed, 0);
         }
         Ok(())
     };
-    if let Err(error) = abandoned() {
+    if let Err(error) = abandon_all() {
         tracing::error!(%error, "the outbox cannot be tidied");
     }
 }

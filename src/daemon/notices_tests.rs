@@ -1,4 +1,4 @@
-//! Couriers on a real outbox, with routes that refuse.
+//! Tests of the delivery workers on a real outbox, with receivers that reject notices.
 
 use tokio::time::timeout;
 
@@ -7,35 +7,35 @@ use crate::ports::Notifier;
 use crate::state::SqliteState;
 use kernel::model::{NoticeKind, Situation, Stage, WallTime};
 
-/// Remembers what it took; refuses what contains a word.
-struct Chat {
-    refuses: &'static str,
-    took: Mutex<Vec<String>>,
-    heard: Notify,
+/// A notifier that records accepted subjects and rejects those containing a given string.
+struct FakeNotifier {
+    reject_pattern: &'static str,
+    delivered: Mutex<Vec<String>>,
+    on_delivery: Notify,
 }
 
-impl Chat {
-    fn that_refuses(refuses: &'static str) -> Arc<Self> {
-        Arc::new(Self { refuses, took: Mutex::default(), heard: Notify::new() })
+impl FakeNotifier {
+    fn rejecting(reject_pattern: &'static str) -> Arc<Self> {
+        Arc::new(Self { reject_pattern, delivered: Mutex::default(), on_delivery: Notify::new() })
     }
 
-    async fn took(&self, subject: &str) {
-        let heard = async {
-            while !lock(&self.took).iter().any(|took| took == subject) {
-                self.heard.notified().await;
+    async fn wait_for(&self, subject: &str) {
+        let arrived = async {
+            while !lock(&self.delivered).iter().any(|delivered| delivered == subject) {
+                self.on_delivery.notified().await;
             }
         };
-        timeout(Duration::from_secs(30), heard).await.unwrap_or_else(|_| panic!("{subject} never came"));
+        timeout(Duration::from_secs(30), arrived).await.unwrap_or_else(|_| panic!("{subject} never came"));
     }
 }
 
-impl Notifier for Chat {
+impl Notifier for FakeNotifier {
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        if notice.subject.contains(self.refuses) {
+        if notice.subject.contains(self.reject_pattern) {
             return Err("400 Bad Request".to_owned());
         }
-        lock(&self.took).push(notice.subject.clone());
-        self.heard.notify_one();
+        lock(&self.delivered).push(notice.subject.clone());
+        self.on_delivery.notify_one();
         Ok(())
     }
 }
@@ -57,23 +57,30 @@ fn notice(subject: &str) -> Notice {
     }
 }
 
-fn route(name: &str, notifier: &Arc<Chat>) -> Route {
+fn route(name: &str, notifier: &Arc<FakeNotifier>) -> Route {
     let notifier = Arc::clone(notifier) as Arc<dyn AnyNotifier>;
     let (from, audience) = (NotifyFrom::Info, Audience::Internal);
-    Route { name: name.to_owned(), from, audience, fallback: None, purpose: Purpose::People, notifier }
+    Route {
+        name: name.to_owned(),
+        min_importance: from,
+        audience,
+        fallback: None,
+        kind: ReceiverKind::Channel,
+        notifier,
+    }
 }
 
-/// An outbox on a real disk, which has to outlive its couriers.
-struct Place {
+/// An outbox on disk, which must outlive its workers.
+struct Fixture {
     outbox: Arc<Mutex<dyn Outbox>>,
-    _kept: Box<dyn std::any::Any>,
+    _resources: Box<dyn std::any::Any>,
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let (journal, outbox, authority) = SqliteState::open(&folder.path().join("state.db")).unwrap().split();
-        Self { outbox: Arc::new(Mutex::new(outbox)), _kept: Box::new((folder, journal, authority)) }
+        let dir = tempfile::tempdir().unwrap();
+        let (journal, outbox, authority) = SqliteState::open(&dir.path().join("state.db")).unwrap().split();
+        Self { outbox: Arc::new(Mutex::new(outbox)), _resources: Box::new((dir, journal, authority)) }
     }
 
     fn put(&self, routes: &[&str], subject: &str) {
@@ -81,105 +88,110 @@ impl Place {
         lock(&self.outbox).put(&routes, &notice(subject)).unwrap();
     }
 
-    fn start(&self, routes: Vec<Route>) -> Notices {
-        Notices::start(Arc::clone(&self.outbox), routes, &Metrics::new().unwrap())
+    fn start(&self, routes: Vec<Route>) -> NoticeDispatcher {
+        NoticeDispatcher::start(Arc::clone(&self.outbox), routes, &Metrics::new().unwrap())
     }
 }
 
 #[tokio::test]
-async fn a_dead_route_does_not_stand_in_the_way_of_the_others() {
-    let place = Place::new();
-    (0..=ROUND).for_each(|number| place.put(&["dead"], &format!("number {number}")));
-    place.put(&["chat", "dead"], "the page");
-    let (dead, chat) = (Chat::that_refuses(""), Chat::that_refuses("nothing"));
-    let notices = place.start(vec![route("dead", &dead), route("chat", &chat)]);
-    chat.took("the page").await;
-    assert!(lock(&dead.took).is_empty());
+async fn dead_receiver_does_not_block_others() {
+    let fixture = Fixture::new();
+    (0..=FETCH_LIMIT).for_each(|number| fixture.put(&["dead"], &format!("number {number}")));
+    fixture.put(&["chat", "dead"], "the page");
+    let (dead, chat) = (FakeNotifier::rejecting(""), FakeNotifier::rejecting("nothing"));
+    let notices = fixture.start(vec![route("dead", &dead), route("chat", &chat)]);
+    chat.wait_for("the page").await;
+    assert!(lock(&dead.delivered).is_empty());
     notices.finish(Duration::from_millis(1)).await;
 }
 
 #[tokio::test]
-async fn one_notice_that_is_always_refused_does_not_hold_up_those_behind_it() {
-    let place = Place::new();
+async fn poison_notice_does_not_block_the_queue() {
+    let fixture = Fixture::new();
     for subject in ["one", "poison", "two", "three"] {
-        place.put(&["chat"], subject);
+        fixture.put(&["chat"], subject);
     }
-    let chat = Chat::that_refuses("poison");
-    let notices = place.start(vec![route("chat", &chat)]);
-    chat.took("three").await;
-    assert_eq!(*lock(&chat.took), ["one", "two", "three"]);
-    assert_eq!(lock(&place.outbox).pending("chat", 10).unwrap().len(), 1, "it is still tried");
+    let chat = FakeNotifier::rejecting("poison");
+    let notices = fixture.start(vec![route("chat", &chat)]);
+    chat.wait_for("three").await;
+    assert_eq!(*lock(&chat.delivered), ["one", "two", "three"]);
+    assert_eq!(lock(&fixture.outbox).pending("chat", 10).unwrap().len(), 1, "it is still tried");
     notices.finish(Duration::from_millis(1)).await;
 }
 
 #[tokio::test]
-async fn what_waits_for_a_route_that_is_gone_is_named_and_not_kept() {
-    let place = Place::new();
-    place.put(&["gone", "chat"], "the page");
-    let chat = Chat::that_refuses("nothing");
-    let notices = place.start(vec![route("chat", &chat)]);
-    chat.took("the page").await;
+async fn notices_of_removed_receiver_are_abandoned() {
+    let fixture = Fixture::new();
+    fixture.put(&["gone", "chat"], "the page");
+    let chat = FakeNotifier::rejecting("nothing");
+    let notices = fixture.start(vec![route("chat", &chat)]);
+    chat.wait_for("the page").await;
     notices.finish(Duration::from_secs(5)).await;
-    assert!(lock(&place.outbox).waiting().unwrap().is_empty());
+    assert!(lock(&fixture.outbox).waiting().unwrap().is_empty());
 }
 
 #[tokio::test]
-async fn what_a_route_does_not_take_its_fallback_tells_and_names() {
-    let place = Place::new();
-    place.put(&["pager"], "the page");
-    let (pager, chat) = (Chat::that_refuses(""), Chat::that_refuses("nothing"));
+async fn rejected_notice_goes_to_fallback() {
+    let fixture = Fixture::new();
+    fixture.put(&["pager"], "the page");
+    let (pager, chat) = (FakeNotifier::rejecting(""), FakeNotifier::rejecting("nothing"));
     let mut routes = vec![route("pager", &pager), route("chat", &chat)];
     routes[0].fallback = Some("chat".into());
-    // Each stands in for the other; what is handed over is not handed back.
+    // Each is the other's fallback, but a forwarded notice is not forwarded back.
     routes[1].fallback = Some("pager".into());
-    let notices = place.start(routes);
-    chat.took("the page [for pager, which does not take it]").await;
-    let told = notices.undelivered();
-    assert_eq!(told.len(), 1, "{told:?}");
-    assert_eq!((told[0].route.as_str(), told[0].state), ("pager", NoticeState::HandedOver));
-    assert_eq!(told[0].reason.as_deref(), Some("400 Bad Request"));
+    let notices = fixture.start(routes);
+    chat.wait_for("the page [for pager, which does not take it]").await;
+    let undelivered = notices.undelivered();
+    assert_eq!(undelivered.len(), 1, "{undelivered:?}");
+    assert_eq!((undelivered[0].route.as_str(), undelivered[0].state), ("pager", NoticeState::HandedOver));
+    assert_eq!(undelivered[0].reason.as_deref(), Some("400 Bad Request"));
     notices.finish(Duration::from_millis(1)).await;
 }
 
 #[tokio::test]
-async fn a_storm_is_told_as_one_and_a_page_does_not_wait_behind_it() {
-    let place = Place::new();
-    let quiet = |number: usize| Notice { importance: Importance::Info, ..notice(&format!("number {number}")) };
-    (0..200).for_each(|number| lock(&place.outbox).put(&["chat".into()], &quiet(number)).unwrap());
-    place.put(&["chat"], "the page");
-    let chat = Chat::that_refuses("nothing");
-    let notices = place.start(vec![route("chat", &chat)]);
-    chat.took("200 notices, the newest: number 199").await;
-    assert_eq!(lock(&chat.took)[..], ["the page", "200 notices, the newest: number 199"]);
+async fn storm_becomes_a_digest_after_the_page() {
+    let fixture = Fixture::new();
+    let info_notice = |number: usize| Notice { importance: Importance::Info, ..notice(&format!("number {number}")) };
+    (0..200).for_each(|number| lock(&fixture.outbox).put(&["chat".into()], &info_notice(number)).unwrap());
+    fixture.put(&["chat"], "the page");
+    let chat = FakeNotifier::rejecting("nothing");
+    let notices = fixture.start(vec![route("chat", &chat)]);
+    chat.wait_for("200 notices, the newest: number 199").await;
+    assert_eq!(lock(&chat.delivered)[..], ["the page", "200 notices, the newest: number 199"]);
     notices.finish(Duration::from_secs(5)).await;
-    assert!(lock(&place.outbox).waiting().unwrap().is_empty());
+    assert!(lock(&fixture.outbox).waiting().unwrap().is_empty());
 }
 
-fn addressed(notices: &Notices, notice: Notice) -> Vec<String> {
+fn receivers_for(notices: &NoticeDispatcher, notice: Notice) -> Vec<String> {
     notices.address(notice).routes
 }
 
 #[tokio::test]
-async fn a_notice_goes_to_those_that_it_names_and_a_page_never_to_nobody() {
-    let place = Place::new();
-    let chat = Chat::that_refuses("nothing");
+async fn notice_goes_to_named_receivers_and_page_always_to_someone() {
+    let fixture = Fixture::new();
+    let chat = FakeNotifier::rejecting("nothing");
     let mut routes = vec![route("chat", &chat), route("pager", &chat), route("clients", &chat)];
-    routes[1].from = NotifyFrom::Page;
+    routes[1].min_importance = NotifyFrom::Page;
     routes[2].audience = Audience::Customers;
-    let notices = place.start(routes);
-    let named = |names: &[&str], importance| Notice {
+    let notices = fixture.start(routes);
+    let notice_for = |names: &[&str], importance| Notice {
         routes: Some(names.iter().map(|name| (*name).into()).collect()),
         importance,
         ..notice("x")
     };
-    assert_eq!(addressed(&notices, notice("x")), ["chat", "pager"]);
-    assert_eq!(addressed(&notices, named(&["pager"], Importance::Page)), ["pager"]);
-    assert_eq!(addressed(&notices, named(&["gone"], Importance::Page)), ["chat", "pager"], "rather all than nobody");
-    assert!(addressed(&notices, named(&["pager"], Importance::Info)).is_empty(), "it takes pages only");
-    let of_incident = |kind, importance| Notice { kind, importance, incident: Some("INC-1".into()), ..notice("x") };
-    let heard = |kind, importance| addressed(&notices, of_incident(kind, importance)).contains(&"clients".to_owned());
-    assert!(!heard(NoticeKind::IncidentOpened, Importance::Page), "what is for them is said so");
-    let mut public = of_incident(NoticeKind::IncidentOpened, Importance::Page);
+    assert_eq!(receivers_for(&notices, notice("x")), ["chat", "pager"]);
+    assert_eq!(receivers_for(&notices, notice_for(&["pager"], Importance::Page)), ["pager"]);
+    assert_eq!(
+        receivers_for(&notices, notice_for(&["gone"], Importance::Page)),
+        ["chat", "pager"],
+        "rather all than nobody"
+    );
+    assert!(receivers_for(&notices, notice_for(&["pager"], Importance::Info)).is_empty(), "it takes pages only");
+    let incident_notice = |kind, importance| Notice { kind, importance, incident: Some("INC-1".into()), ..notice("x") };
+    let reaches_clients =
+        |kind, importance| receivers_for(&notices, incident_notice(kind, importance)).contains(&"clients".to_owned());
+    assert!(!reaches_clients(NoticeKind::IncidentOpened, Importance::Page), "what is for them is said so");
+    let mut public = incident_notice(NoticeKind::IncidentOpened, Importance::Page);
     public.situation = Some(Box::new(Situation {
         stage: Stage::Investigating,
         outage_start: WallTime(0),
@@ -196,6 +208,6 @@ async fn a_notice_goes_to_those_that_it_names_and_a_page_never_to_nobody() {
         is_for_public: true,
         back: None,
     }));
-    assert_eq!(addressed(&notices, public), ["clients"], "and nobody else hears it");
+    assert_eq!(receivers_for(&notices, public), ["clients"], "and nobody else hears it");
     notices.finish(Duration::from_millis(1)).await;
 }

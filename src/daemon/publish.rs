@@ -1,28 +1,28 @@
-//! What the loop shows of itself: the status, the tokens, the metrics of what it has written.
+//! Publishes the event loop's state: the status, the API tokens and metrics for journal records.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::looping::Loop;
+use super::looping::EventLoop;
 use kernel::model::{Entry, Record, StepEnd};
 use kernel::report::view::StatusView;
 
-impl Loop {
-    pub(super) fn count(&self, record: &Record) {
+impl EventLoop {
+    pub(super) fn record_metrics(&self, record: &Record) {
         match &record.entry {
             Entry::RunEnded { run, result } => {
-                if let Some(run) = self.brain.ledger().runs.get(run).filter(|run| !run.is_drill()) {
+                if let Some(run) = self.engine.ledger().runs.get(run).filter(|run| !run.is_drill()) {
                     self.metrics.run_ended(&run.scenario, *result);
                 }
             }
             Entry::DrillJudged { run, verdict, .. } => {
-                let run = self.brain.ledger().runs.get(run);
+                let run = self.engine.ledger().runs.get(run);
                 if let Some((run, terms)) = run.and_then(|run| Some((run, run.drill()?))) {
-                    self.metrics.drill_judged(&run.plan.name, &terms.target, verdict, record.at);
+                    self.metrics.record_drill(&run.plan.name, &terms.target, verdict, record.at);
                 }
             }
             Entry::StepEnded { run, step, end, took } => {
-                let run = self.brain.ledger().runs.get(run);
+                let run = self.engine.ledger().runs.get(run);
                 let kind = run.and_then(|run| run.plan.step(step)).map(|step| step.work.kind());
                 let result = match end {
                     StepEnd::Done { already: true, .. } => "already_done",
@@ -36,30 +36,30 @@ impl Loop {
             }
             _ => {}
         }
-        self.metrics.told(&record.entry, self.brain.ledger());
+        self.metrics.record_entry(&record.entry, self.engine.ledger());
         tracing::debug!(seq = record.seq, entry = ?record.entry, "journal");
     }
 
-    /// Everything at a glance, with what the brain has no part in.
-    pub(super) fn view(&self) -> StatusView {
-        let own = &self.brain.settings().name;
-        let members = self.members.as_ref().map(|members| members.view(own, self.brain.membership()));
-        StatusView { members, ..self.brain.status(self.clock.now()).with_readiness(self.readiness.lines()) }
+    /// Builds the status view, including the parts that the engine does not know.
+    pub(super) fn status_view(&self) -> StatusView {
+        let local_name = &self.engine.settings().name;
+        let members = self.members.as_ref().map(|members| members.view(local_name, self.engine.membership()));
+        StatusView { members, ..self.engine.status(self.clock.now()).with_readiness(self.readiness.summaries()) }
     }
 
-    pub(super) fn publish(&mut self) {
-        let began = Instant::now();
-        self.untold = false;
+    pub(super) fn publish_status(&mut self) {
+        let started = Instant::now();
+        self.status_dirty = false;
         self.publish_tokens();
-        let view = self.view();
-        self.waiting.see(&view, (&self.brain, self.clock.now()), self.notices.routes());
+        let view = self.status_view();
+        self.open_alerts.reconcile(&view, (&self.engine, self.clock.now()), self.notices.routes());
         self.status.send_replace(Arc::new(view));
-        self.published = Instant::now();
-        self.viewed_in = self.published - began;
+        self.last_published = Instant::now();
+        self.view_build_time = self.last_published - started;
         self.systemd.status(&self.summary());
     }
 
-    /// One line for `systemctl status`.
+    /// Returns the line shown by `systemctl status`.
     pub(super) fn summary(&self) -> String {
         let view = self.status.borrow();
         let incidents = view.scenarios.iter().filter(|scenario| scenario.incident.is_some()).count();
@@ -74,9 +74,10 @@ impl Loop {
         format!("watching {} probes, mode {}{paused}, {incidents}, {run}", view.probes.len(), view.mode)
     }
 
-    /// Callers are checked beside the loop, so that strangers cannot keep it busy.
+    /// Publishes the tokens, so that callers are authenticated outside the event loop and unauthenticated ones cannot
+    /// keep it busy.
     pub(super) fn publish_tokens(&self) {
-        let tokens = self.brain.ledger().tokens.values();
+        let tokens = self.engine.ledger().tokens.values();
         if !self.tokens.borrow().iter().eq(tokens.clone()) {
             self.tokens.send_replace(tokens.cloned().collect());
         }

@@ -1,5 +1,5 @@
-//! Looks at every plan all day, beside the loop: after the start, after a reload, when somebody asks, and
-//! every few minutes. Never while a run is active, which needs the APIs for itself.
+//! Checks the readiness of all plans in the background: after startup, after a reload, on request and every few
+//! minutes. It never runs during a run, which needs the APIs for itself.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,181 +12,183 @@ use tokio_util::sync::CancellationToken;
 use super::clock::Clock;
 use crate::clients::Clients;
 use crate::notify::NotifyFrom;
-use crate::readiness::{Evaluator, Kept, PlannedRun, Presented, Subject};
+use crate::readiness::{Baseline, Evaluator, PeerCertificates, PlannedRun, ReadinessConfig};
 use kernel::Command;
 use kernel::model::{Importance, Notice, NoticeKind, PlanName, PlanReadiness, ProbeName, Readiness};
-use kernel::report::readiness::{LagHistory, Tell, has_unchecked_move, next_due, tell};
+use kernel::report::readiness::{LagHistory, ReadinessChange, has_unchecked_move, next_due, readiness_change};
 use kernel::report::view::{PlanReadinessView, ReadinessView, StatusView};
 
-/// The probes have looked by then, and a daemon that is started into an outage has begun its run.
-const FIRST: Duration = Duration::from_secs(5);
-/// The lag of the standbys is sampled this often.
-const SAMPLE: Duration = Duration::from_secs(10);
-/// The loop publishes what it knows more often than that.
-const PUBLISHED: Duration = Duration::from_secs(2);
-/// So long somebody who wants a plan waits for a look at it.
-const WAITED_FOR: Duration = Duration::from_secs(10);
-/// Notices that wait for the loop.
-const NOTICES: usize = 64;
+/// Delay before the first check. By then the probes have reported, and a daemon started during an outage has begun its
+/// run.
+const INITIAL_DELAY: Duration = Duration::from_secs(5);
+/// Interval at which standby lag is sampled.
+const LAG_SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum wait for a fresh status. The event loop publishes more often than this.
+const STATUS_WAIT: Duration = Duration::from_secs(2);
+/// Maximum time that a command waits for the precheck of its plan.
+const PRECHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Capacity of the queue of notices to the event loop.
+const NOTICE_QUEUE_CAPACITY: usize = 64;
 
-/// What the loop and the control API have to do with it.
+/// The handle through which the event loop and the control API use the readiness task.
 #[derive(Clone)]
 pub(super) struct ReadinessMonitor(Arc<Shared>);
 
 struct Shared {
     evaluator: Evaluator,
-    subject: watch::Sender<Arc<Subject>>,
-    asked: Notify,
+    config: watch::Sender<Arc<ReadinessConfig>>,
+    check_requested: Notify,
     view: Mutex<ReadinessView>,
-    /// In how many rounds in a row the target of a move of each plan could not be checked.
+    /// For each plan, the number of consecutive rounds in which the target of a move could not be checked.
     unchecked: Mutex<BTreeMap<PlanName, u32>>,
 }
 
 impl ReadinessMonitor {
-    /// Begins to look. `kept` is the file of what outlives the daemon, `presented` what other vantages show. What people are to be told comes
-    /// through the channel, and is the loop's to keep.
+    /// Starts the readiness task. `baseline_path` is the file that persists results across restarts, and `presented`
+    /// holds the certificates of other vantages. Notices arrive on the returned channel, and the event loop must store
+    /// them.
     pub(super) fn start(
-        subject: Subject,
+        config: ReadinessConfig,
         clients: Arc<Clients>,
         status: watch::Receiver<Arc<StatusView>>,
-        (kept, presented): (PathBuf, Presented),
+        (baseline_path, presented): (PathBuf, PeerCertificates),
         stop: CancellationToken,
     ) -> (Self, mpsc::Receiver<Notice>) {
-        let (told, notices) = mpsc::channel(NOTICES);
-        let (subject, subjects) = watch::channel(Arc::new(subject));
+        let (notice_tx, notices) = mpsc::channel(NOTICE_QUEUE_CAPACITY);
+        let (config, config_updates) = watch::channel(Arc::new(config));
         let evaluator = Evaluator::new(clients, presented);
-        let desk = Self(Arc::new(Shared {
+        let monitor = Self(Arc::new(Shared {
             evaluator,
-            subject,
-            asked: Notify::new(),
+            config,
+            check_requested: Notify::new(),
             view: Mutex::default(),
             unchecked: Mutex::default(),
         }));
-        let all_day = AllDay {
-            desk: desk.clone(),
-            subjects,
+        let task = ReadinessTask {
+            monitor: monitor.clone(),
+            config_updates,
             status,
             lags: BTreeMap::new(),
-            kept: Kept::default(),
-            path: kept,
-            told,
+            baseline: Baseline::default(),
+            baseline_path,
+            notices: notice_tx,
             clock: Clock::new(),
         };
         tokio::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
-                () = all_day.run() => {}
+                () = task.run() => {}
             }
         });
-        (desk, notices)
+        (monitor, notices)
     }
 
-    /// The plan that a command would run, if something would stop it, and what.
+    /// Returns the plan that a command would run and the obstacles that would stop it, or `None` if there are none.
     pub(super) async fn obstacles(&self, command: &Command, status: &StatusView) -> Option<(PlanName, Vec<String>)> {
-        let subject = Arc::clone(&self.0.subject.borrow());
-        let run = PlannedRun::of(command, &subject, status)?;
-        let found = self.0.evaluator.obstacles(&subject, &run, Instant::now() + WAITED_FOR).await;
-        (!found.is_empty()).then_some((run.plan, found))
+        let config = Arc::clone(&self.0.config.borrow());
+        let run = PlannedRun::from_command(command, &config, status)?;
+        let obstacles = self.0.evaluator.obstacles(&config, &run, Instant::now() + PRECHECK_TIMEOUT).await;
+        (!obstacles.is_empty()).then_some((run.plan, obstacles))
     }
 
-    /// How loud the notice is that a plan is not ready, or a service unprotected.
+    /// Returns the importance of a notice that a plan is not ready or a service is unprotected.
     pub(super) fn importance(&self) -> Importance {
-        match self.0.subject.borrow().table.tell {
+        match self.0.config.borrow().table.tell {
             NotifyFrom::Page => Importance::Page,
             _ => Importance::Info,
         }
     }
 
-    /// Other plans, from now on; they are looked at as soon as may be.
-    pub(super) fn replace(&self, subject: Subject) {
-        self.0.subject.send_replace(Arc::new(subject));
+    /// Replaces the plans, which are then checked as soon as possible.
+    pub(super) fn reconfigure(&self, config: ReadinessConfig) {
+        self.0.config.send_replace(Arc::new(config));
     }
 
-    /// What was found.
+    /// Returns the latest results.
     pub(super) fn view(&self) -> ReadinessView {
         self.0.view.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The same in short, for the status.
-    pub(super) fn lines(&self) -> Vec<PlanReadinessView> {
+    /// Returns a summary of each plan's result, for the status.
+    pub(super) fn summaries(&self) -> Vec<PlanReadinessView> {
         let view = self.0.view.lock().unwrap_or_else(PoisonError::into_inner);
         let unchecked = self.0.unchecked.lock().unwrap_or_else(PoisonError::into_inner);
-        let line = |plan: &PlanReadiness| PlanReadinessView {
+        let summarize = |plan: &PlanReadiness| PlanReadinessView {
             unchecked: unchecked.get(&plan.plan).copied().unwrap_or_default(),
             ..PlanReadinessView::from(plan)
         };
-        view.plans.iter().map(line).collect()
+        view.plans.iter().map(summarize).collect()
     }
 
-    /// Has everything looked at; the number of the round that will tell of it.
-    pub(super) fn ask(&self) -> u64 {
+    /// Requests a check of all plans. Returns the number of the round that will reflect it.
+    pub(super) fn request_check(&self) -> u64 {
         let view = self.view();
-        self.0.asked.notify_one();
-        // What is under way may have looked already at what somebody has mended since.
+        self.0.check_requested.notify_one();
+        // A round in progress may already have checked something that was fixed since.
         view.rounds + if view.evaluating { 2 } else { 1 }
     }
 
-    fn change(&self, change: impl FnOnce(&mut ReadinessView)) {
-        change(&mut self.0.view.lock().unwrap_or_else(PoisonError::into_inner));
+    fn update_view(&self, update: impl FnOnce(&mut ReadinessView)) {
+        update(&mut self.0.view.lock().unwrap_or_else(PoisonError::into_inner));
     }
 }
 
-/// The task.
-struct AllDay {
-    desk: ReadinessMonitor,
-    subjects: watch::Receiver<Arc<Subject>>,
+/// The background task that checks readiness.
+struct ReadinessTask {
+    monitor: ReadinessMonitor,
+    config_updates: watch::Receiver<Arc<ReadinessConfig>>,
     status: watch::Receiver<Arc<StatusView>>,
     lags: BTreeMap<ProbeName, LagHistory>,
-    kept: Kept,
-    path: PathBuf,
-    told: mpsc::Sender<Notice>,
+    baseline: Baseline,
+    baseline_path: PathBuf,
+    notices: mpsc::Sender<Notice>,
     clock: Clock,
 }
 
-impl AllDay {
+impl ReadinessTask {
     async fn run(mut self) {
-        let path = self.path.clone();
-        match tokio::task::spawn_blocking(move || Kept::read(&path)).await {
-            Ok(Ok(kept)) => self.kept = kept,
+        let path = self.baseline_path.clone();
+        match tokio::task::spawn_blocking(move || Baseline::read(&path)).await {
+            Ok(Ok(baseline)) => self.baseline = baseline,
             Ok(Err(error)) => tracing::warn!("{error}; what drifted before this start is not known"),
             Err(_) => {}
         }
-        let mut sample = tokio::time::interval(SAMPLE);
-        sample.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut due = Some(Instant::now() + FIRST);
-        if self.subjects.borrow().table.every.get().is_zero() {
+        let mut sample_timer = tokio::time::interval(LAG_SAMPLE_INTERVAL);
+        sample_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut due = Some(Instant::now() + INITIAL_DELAY);
+        if self.config_updates.borrow().table.every.get().is_zero() {
             due = None;
         }
         for round in 0_u64.. {
             loop {
                 let idle = Instant::now() + Duration::from_secs(3600);
                 tokio::select! {
-                    _ = sample.tick() => self.sample(),
+                    _ = sample_timer.tick() => self.sample_lags(),
                     () = tokio::time::sleep_until(due.unwrap_or(idle).into()), if due.is_some() => break,
-                    () = self.desk.0.asked.notified() => break,
-                    changed = self.subjects.changed() => {
+                    () = self.monitor.0.check_requested.notified() => break,
+                    changed = self.config_updates.changed() => {
                         if changed.is_err() {
                             return;
                         }
-                        if !self.subjects.borrow().table.every.get().is_zero() {
+                        if !self.config_updates.borrow().table.every.get().is_zero() {
                             break;
                         }
                         due = None;
                     }
                 }
             }
-            self.look().await;
-            let every = self.subjects.borrow().table.every.get();
+            self.run_round().await;
+            let interval = self.config_updates.borrow().table.every.get();
             let salt = u64::from(std::process::id()).wrapping_mul(1_000_003).wrapping_add(round);
-            let next = next_due(self.clock.now().mono, every, salt);
-            due = (!every.is_zero()).then(|| self.clock.instant(next));
+            let next = next_due(self.clock.now().mono, interval, salt);
+            due = (!interval.is_zero()).then(|| self.clock.instant(next));
         }
     }
 
-    fn sample(&mut self) {
+    fn sample_lags(&mut self) {
         let status = Arc::clone(&self.status.borrow());
-        let subject = Arc::clone(&self.subjects.borrow());
-        let standbys = subject.scenarios.iter().flat_map(|scenario| &scenario.replication).map(|pair| &pair.standby);
+        let config = Arc::clone(&self.config_updates.borrow());
+        let standbys = config.scenarios.iter().flat_map(|scenario| &scenario.replication).map(|pair| &pair.standby);
         let standbys: std::collections::BTreeSet<&ProbeName> = standbys.collect();
         self.lags.retain(|name, _| standbys.contains(name));
         for name in standbys {
@@ -196,103 +198,104 @@ impl AllDay {
         }
     }
 
-    /// One round over all plans, begun anew after each run.
-    async fn look(&mut self) {
+    /// Checks all plans once. Starts over if a run interrupts the round.
+    async fn run_round(&mut self) {
         loop {
-            self.until(|status| status.run.is_none()).await;
-            // What the loop has published may be older than what made somebody ask.
+            self.wait_for_status(|status| status.run.is_none()).await;
+            // The published status may predate the change that prompted this check.
             self.status.mark_unchanged();
-            let _told_or_stuck = tokio::time::timeout(PUBLISHED, self.status.changed()).await;
-            let subject = Arc::clone(&self.subjects.borrow_and_update());
-            self.sample();
-            self.desk.change(|view| view.evaluating = true);
+            let _fresh_or_timed_out = tokio::time::timeout(STATUS_WAIT, self.status.changed()).await;
+            let config = Arc::clone(&self.config_updates.borrow_and_update());
+            self.sample_lags();
+            self.monitor.update_view(|view| view.evaluating = true);
             let status = self.status.clone();
-            let found = tokio::select! {
-                found = self.all(&subject) => Some(found),
-                () = begun(status) => None,
+            let results = tokio::select! {
+                results = self.evaluate_all(&config) => Some(results),
+                () = wait_for_run(status) => None,
             };
-            self.desk.change(|view| view.evaluating = false);
-            if let Some(found) = found {
-                self.take(&subject, found).await;
+            self.monitor.update_view(|view| view.evaluating = false);
+            if let Some(results) = results {
+                self.apply_results(&config, results).await;
                 return;
             }
         }
     }
 
-    async fn all(&self, subject: &Subject) -> Vec<PlanReadiness> {
-        let mut found = Vec::new();
-        for plan in &subject.plans {
+    async fn evaluate_all(&self, config: &ReadinessConfig) -> Vec<PlanReadiness> {
+        let mut results = Vec::new();
+        for plan in &config.plans {
             let status = Arc::clone(&self.status.borrow());
-            let (at, good) = (self.clock.now().wall, self.kept.good.get(&plan.name));
-            found.push(self.desk.0.evaluator.evaluate(subject, plan, at, Some(&status), &self.lags, good).await);
+            let (at, last_good) = (self.clock.now().wall, self.baseline.good.get(&plan.name));
+            results
+                .push(self.monitor.0.evaluator.evaluate(config, plan, at, Some(&status), &self.lags, last_good).await);
         }
-        found
+        results
     }
 
-    async fn until(&mut self, holds: impl Fn(&StatusView) -> bool) {
-        // Where the loop is gone, so is everything.
-        let _ended = self.status.wait_for(|status| holds(status)).await;
+    async fn wait_for_status(&mut self, condition: impl Fn(&StatusView) -> bool) {
+        // If the event loop is gone, the daemon is exiting.
+        let _closed = self.status.wait_for(|status| condition(status)).await;
     }
 
-    fn count_unchecked(&self, subject: &Subject, found: &[PlanReadiness]) {
-        let mut counts = self.desk.0.unchecked.lock().unwrap_or_else(PoisonError::into_inner);
-        let unchecked = subject.plans.iter().zip(found).filter(|(plan, found)| has_unchecked_move(plan, found));
+    fn count_unchecked(&self, config: &ReadinessConfig, results: &[PlanReadiness]) {
+        let mut counts = self.monitor.0.unchecked.lock().unwrap_or_else(PoisonError::into_inner);
+        let unchecked = config.plans.iter().zip(results).filter(|(plan, results)| has_unchecked_move(plan, results));
         let next = |name: &PlanName| counts.get(name).map_or(1, |count| count.saturating_add(1));
         *counts = unchecked.map(|(plan, _)| (plan.name.clone(), next(&plan.name))).collect();
     }
 
-    async fn take(&mut self, subject: &Subject, found: Vec<PlanReadiness>) {
+    async fn apply_results(&mut self, config: &ReadinessConfig, results: Vec<PlanReadiness>) {
         let mut notices = Vec::new();
-        let before = self.kept.clone();
-        let is_there = |name: &PlanName| found.iter().any(|plan| plan.plan == *name);
-        self.kept.good.retain(|name, _| is_there(name));
-        self.kept.told.retain(is_there);
-        for plan in &found {
-            let told = self.kept.told.contains(&plan.plan);
-            let (say, is_told) = tell(told, &plan.verdict);
-            notices.extend(say.map(|say| notice(say, plan, self.desk.importance())));
-            self.kept.told.retain(|name| *name != plan.plan);
-            if is_told {
-                self.kept.told.push(plan.plan.clone());
+        let before = self.baseline.clone();
+        let exists = |name: &PlanName| results.iter().any(|plan| plan.plan == *name);
+        self.baseline.good.retain(|name, _| exists(name));
+        self.baseline.told.retain(exists);
+        for plan in &results {
+            let was_notified = self.baseline.told.contains(&plan.plan);
+            let (transition, is_notified) = readiness_change(was_notified, &plan.verdict);
+            notices.extend(transition.map(|transition| build_notice(transition, plan, self.monitor.importance())));
+            self.baseline.told.retain(|name| *name != plan.plan);
+            if is_notified {
+                self.baseline.told.push(plan.plan.clone());
             }
             for drift in &plan.drift {
-                let about = drift.step.as_ref().map(|step| format!("{step}: ")).unwrap_or_default();
-                let (was, is) = (drift.was.as_deref().unwrap_or("-"), drift.is.as_deref().unwrap_or("-"));
-                tracing::info!(plan = %plan.plan, "drift: {about}{}: {}: {was} is now {is}", drift.subject, drift.fact);
+                let step_prefix = drift.step.as_ref().map(|step| format!("{step}: ")).unwrap_or_default();
+                let (previous, current) = (drift.was.as_deref().unwrap_or("-"), drift.is.as_deref().unwrap_or("-"));
+                tracing::info!(plan = %plan.plan, "drift: {step_prefix}{}: {}: {previous} is now {current}", drift.subject, drift.fact);
             }
             if plan.verdict == Readiness::Ready {
-                self.kept.good.insert(plan.plan.clone(), PlanReadiness { drift: Vec::new(), ..plan.clone() });
+                self.baseline.good.insert(plan.plan.clone(), PlanReadiness { drift: Vec::new(), ..plan.clone() });
             }
         }
-        self.count_unchecked(subject, &found);
-        self.desk.change(|view| {
+        self.count_unchecked(config, &results);
+        self.monitor.update_view(|view| {
             view.rounds += 1;
-            view.plans = found;
+            view.plans = results;
         });
-        // First told, then kept: told twice is better than never.
+        // Notify before persisting, because a duplicate notice is better than a lost one.
         for notice in notices {
-            let _ended = self.told.send(notice).await;
+            let _closed = self.notices.send(notice).await;
         }
-        if self.kept != before {
-            let (kept, path) = (self.kept.clone(), self.path.clone());
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || kept.write(&path)).await {
+        if self.baseline != before {
+            let (baseline, path) = (self.baseline.clone(), self.baseline_path.clone());
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || baseline.write(&path)).await {
                 tracing::warn!("{error}; after a restart it is not known what has drifted");
             }
         }
     }
 }
 
-/// Until a run is active.
-async fn begun(mut status: watch::Receiver<Arc<StatusView>>) {
+/// Waits until a run is active.
+async fn wait_for_run(mut status: watch::Receiver<Arc<StatusView>>) {
     if status.wait_for(|status| status.run.is_some()).await.is_err() {
         std::future::pending::<()>().await;
     }
 }
 
-fn notice(say: Tell, plan: &PlanReadiness, loud: Importance) -> Notice {
+fn build_notice(transition: ReadinessChange, plan: &PlanReadiness, not_ready_importance: Importance) -> Notice {
     let name = &plan.plan;
-    let (subject, body) = match say {
-        Tell::NotReady => {
+    let (subject, body) = match transition {
+        ReadinessChange::NotReady => {
             let mut body: Vec<String> = plan
                 .findings()
                 .filter(|(_, finding)| matches!(finding.verdict, Readiness::NotReady { .. }))
@@ -305,9 +308,9 @@ fn notice(say: Tell, plan: &PlanReadiness, loud: Importance) -> Notice {
             body.push(format!("`failoverd readiness {name}` shows everything"));
             (format!("plan {name} is not ready: {}", plan.verdict.reason()), body.join("\n"))
         }
-        Tell::ReadyAgain => (format!("plan {name} is ready again"), String::new()),
+        ReadinessChange::ReadyAgain => (format!("plan {name} is ready again"), String::new()),
     };
-    let importance = if say == Tell::NotReady { loud } else { Importance::Info };
+    let importance = if transition == ReadinessChange::NotReady { not_ready_importance } else { Importance::Info };
     Notice {
         kind: NoticeKind::Readiness,
         importance,

@@ -1,5 +1,5 @@
-//! Records what the brain is told and what it wants, for `failoverd replay`. The loop never waits for it: a
-//! thread of its own writes, and what it cannot take in time is lost, counted, and named by the replay.
+//! Records the engine's inputs and effects for `failoverd replay`. A dedicated thread writes them, so the event loop
+//! never waits. Data that the thread cannot take in time is dropped, counted and reported by the replay.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
@@ -10,56 +10,56 @@ use crate::control::metrics::Metrics;
 use crate::state::{InputsError, InputsWriter};
 use kernel::brain::tape::Writer;
 use kernel::model::Now;
-use kernel::{Brain, Checkpoint, Effect, Event};
+use kernel::{Checkpoint, Effect, Engine, Event};
 
-/// A segment is no longer: that is as much as has to be played to come to a decision.
-const SEGMENT: Duration = Duration::from_secs(300);
-/// So much is gathered before it is handed over.
-const BLOCK: usize = 64 << 10;
-/// Blocks that wait for the disk.
-const BLOCKS: usize = 64;
-/// How long the end of the daemon waits for the last block.
-const LAST_BLOCK: Duration = Duration::from_secs(2);
+/// Maximum duration of a segment, which bounds how much must be replayed to reach a decision.
+const MAX_SEGMENT_DURATION: Duration = Duration::from_secs(300);
+/// Number of bytes buffered before a block is sent to the writer.
+const BLOCK_BYTES: usize = 64 << 10;
+/// Maximum number of blocks queued for the writer.
+const MAX_QUEUED_BLOCKS: usize = 64;
+/// Time that shutdown waits for the last block.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 enum Job {
-    Begin(Box<Checkpoint>),
-    Block { bytes: Vec<u8>, keep: bool },
+    StartSegment(Box<Checkpoint>),
+    Block { bytes: Vec<u8>, has_incident: bool },
 }
 
-/// The tape, and the way to its thread.
-pub(super) struct Recording {
-    /// `None` where nothing is recorded, or not any more.
+/// The input encoder and the channel to its writer thread.
+pub(super) struct InputRecorder {
+    /// `None` if recording is disabled or has stopped.
     jobs: Option<SyncSender<Job>>,
     done: Receiver<()>,
-    tape: Option<Writer>,
-    began: Instant,
-    /// Inputs since the last block that was taken.
-    inputs: u64,
-    /// Inputs that were lost since the last one that was not.
-    lost: u64,
-    /// The segment is marked as one to be kept.
-    kept: bool,
-    /// Something was decided, and is handed over once it was carried out.
-    is_due: bool,
+    encoder: Option<Writer>,
+    segment_started: Instant,
+    /// Number of inputs since the last block was sent.
+    buffered_inputs: u64,
+    /// Number of inputs lost since the last recorded one.
+    lost_inputs: u64,
+    /// True if the segment is already marked for retention.
+    is_marked: bool,
+    /// True if a decision was made, to be flushed once it is executed.
+    needs_flush: bool,
     is_reloaded: bool,
     metrics: Metrics,
 }
 
-impl Recording {
-    /// Begins to record beside the state, unless the configuration says otherwise.
-    pub(super) fn start(settings: &shape::Recording, folder: PathBuf, metrics: &Metrics) -> Self {
-        let (jobs, to_write) = sync_channel::<Job>(BLOCKS);
-        let (done_in, done) = sync_channel(1);
-        let (keep, most_bytes) = (settings.keep.get(), u64::from(settings.max_size_mib) << 20);
-        let mut jobs = Some(jobs).filter(|_| !keep.is_zero());
+impl InputRecorder {
+    /// Starts recording to `dir`, unless the configuration disables it.
+    pub(super) fn start(settings: &shape::Recording, dir: PathBuf, metrics: &Metrics) -> Self {
+        let (jobs, receiver) = sync_channel::<Job>(MAX_QUEUED_BLOCKS);
+        let (done_tx, done) = sync_channel(1);
+        let (retention, max_bytes) = (settings.keep.get(), u64::from(settings.max_size_mib) << 20);
+        let mut jobs = Some(jobs).filter(|_| !retention.is_zero());
         if jobs.is_some() {
             let metrics = metrics.clone();
             let work = move || {
-                if let Err(error) = write_all(&folder, keep, most_bytes, &to_write, &metrics) {
-                    metrics.recording(false);
+                if let Err(error) = write_loop(&dir, retention, max_bytes, &receiver, &metrics) {
+                    metrics.set_recording(false);
                     tracing::warn!("{error}; what the brain is told is not recorded until the next start");
                 }
-                let _nobody_waits = done_in.send(());
+                let _disconnected = done_tx.send(());
             };
             if let Err(error) = std::thread::Builder::new().name("recording".into()).spawn(work) {
                 tracing::warn!(%error, "what the brain is told is not recorded: no thread for it");
@@ -70,129 +70,130 @@ impl Recording {
         Self {
             jobs,
             done,
-            tape: None,
-            began: Instant::now(),
-            inputs: 0,
-            lost: 0,
-            kept: false,
-            is_due: false,
+            encoder: None,
+            segment_started: Instant::now(),
+            buffered_inputs: 0,
+            lost_inputs: 0,
+            is_marked: false,
+            needs_flush: false,
             is_reloaded: false,
             metrics,
         }
     }
 
-    /// Before the brain begins.
-    pub(super) fn begin(&mut self, now: Now, brain: &Brain) {
+    /// Starts the first segment. Call before the engine starts.
+    pub(super) fn begin(&mut self, now: Now, engine: &Engine) {
         if self.jobs.is_some() {
-            self.segment(brain.beginning(now, env!("CARGO_PKG_VERSION")));
+            self.start_segment(engine.initial_checkpoint(now, env!("CARGO_PKG_VERSION")));
         }
     }
 
-    /// Before the brain is told.
-    pub(super) fn input(&mut self, now: Now, event: &Event, brain: &Brain) {
+    /// Records an input. Call before the engine handles it.
+    pub(super) fn record_input(&mut self, now: Now, event: &Event, engine: &Engine) {
         if self.jobs.is_none() {
             return;
         }
-        match &mut self.tape {
-            Some(tape) => {
-                self.inputs += 1;
+        match &mut self.encoder {
+            Some(encoder) => {
+                self.buffered_inputs += 1;
                 self.is_reloaded |= matches!(event, Event::Reload(_));
-                tape.input(now, event, |probe| brain.place(probe));
+                encoder.input(now, event, |probe| engine.probe_index(probe));
             }
-            None => self.lose(1),
+            None => self.count_lost(1),
         }
     }
 
-    /// Before the brain takes in what it thinks about with the next input.
-    pub(super) fn taken_in(&mut self, now: Now, event: &Event, brain: &Brain) {
-        match &mut self.tape {
+    /// Records an input that the engine queues for the next evaluation. Call before queueing it.
+    pub(super) fn record_queued(&mut self, now: Now, event: &Event, engine: &Engine) {
+        match &mut self.encoder {
             _ if self.jobs.is_none() => {}
-            Some(tape) => {
-                self.inputs += 1;
-                tape.taken_in(now, event, |probe| brain.place(probe));
+            Some(encoder) => {
+                self.buffered_inputs += 1;
+                encoder.ingested_input(now, event, |probe| engine.probe_index(probe));
             }
-            None => self.lose(1),
+            None => self.count_lost(1),
         }
     }
 
-    /// When it has said what it wants.
-    pub(super) fn output(&mut self, effects: &[Effect]) {
-        let Some(tape) = &mut self.tape else { return };
-        tape.output(effects);
-        self.is_due |= effects.iter().any(|effect| !matches!(effect, Effect::Pace { .. } | Effect::ProbeNow(_)));
+    /// Records the effects of an evaluation.
+    pub(super) fn record_effects(&mut self, effects: &[Effect]) {
+        let Some(encoder) = &mut self.encoder else { return };
+        encoder.output(effects);
+        self.needs_flush |= effects.iter().any(|effect| !matches!(effect, Effect::Pace { .. } | Effect::ProbeNow(_)));
     }
 
-    /// When that was carried out: what is not in the journal must not be in the recording either.
-    pub(super) fn settle(&mut self, now: Now, brain: &Brain) {
-        if self.is_due || self.tape.as_ref().is_some_and(|tape| tape.waiting() >= BLOCK) {
-            self.hand_over(brain);
+    /// Flushes if due. Call after the effects are executed, so that the recording never contains what the journal
+    /// lacks.
+    pub(super) fn commit(&mut self, now: Now, engine: &Engine) {
+        if self.needs_flush || self.encoder.as_ref().is_some_and(|encoder| encoder.buffered_len() >= BLOCK_BYTES) {
+            self.flush(engine);
         }
         if std::mem::take(&mut self.is_reloaded) && self.jobs.is_some() {
-            // The probes have other places now.
-            self.segment(brain.checkpoint(now, env!("CARGO_PKG_VERSION")));
+            // A reload changes the probe indexes, so start a new segment.
+            self.start_segment(engine.checkpoint(now, env!("CARGO_PKG_VERSION")));
         }
     }
 
-    /// What the brain decided last was not carried out, and it was set back: a segment begins anew.
-    pub(super) fn cut(&mut self, now: Now, brain: &Brain) {
+    /// Starts a new segment after the engine was reset and its last decision discarded.
+    pub(super) fn restart_segment(&mut self, now: Now, engine: &Engine) {
         if self.jobs.is_some() {
-            self.is_due = false;
-            self.inputs = 0;
-            self.segment(brain.checkpoint(now, env!("CARGO_PKG_VERSION")));
+            self.needs_flush = false;
+            self.buffered_inputs = 0;
+            self.start_segment(engine.checkpoint(now, env!("CARGO_PKG_VERSION")));
         }
     }
 
-    /// Called now and then, between two inputs.
-    pub(super) fn beat(&mut self, now: Now, brain: &Brain) {
+    /// Flushes and rotates segments. Called periodically, between two inputs.
+    pub(super) fn tick(&mut self, now: Now, engine: &Engine) {
         if self.jobs.is_none() {
             return;
         }
-        self.hand_over(brain);
-        if self.tape.is_none() || self.began.elapsed() >= SEGMENT {
-            self.segment(brain.checkpoint(now, env!("CARGO_PKG_VERSION")));
+        self.flush(engine);
+        if self.encoder.is_none() || self.segment_started.elapsed() >= MAX_SEGMENT_DURATION {
+            self.start_segment(engine.checkpoint(now, env!("CARGO_PKG_VERSION")));
         }
     }
 
-    /// Hands over the rest, where it was carried out, and waits a moment for it.
-    pub(super) fn finish(&mut self, brain: &Brain, carried_out: bool) {
-        if carried_out {
-            self.hand_over(brain);
+    /// Flushes the remaining data if its effects were executed, and waits briefly for the writer.
+    pub(super) fn finish(&mut self, engine: &Engine, effects_executed: bool) {
+        if effects_executed {
+            self.flush(engine);
         }
         if self.jobs.take().is_some() {
-            let _in_time = self.done.recv_timeout(LAST_BLOCK);
+            let _in_time = self.done.recv_timeout(SHUTDOWN_TIMEOUT);
         }
     }
 
-    fn segment(&mut self, mut checkpoint: Checkpoint) {
+    fn start_segment(&mut self, mut checkpoint: Checkpoint) {
         let now = checkpoint.now;
-        checkpoint.lost = self.lost;
-        if self.send(Job::Begin(Box::new(checkpoint))) {
-            self.tape = Some(Writer::new(now));
-            (self.began, self.lost, self.kept) = (Instant::now(), 0, false);
+        checkpoint.lost = self.lost_inputs;
+        if self.send(Job::StartSegment(Box::new(checkpoint))) {
+            self.encoder = Some(Writer::new(now));
+            (self.segment_started, self.lost_inputs, self.is_marked) = (Instant::now(), 0, false);
         }
     }
 
-    fn hand_over(&mut self, brain: &Brain) {
-        self.is_due = false;
-        let Some(tape) = &mut self.tape else { return };
-        if tape.waiting() == 0 {
+    fn flush(&mut self, engine: &Engine) {
+        self.needs_flush = false;
+        let Some(encoder) = &mut self.encoder else { return };
+        if encoder.buffered_len() == 0 {
             return;
         }
-        let bytes = tape.take();
-        let keep = !self.kept && brain.is_occupied();
-        if self.send(Job::Block { bytes, keep }) {
-            self.kept |= keep;
+        let bytes = encoder.take();
+        let has_incident = !self.is_marked && engine.is_busy();
+        if self.send(Job::Block { bytes, has_incident }) {
+            self.is_marked |= has_incident;
         } else {
-            // What follows does not follow from what is on the disk: a segment begins anew.
-            self.tape = None;
-            self.lose(self.inputs);
+            // Later inputs would not continue what is on disk, so a new segment is needed.
+            self.encoder = None;
+            self.count_lost(self.buffered_inputs);
         }
-        self.inputs = 0;
+        self.buffered_inputs = 0;
     }
 
-    fn lose(&mut self, inputs: u64) {
-        self.lost += inputs;
-        self.metrics.recording_lost(inputs);
+    fn count_lost(&mut self, count: u64) {
+        self.lost_inputs += count;
+        self.metrics.recording_lost(count);
     }
 
     fn send(&mut self, job: Job) -> bool {
@@ -200,29 +201,31 @@ impl Recording {
             Some(Ok(())) => true,
             Some(Err(TrySendError::Full(_))) => false,
             Some(Err(TrySendError::Disconnected(_))) | None => {
-                (self.jobs, self.tape) = (None, None);
+                (self.jobs, self.encoder) = (None, None);
                 false
             }
         }
     }
 }
 
-fn write_all(
-    folder: &std::path::Path,
+fn write_loop(
+    dir: &std::path::Path,
     keep: Duration,
-    most_bytes: u64,
+    max_bytes: u64,
     jobs: &Receiver<Job>,
     metrics: &Metrics,
 ) -> Result<(), InputsError> {
-    let mut inputs = InputsWriter::open(folder, keep, most_bytes)?;
-    metrics.recording(true);
+    let mut writer = InputsWriter::open(dir, keep, max_bytes)?;
+    metrics.set_recording(true);
     while let Ok(job) = jobs.recv() {
         match job {
-            Job::Begin(checkpoint) => inputs.begin(&serde_json::to_vec(&checkpoint).unwrap_or_default())?,
-            Job::Block { bytes, keep } => {
-                inputs.write(&bytes)?;
+            Job::StartSegment(checkpoint) => {
+                writer.start_segment(&serde_json::to_vec(&checkpoint).unwrap_or_default())?
+            }
+            Job::Block { bytes, has_incident: keep } => {
+                writer.write(&bytes)?;
                 if keep {
-                    inputs.keep()?;
+                    writer.mark_incident()?;
                 }
             }
         }

@@ -1,57 +1,57 @@
-//! Makes adapters out of a configuration, at the start and at each reload.
+//! Builds the adapters from a configuration, at startup and on each reload.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::console::Linked;
-use super::counts::Counts;
-use super::filing::{Filing, Reports};
-use super::notices::{Notices, Purpose, Route};
+use super::console::LinkingNotifier;
+use super::counts::RowCounter;
+use super::filing::{ReportSource, ReportUploader};
+use super::notices::{NoticeDispatcher, ReceiverKind, Route};
 use super::{console, switches};
 use crate::clients::Clients;
 use crate::clients::health_switch::Switches;
 use crate::config::load::{LoadOptions, Loaded, load};
 use crate::config::shape::File;
 use crate::control::metrics::Metrics;
-use crate::control::peer::{Gate, Lists};
+use crate::control::peer::{AccessLists, Gate};
 use crate::notify;
 use crate::notify::NotifyFrom;
 use crate::ports::AnyProbe;
 use crate::probing::runner::{ProbeSpec, RunnerHandle};
 use crate::probing::{ProbeClients, ProbeContext};
 use kernel::model::{Mode, ProbeName, Settings, TargetHash};
-use kernel::plan::{outlooks, with_new_homes};
+use kernel::plan::{outlooks, with_target_scenarios};
 
-/// Reads the configuration again, and fits the adapters to it.
+/// Reloads the configuration and applies it to the adapters.
 pub(super) struct Reloader {
     pub(super) options: LoadOptions,
     pub(super) alert_only: bool,
     pub(super) clients: Arc<Clients>,
     pub(super) gate: Arc<Gate>,
     pub(super) switches: Arc<Switches>,
-    pub(super) builder: ProbeBuilder,
-    /// The rows that are counted all the time.
-    pub(super) counts: Counts,
-    /// Measures the capacity of other regions.
+    pub(super) probe_builder: ProbeBuilder,
+    /// The periodic row count tasks.
+    pub(super) counts: RowCounter,
+    /// The task that measures the capacity of other regions.
     pub(super) capacity: tokio_util::task::AbortOnDropHandle<()>,
-    /// Where routes get reports from.
-    pub(super) reports: Reports,
-    /// Who gets into the console; a reload changes it.
+    /// The source of incident reports for receivers that upload them.
+    pub(super) reports: ReportSource,
+    /// Updates the console's access control on reload.
     pub(super) console: Option<tokio::sync::watch::Sender<Arc<crate::console::Access>>>,
-    pub(super) in_force: super::edits::InForce,
+    pub(super) active_config: super::edits::ConfigFingerprint,
     /// `daemon.reload_on_change`.
-    pub(super) on_change: bool,
-    /// The refusal that people were paged for.
-    pub(super) refused: Option<String>,
-    /// What only a restart can change.
-    pub(super) fixed: Fixed,
+    pub(super) reload_on_change: bool,
+    /// The last rejection that was paged.
+    pub(super) last_rejection: Option<String>,
+    /// The settings that only a restart can change.
+    pub(super) startup_settings: StartupSettings,
 }
 
-/// Settings that hold for the life of a process.
+/// Settings that are fixed for the lifetime of the process.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Fixed {
+pub(super) struct StartupSettings {
     state: String,
     socket: std::path::PathBuf,
     listen: Option<String>,
@@ -65,8 +65,8 @@ pub(super) struct Fixed {
     members: Vec<String>,
 }
 
-impl Fixed {
-    pub(super) fn of(file: &File) -> Self {
+impl StartupSettings {
+    pub(super) fn from_file(file: &File) -> Self {
         Self {
             state: file.daemon.state.clone(),
             socket: file.daemon.socket.clone(),
@@ -84,55 +84,55 @@ impl Fixed {
 }
 
 impl Reloader {
-    /// Reads and checks.
+    /// Loads and validates the configuration.
     pub(super) async fn load(&self) -> Result<Loaded, String> {
-        load_again(&self.options).await
+        load_config(&self.options).await
     }
 
-    /// Puts what was loaded in the place of what was.
-    pub(super) fn take(
+    /// Applies a loaded configuration to the adapters and returns the engine's settings.
+    pub(super) fn apply(
         &mut self,
         loaded: &Loaded,
         runner: &RunnerHandle,
-        notices: &mut Notices,
+        notices: &mut NoticeDispatcher,
         metrics: &Metrics,
     ) -> Settings {
-        for warning in self.gate.reload(lists(&loaded.file)) {
+        for warning in self.gate.reload(access_lists(&loaded.file)) {
             tracing::warn!("{warning}");
         }
-        metrics.regions(&outlooks(&loaded.settings));
-        let fixed = Fixed::of(&loaded.file);
-        if fixed != self.fixed {
+        metrics.set_regions(&outlooks(&loaded.settings));
+        let startup_settings = StartupSettings::from_file(&loaded.file);
+        if startup_settings != self.startup_settings {
             tracing::warn!(
                 "daemon.state, daemon.socket, metrics.listen, health_switch.listen, health_switch.directory, \
                  console.listen, console.tls, [etcd], who is in [members], [history], [recording] and [journal] are taken at the next \
                  start only"
             );
         }
-        self.counts.replace(&loaded.file.counts);
-        self.capacity = super::capacity::measure(&loaded.settings, &self.clients);
-        self.switches.replace(switches::initially(&loaded.file.health_switch));
-        if let (Some(current), Ok(Some(access))) = (&self.console, console::access(&loaded.file)) {
-            current.send_replace(access);
+        self.counts.reconfigure(&loaded.file.counts);
+        self.capacity = super::capacity::spawn_measurements(&loaded.settings, &self.clients);
+        self.switches.replace(switches::initial_states(&loaded.file.health_switch));
+        if let (Some(access_tx), Ok(Some(access))) = (&self.console, console::build_access(&loaded.file)) {
+            access_tx.send_replace(access);
         }
-        match routes(&loaded.file, &self.clients, &self.reports) {
-            Ok(routes) => notices.replace(routes, metrics),
-            // It could be built a moment ago.
+        match build_routes(&loaded.file, &self.clients, &self.reports) {
+            Ok(routes) => notices.reconfigure(routes, metrics),
+            // Unexpected, because they were built successfully a moment ago.
             Err(error) => tracing::error!("the routes to people stay as they were: {error}"),
         }
-        match self.builder.specs(loaded, runner) {
+        match self.probe_builder.build_specs(loaded, runner) {
             Ok(specs) => runner.replace(specs),
             Err(error) => tracing::error!("the probes stay as they were: {error}"),
         }
-        self.settings(loaded)
+        self.engine_settings(loaded)
     }
 
-    /// The brain's settings, with the flag of the command line in them.
-    pub(super) fn settings(&self, loaded: &Loaded) -> Settings {
-        let mut settings = with_new_homes(loaded.settings.clone());
+    /// Returns the engine's settings, with the command line's alert-only flag applied.
+    pub(super) fn engine_settings(&self, loaded: &Loaded) -> Settings {
+        let mut settings = with_target_scenarios(loaded.settings.clone());
         settings.approvers = Some(self.gate.approvers());
         if self.alert_only {
-            // In every scenario: a mode that is set at run time cannot make one less careful.
+            // Set it on every scenario, because a runtime mode change cannot make a scenario less cautious.
             settings.mode = Mode::AlertOnly;
             settings.scenarios.iter_mut().for_each(|scenario| scenario.mode = Mode::AlertOnly);
         }
@@ -140,23 +140,23 @@ impl Reloader {
     }
 }
 
-/// Reads and checks a configuration again; what cannot be built is a fault too, so that nothing is half
-/// taken.
-pub(super) async fn load_again(options: &LoadOptions) -> Result<Loaded, String> {
+/// Loads and validates a configuration. An adapter that cannot be built is an error too, so that a configuration is
+/// never half applied.
+pub(super) async fn load_config(options: &LoadOptions) -> Result<Loaded, String> {
     let options = options.clone();
     let loaded = tokio::task::spawn_blocking(move || load(&options)).await.map_err(|error| error.to_string())?;
-    loaded.map_err(|faults| faults.to_string())
+    loaded.map_err(|diagnostics| diagnostics.to_string())
 }
 
-/// Builds the probes, at the start and at each reload.
+/// Builds the probes, at startup and on each reload.
 pub(super) struct ProbeBuilder {
     clients: ProbeClients,
-    /// What is probed now; what is unchanged keeps its connection.
-    probes: HashMap<ProbeName, Built>,
+    /// The current probes. An unchanged probe keeps its connection.
+    probes: HashMap<ProbeName, CachedProbe>,
 }
 
-/// A probe, and what it was built of.
-struct Built {
+/// A probe and the settings from which it was built.
+struct CachedProbe {
     target: TargetHash,
     role: Option<kernel::model::AwsRole>,
     timeout: Duration,
@@ -164,56 +164,56 @@ struct Built {
 }
 
 impl ProbeBuilder {
-    /// Nothing is built yet. Probes that ask the API of a provider do so through these clients.
+    /// Creates an empty builder. Probes that call a provider's API use these clients.
     pub(super) fn new(clients: Arc<Clients>) -> Self {
-        Self { clients: ProbeClients::system().through(clients), probes: HashMap::new() }
+        Self { clients: ProbeClients::system().with_apis(clients), probes: HashMap::new() }
     }
 
-    /// The probes, built; those that did not change are the same as before.
-    pub(super) fn specs(&mut self, loaded: &Loaded, runner: &RunnerHandle) -> Result<Vec<ProbeSpec>, String> {
+    /// Builds the probes, reusing those that did not change.
+    pub(super) fn build_specs(&mut self, loaded: &Loaded, runner: &RunnerHandle) -> Result<Vec<ProbeSpec>, String> {
         let mut specs = Vec::new();
         let mut probes = HashMap::new();
-        for (index, wanted) in loaded.probes.iter().enumerate().filter(|(_, wanted)| wanted.kind.asks()) {
-            let (target, timeout) = (wanted.settings.target.clone(), wanted.settings.timeout.get());
-            let probe = match self.probes.get(&wanted.name) {
-                Some(built) if built.target == target && built.timeout == timeout && built.role == wanted.role => {
-                    Arc::clone(&built.probe)
+        for (index, config) in loaded.probes.iter().enumerate().filter(|(_, config)| config.kind.is_active()) {
+            let (target, timeout) = (config.settings.target.clone(), config.settings.timeout.get());
+            let probe = match self.probes.get(&config.name) {
+                Some(cached) if cached.target == target && cached.timeout == timeout && cached.role == config.role => {
+                    Arc::clone(&cached.probe)
                 }
                 _ => {
                     let context = ProbeContext {
-                        clients: self.clients.acting_as(wanted.role.as_ref()),
+                        clients: self.clients.acting_as(config.role.as_ref()),
                         timeout,
-                        nudge: Some(runner.nudge(&wanted.name)),
+                        nudge: Some(runner.recheck_trigger(&config.name)),
                         phase: u32::try_from(index % 1000).unwrap_or_default(),
                     };
-                    let built = wanted.kind.build(&context);
-                    Arc::from(built.map_err(|error| format!("probe {}: {error}", wanted.name))?)
+                    let built = config.kind.build(&context);
+                    Arc::from(built.map_err(|error| format!("probe {}: {error}", config.name))?)
                 }
             };
             specs.push(ProbeSpec {
-                name: wanted.name.clone(),
+                name: config.name.clone(),
                 index,
-                interval: wanted.settings.interval.get(),
-                fast_interval: wanted.settings.fast_interval.get(),
+                interval: config.settings.interval.get(),
+                fast_interval: config.settings.fast_interval.get(),
                 timeout,
                 probe: Arc::clone(&probe),
             });
-            probes.insert(wanted.name.clone(), Built { target, role: wanted.role.clone(), timeout, probe });
+            probes.insert(config.name.clone(), CachedProbe { target, role: config.role.clone(), timeout, probe });
         }
         self.probes = probes;
         Ok(specs)
     }
 }
 
-/// Readies every client that a plan or a route may need, beside the loop: a daemon that has watched
-/// for months must not read certificate authorities between a verdict and its first call.
-pub(super) fn warm(settings: &Settings, routes: &[Route], clients: &Arc<Clients>) {
+/// Initializes in the background every client that a plan or a receiver may need. A daemon that has run for months must
+/// not have to load CA certificates between a verdict and its first call.
+pub(super) fn warm_clients(settings: &Settings, routes: &[Route], clients: &Arc<Clients>) {
     let notifiers: Vec<_> = routes.iter().map(|route| Arc::clone(&route.notifier)).collect();
     let steps = settings.plans.iter().flat_map(|plan| &plan.steps);
     let built = steps.filter_map(|step| step.work.action()).map(|spec| crate::services::registry::build(spec, clients));
     let actions: Vec<_> = built.filter_map(Result::ok).collect();
     let runtime = tokio::runtime::Handle::current();
-    let warm = async move {
+    let warm_all = async move {
         for notifier in notifiers {
             notifier.warm().await;
         }
@@ -221,17 +221,17 @@ pub(super) fn warm(settings: &Settings, routes: &[Route], clients: &Arc<Clients>
             action.warm().await;
         }
     };
-    // Files are read and, where a kubeconfig says so, a helper is run. On a thread that nothing waits
-    // for: neither the probes nor the end of the daemon.
-    let begun = std::thread::Builder::new().name("warm".into()).spawn(move || runtime.block_on(warm));
-    if let Err(error) = begun {
+    // This reads files and may run a kubeconfig helper, so use a detached thread that neither the probes nor shutdown
+    // wait for.
+    let spawned = std::thread::Builder::new().name("warm".into()).spawn(move || runtime.block_on(warm_all));
+    if let Err(error) = spawned {
         tracing::warn!(%error, "clients are built when they are first needed: no thread for it");
     }
 }
 
-/// Who may use the socket.
-pub(super) fn lists(file: &File) -> Lists {
-    Lists {
+/// Returns the access lists of the control API.
+pub(super) fn access_lists(file: &File) -> AccessLists {
+    AccessLists {
         viewers: file.control.viewers.clone(),
         operators: file.control.operators.clone(),
         approvers: file.control.approvers.clone(),
@@ -239,33 +239,33 @@ pub(super) fn lists(file: &File) -> Lists {
     }
 }
 
-/// The routes to people.
+/// Builds the receivers.
 ///
 /// # Errors
-/// All routes that cannot be built, one a line.
-pub(super) fn routes(file: &File, clients: &Arc<Clients>, reports: &Reports) -> Result<Vec<Route>, String> {
+/// Returns one line for each receiver that cannot be built.
+pub(super) fn build_routes(file: &File, clients: &Arc<Clients>, reports: &ReportSource) -> Result<Vec<Route>, String> {
     let mut routes = Vec::new();
     let mut errors = String::new();
-    let access = console::access(file)?;
+    let access = console::build_access(file)?;
     for (name, route) in &file.notify {
         let mut built = notify::build(route, &file.daemon.name, &file.templates, clients);
-        let mut purpose = if route.is_acknowledged() { Purpose::Pager } else { Purpose::People };
+        let mut kind = if route.supports_acknowledgement() { ReceiverKind::Pager } else { ReceiverKind::Channel };
         if let Some(bucket) = route.s3.clone().filter(|_| route.reports) {
             let bucket = notify::s3::Bucket::new(bucket, Arc::new(clients.acting_as(route.role().as_ref())));
-            built = Ok(Box::new(Filing { bucket, reports: Arc::clone(reports) }));
-            purpose = Purpose::Reports;
+            built = Ok(Box::new(ReportUploader { bucket, reports: Arc::clone(reports) }));
+            kind = ReceiverKind::Reports;
         }
         match built {
             Ok(notifier) => routes.push(Route {
-                purpose,
+                kind,
                 name: name.clone(),
-                from: route.from.unwrap_or(NotifyFrom::Page),
+                min_importance: route.from.unwrap_or(NotifyFrom::Page),
                 notifier: match access.clone() {
                     Some(access)
                         if route.approver.is_some()
                             || (access.signs_people_in && route.audience() == kernel::model::Audience::Internal) =>
                     {
-                        Arc::new(Linked { inner: notifier, access, person: route.approver.clone() })
+                        Arc::new(LinkingNotifier { inner: notifier, access, approver: route.approver.clone() })
                     }
                     _ => Arc::from(notifier),
                 },

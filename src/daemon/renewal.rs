@@ -1,7 +1,7 @@
-//! Certificates that are renewed while they are in use.
+//! Picks up certificates that are renewed while in use.
 //!
-//! Whoever puts new ones in the place of the old (cert-manager, a timer) seldom tells the daemon too. Without a look
-//! at the files those in use run out while those on disk are well, and no vantage is heard any more.
+//! Tools that replace certificates (cert-manager, a timer) rarely notify the daemon. Without polling the files, the
+//! certificates in use would expire although those on disk are valid, and no vantage could be reached.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,165 +9,173 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::looping::Loop;
+use super::looping::EventLoop;
 use crate::config::load::Loaded;
 use crate::config::shape::Vantages;
 use crate::settings::fault::Level;
 use crate::settings::trust;
-use crate::settings::trust::Matter;
+use crate::settings::trust::FilePurpose;
 
-/// The files are read this often.
-pub(super) const EVERY: Duration = Duration::from_secs(10);
+/// Interval at which the files are read.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Files that are read again and again, and what each is for us.
-type Files = Vec<(PathBuf, Matter)>;
+/// The watched files, each with its sensitivity.
+type WatchedFiles = Vec<(PathBuf, FilePurpose)>;
 
-/// Reads the files of `[vantage_tls]` again and again.
-pub(super) struct Renewals {
-    /// The configuration that holds.
-    file: Vantages,
-    files: watch::Sender<Files>,
+/// Polls the files of `[vantage_tls]`.
+pub(super) struct CertificateWatcher {
+    /// The active configuration.
+    config: Vantages,
+    files: watch::Sender<WatchedFiles>,
 }
 
-impl Renewals {
-    /// Begins to look. What comes through the channel is to be answered.
+impl CertificateWatcher {
+    /// Starts polling. The caller must answer each request on the returned channel.
     pub(super) fn start(
-        file: Vantages,
+        config: Vantages,
         user: Option<u32>,
         stop: &CancellationToken,
-    ) -> (Self, mpsc::Receiver<Renewal>) {
-        let (wanted, renewals) = mpsc::channel(1);
-        let (files, of_now) = watch::channel(of_vantage(&file));
+    ) -> (Self, mpsc::Receiver<RenewalRequest>) {
+        let (request_tx, renewals) = mpsc::channel(1);
+        let (files, files_rx) = watch::channel(vantage_files(&config));
         let stop = stop.clone();
         tokio::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
-                () = keep_looking(of_now, user, EVERY, wanted) => {}
+                () = watch_files(files_rx, user, POLL_INTERVAL, request_tx) => {}
             }
         });
-        (Self { file, files }, renewals)
+        (Self { config, files }, renewals)
     }
 
-    /// Another configuration holds from now on.
-    pub(super) fn replace(&mut self, file: Vantages) {
-        self.files.send_replace(of_vantage(&file));
-        self.file = file;
+    /// Applies a new configuration.
+    pub(super) fn reconfigure(&mut self, config: Vantages) {
+        self.files.send_replace(vantage_files(&config));
+        self.config = config;
     }
 
-    /// The configuration that holds.
-    pub(super) fn file(&self) -> &Vantages {
-        &self.file
+    /// Returns the active configuration.
+    pub(super) fn config(&self) -> &Vantages {
+        &self.config
     }
 }
 
-fn of_vantage(file: &Vantages) -> Files {
-    let all = file.vantage_tls.iter().flat_map(|tls| {
+fn vantage_files(config: &Vantages) -> WatchedFiles {
+    let files = config.vantage_tls.iter().flat_map(|tls| {
         [
-            (tls.ca_file.clone(), Matter::Decision),
-            (tls.certificate_file.clone(), Matter::Decision),
-            (tls.key_file.clone(), Matter::Secret),
+            (tls.ca_file.clone(), FilePurpose::Decision),
+            (tls.certificate_file.clone(), FilePurpose::Decision),
+            (tls.key_file.clone(), FilePurpose::Secret),
         ]
     });
-    all.collect()
+    files.collect()
 }
 
-/// What was read. Holds a key: never shown.
+/// The contents of the files at one time. Contains a key, so it must never be logged.
 #[derive(PartialEq)]
-struct Look {
-    texts: Vec<Option<Vec<u8>>>,
-    /// Why it is not to be used: others may write it.
-    refused: Vec<String>,
+struct FileSnapshot {
+    contents: Vec<Option<Vec<u8>>>,
+    /// Reasons not to use the files, such as being writable by other users.
+    violations: Vec<String>,
 }
 
-impl Look {
-    fn at(files: &Files, user: Option<u32>) -> Self {
-        let found = files.iter().flat_map(|(path, matter)| trust::look(path, *matter, user));
-        let refused = found.filter(|found| found.level == Level::Error);
+impl FileSnapshot {
+    fn read(files: &WatchedFiles, user: Option<u32>) -> Self {
+        let finding = files.iter().flat_map(|(path, matter)| trust::inspect(path, *matter, user));
+        let violations = finding.filter(|finding| finding.level == Level::Error);
         Self {
-            texts: files.iter().map(|(path, _)| std::fs::read(path).ok()).collect(),
-            refused: refused
-                .map(|found| format!("{}: {}; {}", found.path.display(), found.message, found.fix))
+            contents: files.iter().map(|(path, _)| std::fs::read(path).ok()).collect(),
+            violations: violations
+                .map(|finding| format!("{}: {}; {}", finding.path.display(), finding.message, finding.fix))
                 .collect(),
         }
     }
 }
 
-/// Wants the files to be used, and to hear what came of it: whether they are other ones than before, or why they
-/// cannot be used.
-pub(super) type Renewal = oneshot::Sender<Result<bool, String>>;
+/// A request to load the files. The reply is true if they differ from those in use, or the reason why they are
+/// unusable.
+pub(super) type RenewalRequest = oneshot::Sender<Result<bool, String>>;
 
-/// Asks for the files to be used whenever they may be other ones than those in use, until nobody hears it any more.
-pub(super) async fn keep_looking(
-    mut files: watch::Receiver<Files>,
+/// Requests a renewal whenever the files may differ from those in use, until the receiver is dropped.
+pub(super) async fn watch_files(
+    mut files: watch::Receiver<WatchedFiles>,
     user: Option<u32>,
-    every: Duration,
-    wanted: mpsc::Sender<Renewal>,
+    interval: Duration,
+    request_tx: mpsc::Sender<RenewalRequest>,
 ) {
-    let (mut known, mut is_used) = (None, false);
+    let (mut previous, mut is_applied) = (None, false);
     loop {
-        let of_now = files.borrow_and_update().clone();
-        if !of_now.is_empty()
-            && let Ok(look) = tokio::task::spawn_blocking(move || Look::at(&of_now, user)).await
+        let current_files = files.borrow_and_update().clone();
+        if !current_files.is_empty()
+            && let Ok(snapshot) = tokio::task::spawn_blocking(move || FileSnapshot::read(&current_files, user)).await
         {
-            let is_new = known.as_ref() != Some(&look);
-            // One that is not valid yet will be, without another change of the file.
-            if is_new || !is_used {
-                let Some(came) = want(&look, &wanted).await else { return };
-                is_used = came.is_ok();
-                match came {
+            let is_new = previous.as_ref() != Some(&snapshot);
+            // Keep retrying rejected files, because a certificate that is not yet valid becomes valid without any
+            // change.
+            if is_new || !is_applied {
+                let Some(result) = request_renewal(&snapshot, &request_tx).await else { return };
+                is_applied = result.is_ok();
+                match result {
                     Ok(true) => tracing::info!("the certificates were renewed: the new ones are used from now on"),
                     Ok(false) => {}
-                    Err(why) if is_new => {
-                        tracing::warn!("certificates on disk are not used, the former ones hold: {why}");
+                    Err(reason) if is_new => {
+                        tracing::warn!("certificates on disk are not used, the former ones hold: {reason}");
                     }
                     Err(_) => {}
                 }
-                known = Some(look);
+                previous = Some(snapshot);
             }
         }
         tokio::select! {
-            () = tokio::time::sleep(every) => {}
-            // They are taken by the reload itself: what was known before says nothing of them.
-            Ok(()) = files.changed() => known = None,
+            () = tokio::time::sleep(interval) => {}
+            // The reload itself loads the new files, so the previous snapshot no longer applies.
+            Ok(()) = files.changed() => previous = None,
         }
     }
 }
 
-/// What came of it; `None` where nobody hears it.
-async fn want(look: &Look, wanted: &mpsc::Sender<Renewal>) -> Option<Result<bool, String>> {
-    if !look.refused.is_empty() {
-        return Some(Err(look.refused.join("; ")));
+/// Requests a renewal and returns its result, or `None` if the receiver is gone.
+async fn request_renewal(
+    snapshot: &FileSnapshot,
+    request_tx: &mpsc::Sender<RenewalRequest>,
+) -> Option<Result<bool, String>> {
+    if !snapshot.violations.is_empty() {
+        return Some(Err(snapshot.violations.join("; ")));
     }
-    let (answer, came) = oneshot::channel();
-    wanted.send(answer).await.ok()?;
-    came.await.ok()
+    let (reply_tx, result) = oneshot::channel();
+    request_tx.send(reply_tx).await.ok()?;
+    result.await.ok()
 }
 
-impl Loop {
-    /// Asks the other vantages, and is asked by them, as the configuration says now; `false` where one of both stays
-    /// as it was.
+impl EventLoop {
+    /// Applies a new configuration to witness polling and to the ballot server. Returns `false` if either keeps its old
+    /// state.
     pub(super) fn reload_vantages(&mut self, loaded: &Loaded) -> bool {
-        let vantages = Vantages::of(&loaded.file);
-        let asked = self.witnesses.reload(&vantages, &loaded.settings);
-        if let Err(error) = &asked {
+        let vantages = Vantages::from_file(&loaded.file);
+        let client_result = self.witnesses.reload(&vantages, &loaded.settings);
+        if let Err(error) = &client_result {
             tracing::error!("the witnesses are asked as before: {error}");
         }
         let name = &loaded.settings.name;
-        let told = self.members.as_mut().map_or(Ok(false), |members| members.reload(&vantages, name));
-        if let Err(error) = &told {
+        let server_result =
+            self.members.as_mut().map_or(Ok(false), |members| members.reload_certificate(&vantages, name));
+        if let Err(error) = &server_result {
             tracing::error!("the others are told our votes under the former certificate: {error}");
         }
-        self.renewals.replace(vantages);
-        asked.is_ok() && told.is_ok()
+        self.renewals.reconfigure(vantages);
+        client_result.is_ok() && server_result.is_ok()
     }
 
-    /// Takes the certificates that are on disk now, where they are other ones than before.
-    pub(super) fn renew(&mut self, renewal: Renewal) {
-        let (file, settings) = (self.renewals.file(), self.brain.settings());
-        let asked = self.witnesses.renew(file, settings);
-        let told = self.members.as_mut().map_or(Ok(false), |members| members.reload(file, &settings.name));
-        // Who looks at the files ends with the daemon.
-        drop(renewal.send(asked.and_then(|asked| told.map(|told| asked || told))));
+    /// Switches to the certificates on disk if they changed.
+    pub(super) fn renew_certificates(&mut self, renewal: RenewalRequest) {
+        let (config, settings) = (self.renewals.config(), self.engine.settings());
+        let client_result = self.witnesses.renew(config, settings);
+        let server_result =
+            self.members.as_mut().map_or(Ok(false), |members| members.reload_certificate(config, &settings.name));
+        // The watcher may already have stopped during shutdown.
+        drop(renewal.send(
+            client_result.and_then(|client_result| server_result.map(|server_result| client_result || server_result)),
+        ));
     }
 }
 
@@ -179,41 +187,41 @@ mod tests {
 
     use super::*;
 
-    const OFTEN: Duration = Duration::from_millis(20);
-    const SOON: Duration = Duration::from_secs(20);
+    const TEST_INTERVAL: Duration = Duration::from_millis(20);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
     #[tokio::test]
-    async fn a_change_is_told_until_it_is_used_and_what_others_may_write_is_not() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = |name: &str| folder.path().join(name);
-        let write = |name: &str, text: &str| std::fs::write(file(name), text).expect("written");
+    async fn change_is_retried_until_applied_and_unsafe_files_are_ignored() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let path_of = |name: &str| dir.path().join(name);
+        let write = |name: &str, text: &str| std::fs::write(path_of(name), text).expect("written");
         let mode = |name: &str, mode: u32| {
-            std::fs::set_permissions(file(name), std::fs::Permissions::from_mode(mode)).expect("set");
+            std::fs::set_permissions(path_of(name), std::fs::Permissions::from_mode(mode)).expect("set");
         };
-        let all = ["ca.pem", "own.pem", "own.key"];
-        all.iter().for_each(|name| write(name, "one"));
-        all.iter().for_each(|name| mode(name, 0o600));
-        let files = all.map(|name| (file(name), Matter::Decision)).to_vec();
-        let (configured, of_now) = watch::channel(Vec::new());
-        let (wanted, mut renewals) = mpsc::channel(1);
-        tokio::spawn(keep_looking(of_now, None, OFTEN, wanted));
-        let mut wants = async |within| timeout(within, renewals.recv()).await.ok().flatten();
-        assert!(wants(OFTEN * 3).await.is_none(), "there are none");
+        let names = ["ca.pem", "own.pem", "own.key"];
+        names.iter().for_each(|name| write(name, "one"));
+        names.iter().for_each(|name| mode(name, 0o600));
+        let files = names.map(|name| (path_of(name), FilePurpose::Decision)).to_vec();
+        let (configured, files_rx) = watch::channel(Vec::new());
+        let (request_tx, mut renewals) = mpsc::channel(1);
+        tokio::spawn(watch_files(files_rx, None, TEST_INTERVAL, request_tx));
+        let mut next_request = async |wait| timeout(wait, renewals.recv()).await.ok().flatten();
+        assert!(next_request(TEST_INTERVAL * 3).await.is_none(), "there are none");
         configured.send_replace(files);
-        let renewal: Renewal = wants(SOON).await.expect("nothing is known of those in use");
+        let renewal: RenewalRequest = next_request(TEST_TIMEOUT).await.expect("nothing is known of those in use");
         renewal.send(Ok(false)).expect("heard");
-        for name in all {
-            assert!(wants(OFTEN * 3).await.is_none(), "nothing has changed");
+        for name in names {
+            assert!(next_request(TEST_INTERVAL * 3).await.is_none(), "nothing has changed");
             write(name, "another");
-            let renewal = wants(SOON).await.unwrap_or_else(|| panic!("{name} has changed"));
+            let renewal = next_request(TEST_TIMEOUT).await.unwrap_or_else(|| panic!("{name} has changed"));
             renewal.send(Err("it is not valid yet".to_owned())).expect("heard");
-            let renewal = wants(SOON).await.unwrap_or_else(|| panic!("{name} was not used"));
+            let renewal = next_request(TEST_TIMEOUT).await.unwrap_or_else(|| panic!("{name} was not used"));
             renewal.send(Ok(true)).expect("heard");
         }
         mode("own.pem", 0o666);
         write("own.pem", "a stranger's");
-        assert!(wants(OFTEN * 3).await.is_none(), "anybody may have written it");
+        assert!(next_request(TEST_INTERVAL * 3).await.is_none(), "anybody may have written it");
         mode("own.pem", 0o600);
-        assert!(wants(SOON).await.is_some(), "it is ours again");
+        assert!(next_request(TEST_TIMEOUT).await.is_some(), "it is ours again");
     }
 }

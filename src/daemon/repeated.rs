@@ -1,45 +1,49 @@
-//! Lines that come again and again are counted, and not written: a server that fails each second must not fill the disk,
-//! nor hide what happens once.
+//! Suppresses and counts repeated log lines, so that a server that fails every second neither fills the disk nor hides
+//! rare events.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// Within this time a line is written as often as [`OFTEN`] says.
-pub(super) const WITHIN: Duration = Duration::from_secs(60);
-const OFTEN: u64 = 10;
-/// So many different lines are told apart; what is beyond is written.
-const DIFFERENT: usize = 1_000;
+/// Within this window a line is written at most [`MAX_REPEATS`] times.
+pub(super) const THROTTLE_WINDOW: Duration = Duration::from_secs(60);
+const MAX_REPEATS: u64 = 10;
+/// Maximum number of distinct lines tracked. Further lines are always written.
+const MAX_TRACKED_LINES: usize = 1_000;
 
-/// How often a line has come since when.
-struct Seen {
+/// Occurrences of one line in its current window.
+struct Occurrences {
     since: Instant,
-    times: u64,
+    count: u64,
 }
 
-/// The lines of the last minute, without their times.
+/// Tracks the lines of the last minute, without their timestamps.
 #[derive(Default)]
-pub(super) struct Repeated(HashMap<String, Seen>);
+pub(super) struct LogThrottle(HashMap<String, Occurrences>);
 
-impl Repeated {
-    /// Is this one written?
-    pub(super) fn admits(&mut self, line: &str, now: Instant) -> bool {
-        if let Some(seen) = self.0.get_mut(line) {
-            seen.times += 1;
-            return seen.times <= OFTEN;
+impl LogThrottle {
+    /// Counts a line and returns true if it should be written.
+    pub(super) fn admit(&mut self, line: &str, now: Instant) -> bool {
+        if let Some(occurrences) = self.0.get_mut(line) {
+            occurrences.count += 1;
+            return occurrences.count <= MAX_REPEATS;
         }
-        if self.0.len() < DIFFERENT {
-            self.0.insert(line.to_owned(), Seen { since: now, times: 1 });
+        if self.0.len() < MAX_TRACKED_LINES {
+            self.0.insert(line.to_owned(), Occurrences { since: now, count: 1 });
         }
         true
     }
 
-    /// What was not written of those whose minute is over: the lines, with how often they came beyond what was written.
-    pub(super) fn over(&mut self, now: Instant) -> Vec<(String, u64)> {
-        let over = self.0.extract_if(|_, seen| now.saturating_duration_since(seen.since) >= WITHIN);
-        let mut left_out: Vec<(String, u64)> =
-            over.filter(|(_, seen)| seen.times > OFTEN).map(|(line, seen)| (line, seen.times - OFTEN)).collect();
-        left_out.sort_unstable();
-        left_out
+    /// Removes the lines whose window has ended. Returns those that were suppressed, with the number of suppressed
+    /// occurrences.
+    pub(super) fn drain_expired(&mut self, now: Instant) -> Vec<(String, u64)> {
+        let expired =
+            self.0.extract_if(|_, occurrences| now.saturating_duration_since(occurrences.since) >= THROTTLE_WINDOW);
+        let mut suppressed: Vec<(String, u64)> = expired
+            .filter(|(_, occurrences)| occurrences.count > MAX_REPEATS)
+            .map(|(line, occurrences)| (line, occurrences.count - MAX_REPEATS))
+            .collect();
+        suppressed.sort_unstable();
+        suppressed
     }
 }
 
@@ -48,15 +52,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_comes_again_and_again_is_counted() {
-        let (mut repeated, begin) = (Repeated::default(), Instant::now());
-        let at = |seconds: u64| begin + Duration::from_secs(seconds);
-        let written = (0..30).filter(|second| repeated.admits("the same", at(*second))).count();
+    fn repeated_lines_are_suppressed_and_counted() {
+        let (mut throttle, start) = (LogThrottle::default(), Instant::now());
+        let at = |seconds: u64| start + Duration::from_secs(seconds);
+        let written = (0..30).filter(|second| throttle.admit("the same", at(*second))).count();
         assert_eq!(written, 10);
-        assert!(repeated.admits("another", at(30)) && repeated.over(at(59)).is_empty());
-        assert_eq!(repeated.over(at(60)), [("the same".to_owned(), 20)]);
-        assert!(repeated.admits("the same", at(61)), "a new minute");
-        assert!((0..2 * DIFFERENT).all(|line| repeated.admits(&line.to_string(), at(62))));
-        assert!(repeated.0.len() <= DIFFERENT);
+        assert!(throttle.admit("another", at(30)) && throttle.drain_expired(at(59)).is_empty());
+        assert_eq!(throttle.drain_expired(at(60)), [("the same".to_owned(), 20)]);
+        assert!(throttle.admit("the same", at(61)), "a new minute");
+        assert!((0..2 * MAX_TRACKED_LINES).all(|line| throttle.admit(&line.to_string(), at(62))));
+        assert!(throttle.0.len() <= MAX_TRACKED_LINES);
     }
 }

@@ -1,54 +1,56 @@
-//! Votes and verdicts in the log, at the level debug: what this vantage thinks of a probe, whenever that has
-//! changed, to the microsecond. So two vantages' logs tell who saw what first, and what their quorum cost.
+//! Logs each change of this vantage's vote or verdict on a probe at debug level, with microsecond timestamps. Comparing
+//! the logs of two vantages shows which detected a change first and how long the quorum took.
 
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kernel::model::{Now, ProbeName};
-use kernel::{Brain, Event, ProbeStatus};
+use kernel::{Engine, Event, ProbeStatus};
 
-/// What was logged last.
+/// Remembers the last logged status of each probe.
 #[derive(Debug, Default)]
-pub(super) struct SightLog {
-    said: HashMap<ProbeName, ProbeStatus>,
+pub(super) struct VoteLog {
+    last_logged: HashMap<ProbeName, ProbeStatus>,
 }
 
-/// What an event can have changed.
-pub(super) enum About {
+/// The probes whose status an event can change.
+pub(super) enum ChangeScope {
     Nothing,
     One(ProbeName),
     All,
 }
 
-impl SightLog {
-    /// What has to be looked at once the brain has heard this; nothing where nobody reads it.
-    pub(super) fn about(event: &Event) -> About {
+impl VoteLog {
+    /// Returns the probes to check after the engine handles this event, or none if debug logging is off.
+    pub(super) fn scope_of(event: &Event) -> ChangeScope {
         if !tracing::enabled!(tracing::Level::DEBUG) {
-            return About::Nothing;
+            return ChangeScope::Nothing;
         }
         match event {
-            Event::Observed { probe, .. } => About::One(probe.clone()),
-            Event::Ballot { .. } | Event::Stalled { .. } => About::All,
-            _ => About::Nothing,
+            Event::Observed { probe, .. } => ChangeScope::One(probe.clone()),
+            Event::Ballot { .. } | Event::Stalled { .. } => ChangeScope::All,
+            _ => ChangeScope::Nothing,
         }
     }
 
-    /// Logs what has changed.
-    pub(super) fn note(&mut self, about: About, brain: &Brain, now: Now) {
-        match about {
-            About::Nothing => {}
-            About::One(probe) => self.look(&probe, brain, now),
-            About::All => brain.settings().probes.iter().for_each(|probe| self.look(&probe.name, brain, now)),
+    /// Logs the status of each probe in `scope` that changed.
+    pub(super) fn log_changes(&mut self, scope: ChangeScope, engine: &Engine, now: Now) {
+        match scope {
+            ChangeScope::Nothing => {}
+            ChangeScope::One(probe) => self.log_if_changed(&probe, engine, now),
+            ChangeScope::All => {
+                engine.settings().probes.iter().for_each(|probe| self.log_if_changed(&probe.name, engine, now))
+            }
         }
     }
 
-    fn look(&mut self, probe: &ProbeName, brain: &Brain, now: Now) {
-        let Some(sight) = brain.probe_status(now, probe) else { return };
-        if self.said.insert(probe.clone(), sight) != Some(sight) {
-            let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            let unix_us = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
-            let vote = sight.vote.map_or_else(|| "none".to_owned(), |vote| vote.to_string());
-            tracing::debug!(%probe, vote, verdict = %sight.verdict, unix_us, "sight");
+    fn log_if_changed(&mut self, probe: &ProbeName, engine: &Engine, now: Now) {
+        let Some(status) = engine.probe_status(now, probe) else { return };
+        if self.last_logged.insert(probe.clone(), status) != Some(status) {
+            let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let unix_us = u64::try_from(since_epoch.as_micros()).unwrap_or(u64::MAX);
+            let vote = status.vote.map_or_else(|| "none".to_owned(), |vote| vote.to_string());
+            tracing::debug!(%probe, vote, verdict = %status.verdict, unix_us, "sight");
         }
     }
 }

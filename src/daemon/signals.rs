@@ -1,25 +1,25 @@
-//! Signals: HUP reloads, USR1 fails over by hand, USR2 pauses and resumes, TERM and INT end.
+//! Signal handling: HUP reloads, USR1 starts a manual failover, USR2 pauses or resumes, TERM and INT shut down.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// What a signal asks for.
+/// The action that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SignalAction {
     Reload,
     Failover,
     TogglePause,
-    End,
+    Shutdown,
 }
 
-/// The signals that are listened to.
+/// The signal streams that the daemon listens to.
 pub(super) struct Signals {
     hangup: Signal,
     user1: Signal,
     user2: Signal,
     terminate: Signal,
     interrupt: Signal,
-    /// With `daemon.reload_on_change`, an edit is as good as SIGHUP.
-    edits: Option<tokio::sync::mpsc::Receiver<()>>,
+    /// With `daemon.reload_on_change`, an edit acts like SIGHUP.
+    config_changes: Option<tokio::sync::mpsc::Receiver<()>>,
 }
 
 impl Signals {
@@ -30,25 +30,25 @@ impl Signals {
             user2: signal(SignalKind::user_defined2())?,
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            edits: None,
+            config_changes: None,
         })
     }
 
     pub(super) async fn next(&mut self) -> SignalAction {
         tokio::select! {
-            Some(()) = async { self.edits.as_mut()?.recv().await } => SignalAction::Reload,
+            Some(()) = async { self.config_changes.as_mut()?.recv().await } => SignalAction::Reload,
             _ = self.hangup.recv() => SignalAction::Reload,
             _ = self.user1.recv() => SignalAction::Failover,
             _ = self.user2.recv() => SignalAction::TogglePause,
-            _ = self.terminate.recv() => SignalAction::End,
-            _ = self.interrupt.recv() => SignalAction::End,
+            _ = self.terminate.recv() => SignalAction::Shutdown,
+            _ = self.interrupt.recv() => SignalAction::Shutdown,
         }
     }
 
-    /// Begins or ends to watch the configuration.
-    pub(super) fn watch(&mut self, file: &std::path::Path, wanted: bool) {
-        if wanted != self.edits.is_some() {
-            self.edits = wanted.then(|| super::edits::watch(file.to_owned()));
+    /// Starts or stops watching the configuration file.
+    pub(super) fn watch_config(&mut self, file: &std::path::Path, enabled: bool) {
+        if enabled != self.config_changes.is_some() {
+            self.config_changes = enabled.then(|| super::edits::watch(file.to_owned()));
         }
     }
 }

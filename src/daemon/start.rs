@@ -1,4 +1,4 @@
-//! Starts the daemon: state, brain, socket, probes, loop; and takes them down again.
+//! Daemon startup and shutdown: the store, the engine, the socket, the probes and the event loop.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -7,134 +7,136 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::anchors::Anchors;
+use super::anchors::AnchorSchedule;
 use super::clock::Clock;
-use super::counts::Counts;
+use super::counts::RowCounter;
 use super::executor::Executor;
-use super::filing::Reports;
-use super::handle::Handle;
-use super::history::History;
-use super::last_words::LastWords;
+use super::filing::ReportSource;
+use super::handle::DaemonHandle;
+use super::history::HistoryRecorder;
+use super::last_words::FatalAlert;
 use super::logging::LoggingError;
-use super::looping::{Inputs, Loop};
-use super::members::{MemberInputs, Members};
-use super::notices::{Notices, Route};
+use super::looping::{EventLoop, Inputs};
+use super::members::{ClusterInputs, ClusterState};
+use super::notices::{NoticeDispatcher, Route};
 use super::notify_socket::Systemd;
 use super::readiness::ReadinessMonitor;
-use super::recording::Recording;
-use super::reload::{Fixed, ProbeBuilder, Reloader, lists, routes};
-use super::renewal::Renewals;
-use super::sight_log::SightLog;
+use super::recording::InputRecorder;
+use super::reload::{ProbeBuilder, Reloader, StartupSettings, access_lists, build_routes};
+use super::renewal::CertificateWatcher;
+use super::sight_log::VoteLog;
 use super::signals::Signals;
-use super::witnesses::Witnesses;
+use super::witnesses::WitnessPoller;
 use super::{archive, console, logging, members, switches, voice};
 use crate::clients::Clients;
 use crate::config::load::{LoadOptions, Loaded};
 use crate::config::shape::{File, Vantages};
-use crate::control::health::{Health, Pulse};
+use crate::control::health::{Health, Heartbeat};
 use crate::control::metrics::Metrics;
 use crate::control::peer::Gate;
-use crate::control::serve::{Bounds, TcpSource, UnixSource, serve};
+use crate::control::serve::{ConnectionLimits, TcpSource, UnixSource, serve};
 use crate::control::socket::SocketError;
 use crate::control::{api, health, socket};
 use crate::ports::{Authority, Journal, JournalError};
 use crate::probing::runner::ProbeRunner;
-use crate::readiness::{Subject, kept_path};
-use crate::state::{Claimed, Replay, Replayed, SqliteAuthority, SqliteJournal, SqliteState, history_path, inputs_path};
-use kernel::Brain;
+use crate::readiness::{ReadinessConfig, baseline_path};
+use crate::state::{
+    LockedStore, Replay, Replayed, SqliteAuthority, SqliteJournal, SqliteState, history_path, inputs_path,
+};
+use kernel::Engine;
 use kernel::journal::ledger::IllegalRecord;
 use kernel::model::WallTime;
 use kernel::plan::outlooks;
 use kernel::report::view::StatusView;
 
-/// After so many records of the journal the service manager hears that the start goes on.
-const TOLD_EVERY: u64 = 10_000;
-/// So much longer it may then take; the next word comes long before.
-const MORE_TIME: Duration = Duration::from_secs(60);
-/// A loop that has not come round for so long is stuck, says `/healthz`.
+/// Number of journal records between progress notifications to the service manager during startup.
+const PROGRESS_EVERY_RECORDS: u64 = 10_000;
+/// Startup timeout extension sent with each progress notification. The next one comes much sooner.
+const STARTUP_EXTENSION: Duration = Duration::from_secs(60);
+/// `/healthz` reports the event loop as stuck after this long without a heartbeat.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
-/// How long the end waits for notices that are due.
-const LAST_NOTICES: Duration = Duration::from_secs(2);
-/// Requests that wait for the loop.
-const REQUESTS: usize = 64;
-/// Reports that wait for the loop.
-const REPORTS: usize = 1024;
-/// Answers of witnesses that wait for the loop.
-const VOTES: usize = 64;
+/// Time that shutdown waits for pending notices.
+const NOTICE_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Capacity of the queue of API requests.
+const REQUEST_QUEUE_CAPACITY: usize = 64;
+/// Capacity of the queue of probe reports.
+const REPORT_QUEUE_CAPACITY: usize = 1024;
+/// Capacity of the queue of witness responses.
+const VOTE_QUEUE_CAPACITY: usize = 64;
 
-/// How the daemon is started.
+/// Options for starting the daemon.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
-    /// Where the configuration was read from, for the reload.
+    /// The options with which the configuration was loaded, reused for reloads.
     pub load: LoadOptions,
-    /// The socket, where it is not the configuration's.
+    /// Overrides the configured socket path.
     pub socket: Option<PathBuf>,
-    /// Everything but acting, whatever the configuration or an operator says.
+    /// Do everything except act, regardless of the configuration and of operator commands.
     pub alert_only: bool,
 }
 
-/// Why the daemon does not start, or does not go on.
+/// An error that prevents the daemon from starting or continuing.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Something that the configuration names cannot be built.
+    /// A configured component cannot be built.
     #[error("{0}")]
     Configuration(String),
-    /// The log filter.
+    /// Logging cannot be set up.
     #[error(transparent)]
     Logging(#[from] LoggingError),
-    /// The state.
+    /// The state store failed.
     #[error(transparent)]
     State(#[from] JournalError),
-    /// The journal says something that cannot have happened.
+    /// The journal contains an illegal record.
     #[error(
         "the journal {path} cannot be replayed: {source}; nothing is done on a state that is not understood: restore it from a copy, or move it away to begin anew"
     )]
     Replay {
-        /// The state.
+        /// Path of the state database.
         path: String,
-        /// Which record, and why.
+        /// The illegal record and the reason.
         source: IllegalRecord,
     },
-    /// The socket.
+    /// The control socket cannot be bound.
     #[error(transparent)]
     Socket(#[from] SocketError),
-    /// A TCP endpoint.
+    /// A TCP address cannot be bound.
     #[error("cannot listen on {address} for {what}: {source}; set {setting} to a free address, or to \"\"")]
     Listen {
-        /// Which.
+        /// The address that could not be bound.
         address: String,
-        /// What is served there.
+        /// The service that was to listen there.
         what: &'static str,
-        /// The key of the file that says where.
+        /// The configuration key that sets the address.
         setting: &'static str,
-        /// Why not.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// The log has it.
+    /// The error was already logged.
     #[error("the log says why")]
     Told {
-        /// The exit code of what was told.
+        /// The exit code of the logged error.
         exit_code: u8,
     },
-    /// Something of the operating system.
+    /// An operating system call failed.
     #[error("{what}: {source}")]
     System {
-        /// What was wanted.
+        /// The operation that failed.
         what: &'static str,
-        /// Why not.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
 
 impl StartError {
-    /// Does the daemon stay away for a reason that nobody has seen who is not looking at its log? A
-    /// wrong configuration, or a second daemon, is somebody's doing who is.
-    fn leaves_nobody_watching(&self) -> bool {
+    /// Returns true if the failure could go unnoticed and needs a page. An invalid configuration or a second daemon is
+    /// caused by an operator who is already watching.
+    fn needs_page(&self) -> bool {
         matches!(self, Self::Replay { .. })
             || matches!(self, Self::State(error) if !matches!(error, JournalError::Held { .. }))
     }
 
-    /// The exit code: 2 where the configuration has to be changed, else 1.
+    /// Returns the exit code: 2 if the configuration must be changed, otherwise 1.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Configuration(_) | Self::Logging(_) => 2,
@@ -144,115 +146,115 @@ impl StartError {
     }
 }
 
-/// Runs the daemon until it is asked to end.
+/// Runs the daemon until shutdown is requested.
 ///
 /// # Errors
-/// [`StartError`], which says what to do.
+/// Returns a [`StartError`] that names the remedy.
 pub async fn run(loaded: Loaded, options: RunOptions) -> Result<(), StartError> {
     let log = logging::init(&loaded.file.log)?;
-    live(loaded, options).await.map_err(|error| {
-        if log.is_for_people() {
+    run_daemon(loaded, options).await.map_err(|error| {
+        if log.is_human_readable() {
             return error;
         }
-        // Whoever reads lines of JSON, or journald's, gets this one in the same form.
+        // Readers of JSON or journald logs get this error in the same format.
         tracing::error!("{error}");
         StartError::Told { exit_code: error.exit_code() }
     })
 }
 
-async fn live(loaded: Loaded, options: RunOptions) -> Result<(), StartError> {
+async fn run_daemon(loaded: Loaded, options: RunOptions) -> Result<(), StartError> {
     let stop = CancellationToken::new();
     loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let clients = Arc::new(loaded.file.clients());
-    let reports = Reports::default();
-    let routes = routes(&loaded.file, &clients, &reports).map_err(StartError::Configuration)?;
+    let reports = ReportSource::default();
+    let routes = build_routes(&loaded.file, &clients, &reports).map_err(StartError::Configuration)?;
     let socket = options.socket.clone().unwrap_or_else(|| loaded.file.daemon.socket.clone());
-    let last_words = LastWords::beside(&socket);
-    let (mut the_loop, inputs, _socket) =
+    let fatal_alert = FatalAlert::for_socket(&socket);
+    let (mut event_loop, inputs, _socket) =
         match set_up(&loaded, options, (clients, routes.clone(), reports), &socket, &stop).await {
             Ok(parts) => parts,
             Err(error) => {
-                if error.leaves_nobody_watching() {
+                if error.needs_page() {
                     let name = loaded.settings.name.as_str();
-                    let notice = LastWords::of(name, "does not start", &error, Clock::new().now().wall, None);
-                    last_words.say(&routes, &notice).await;
+                    let notice = FatalAlert::notice(name, "does not start", &error, Clock::new().now().wall, None);
+                    fatal_alert.send(&routes, &notice).await;
                 }
                 return Err(error);
             }
         };
-    tracing::info!(version = env!("CARGO_PKG_VERSION"), hash = %loaded.hash, "{}", the_loop.summary());
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), hash = %loaded.hash, "{}", event_loop.summary());
     if loaded.settings.probes.is_empty() {
         tracing::warn!("nothing is watched: the configuration has no probe; `failoverd init` writes one");
     }
-    the_loop.systemd.ready(&the_loop.summary());
-    the_loop.warm();
-    // What the adapters were built from is of no use to them any more, and with thousands of probes it is large.
+    event_loop.systemd.ready(&event_loop.summary());
+    event_loop.warm_clients();
+    // The adapters no longer need the loaded configuration, which is large with thousands of probes.
     drop(loaded);
-    let result = the_loop.run(inputs).await;
-    the_loop.systemd.stopping("ended");
-    if let Some(members) = &mut the_loop.members {
-        // Given back, so that nobody waits for the lease to end.
-        tokio::task::block_in_place(|| members.cluster.finish());
+    let result = event_loop.run(inputs).await;
+    event_loop.systemd.stopping("ended");
+    if let Some(members) = &mut event_loop.members {
+        // Revoke the lease, so that no member waits for it to expire.
+        tokio::task::block_in_place(|| members.cluster.shutdown());
     }
     stop.cancel();
-    the_loop.history.finish(the_loop.clock.now().wall);
-    the_loop.recording.finish(&the_loop.brain, result.is_ok());
+    event_loop.history.finish(event_loop.clock.now().wall);
+    event_loop.recording.finish(&event_loop.engine, result.is_ok());
     match &result {
         Ok(()) => {
-            if let Err(error) = the_loop.anchor() {
+            if let Err(error) = event_loop.send_anchor() {
                 tracing::error!(%error, "the last anchor of the journal could not be sent");
             }
-            the_loop.notices.finish(LAST_NOTICES).await;
+            event_loop.notices.finish(NOTICE_DRAIN_TIMEOUT).await;
             tracing::info!("ended");
         }
-        Err(error) => last_words.say(the_loop.notices.routes(), &the_loop.last_words(error)).await,
+        Err(error) => fatal_alert.send(event_loop.notices.routes(), &event_loop.fatal_notice(error)).await,
     }
     Ok(result?)
 }
 
-/// What a member of several daemons has more than one that is alone.
-struct Joined {
-    members: Option<Members>,
-    inputs: MemberInputs,
+/// The components that differ between a cluster member and a single daemon.
+struct Backend {
+    members: Option<ClusterState>,
+    inputs: ClusterInputs,
     journal: Box<dyn Journal>,
     authority: Arc<dyn Authority>,
 }
 
-/// Joins the other members, where the state is one that several share.
-async fn join_others(
+/// Joins the cluster if the state is shared through etcd.
+async fn open_backend(
     loaded: &Loaded,
     since: WallTime,
     (journal, authority): (SqliteJournal, SqliteAuthority),
     stop: &CancellationToken,
-) -> Result<Joined, StartError> {
+) -> Result<Backend, StartError> {
     let Some(etcd) = members::etcd_settings(&loaded.file).map_err(StartError::Configuration)? else {
         let (journal, authority) = (Box::new(journal), Arc::new(authority));
-        return Ok(Joined { members: None, inputs: MemberInputs::none(), journal, authority });
+        return Ok(Backend { members: None, inputs: ClusterInputs::none(), journal, authority });
     };
-    let card = members::card(loaded, since);
-    let joined = members::join(&etcd, card, (journal, authority));
-    let failed = |source| StartError::System { what: "cannot join the other members", source };
-    let (journal, authority, cluster, store) = joined.map_err(failed)?;
+    let member_info = members::local_member_info(loaded, since);
+    let result = members::join(&etcd, member_info, (journal, authority));
+    let join_error = |source| StartError::System { what: "cannot join the other members", source };
+    let (journal, authority, cluster, store) = result.map_err(join_error)?;
     let name = &loaded.settings.name;
-    let own = loaded.file.members.get(name.as_str()).filter(|_| loaded.file.members.len() > 1);
-    let (voice, questions) = match own {
-        Some(own) => {
-            let (voice, questions) = voice::listen(
-                &Vantages::of(&loaded.file),
+    let local_config = loaded.file.members.get(name.as_str()).filter(|_| loaded.file.members.len() > 1);
+    let (vote_publisher, vote_requests) = match local_config {
+        Some(local_config) => {
+            let (vote_publisher, vote_requests) = voice::listen(
+                &Vantages::from_file(&loaded.file),
                 name,
-                (own, "members.NAME.listen"),
-                crate::vantage::member::router(cluster.others()),
+                (local_config, "members.NAME.listen"),
+                crate::vantage::member::router(cluster.peers()),
                 stop,
             )
             .await?;
-            (Some(voice), questions)
+            (Some(vote_publisher), vote_requests)
         }
         None => (None, mpsc::channel(1).1),
     };
     tracing::info!(endpoints = ?etcd.endpoints, prefix = etcd.prefix, "one of several: it follows until it leads");
-    Ok(Joined {
-        members: Some(Members::new(cluster, voice)),
-        inputs: MemberInputs { store, questions },
+    Ok(Backend {
+        members: Some(ClusterState::new(cluster, vote_publisher)),
+        inputs: ClusterInputs { store, vote_requests },
         journal: Box::new(journal),
         authority: Arc::new(authority),
     })
@@ -261,42 +263,43 @@ async fn join_others(
 async fn set_up(
     loaded: &Loaded,
     options: RunOptions,
-    (clients, routes, filed): (Arc<Clients>, Vec<Route>, Reports),
+    (clients, routes, report_source): (Arc<Clients>, Vec<Route>, ReportSource),
     socket_path: &Path,
     stop: &CancellationToken,
-) -> Result<(Loop, Inputs, socket::SocketPath), StartError> {
-    let system = |what| move |source| StartError::System { what, source };
+) -> Result<(EventLoop, Inputs, socket::SocketPath), StartError> {
+    let system_error = |what| move |source| StartError::System { what, source };
     let file = &loaded.file;
-    // First what may be refused, then what others can see.
-    let local = file.local_state().ok_or_else(|| {
+    // Do what can fail first, and only then what other processes can observe.
+    let state_path = file.local_state().ok_or_else(|| {
         StartError::Configuration(format!("daemon.state is `{}`: it names no state", file.daemon.state))
     })?;
-    let claimed = Claimed::new(&local)?;
-    // Probes look while the journal is read; nothing is decided before that has ended.
+    let locked = LockedStore::new(&state_path)?;
+    // The probes start while the journal is read, but nothing is decided until that has finished.
     let clock = Clock::new();
-    let (reports_in, reports) = mpsc::channel(REPORTS);
-    let (probe_runner, runner) = ProbeRunner::new(reports_in, stop.clone());
-    let mut builder = ProbeBuilder::new(Arc::clone(&clients));
-    runner.replace(builder.specs(loaded, &runner).map_err(StartError::Configuration)?);
-    probe_runner.on_own_thread().map_err(system("cannot start the thread of the probes"))?;
+    let (report_tx, reports) = mpsc::channel(REPORT_QUEUE_CAPACITY);
+    let (probe_runner, runner) = ProbeRunner::new(report_tx, stop.clone());
+    let mut probe_builder = ProbeBuilder::new(Arc::clone(&clients));
+    runner.replace(probe_builder.build_specs(loaded, &runner).map_err(StartError::Configuration)?);
+    probe_runner.spawn_on_thread().map_err(system_error("cannot start the thread of the probes"))?;
     let metrics = Metrics::new().map_err(|error| StartError::Configuration(error.to_string()))?;
-    metrics.regions(&outlooks(&loaded.settings));
+    metrics.set_regions(&outlooks(&loaded.settings));
     let systemd = Systemd::from_env();
-    let (state, replayed, systemd) = tokio::task::spawn_blocking(move || read_journal(claimed, systemd))
+    let (state, replayed, systemd) = tokio::task::spawn_blocking(move || read_journal(locked, systemd))
         .await
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?;
-    if let Some(who) = state.left_behind() {
-        tracing::warn!("the last daemon on this state did not end by itself: {who}");
+    if let Some(holder) = state.unclean_holder() {
+        tracing::warn!("the last daemon on this state did not end by itself: {holder}");
     }
     let path = state.path().display().to_string();
-    let (beside, kept) = (history_path(state.path()), kept_path(state.path()));
+    let (history_file, baseline_file) = (history_path(state.path()), baseline_path(state.path()));
     let state_file = state.path().to_owned();
     if let Some(source) = replayed.illegal {
         return Err(StartError::Replay { path, source });
     }
-    archive::start(&file.journal, state.archivist(), &clients, stop).map_err(system("cannot start the archive"))?;
+    archive::start(&file.journal, state.archiver(), &clients, stop)
+        .map_err(system_error("cannot start the archive"))?;
     let (journal, outbox, authority) = state.split();
-    let gate = gate(file);
+    let gate = build_gate(file);
     let switches = switches::start(&file.health_switch, &metrics, stop).await?;
     let mut reloader = Reloader {
         options: options.load,
@@ -304,138 +307,140 @@ async fn set_up(
         clients: Arc::clone(&clients),
         gate: Arc::clone(&gate),
         switches,
-        builder,
-        fixed: Fixed::of(file),
-        in_force: super::edits::InForce::of(loaded),
-        on_change: file.daemon.reload_on_change,
-        refused: None,
-        counts: Counts::start(file.counts.clone(), stop),
-        capacity: super::capacity::measure(&loaded.settings, &clients),
-        reports: filed,
+        probe_builder,
+        startup_settings: StartupSettings::from_file(file),
+        active_config: super::edits::ConfigFingerprint::new(loaded),
+        reload_on_change: file.daemon.reload_on_change,
+        last_rejection: None,
+        counts: RowCounter::start(file.counts.clone(), stop),
+        capacity: super::capacity::spawn_measurements(&loaded.settings, &clients),
+        reports: report_source,
         console: None,
     };
-    let mut brain = Brain::of(reloader.settings(loaded), replayed.ledger, replayed.last, clock.now());
-    brain.set_action_facts(crate::services::registry::facts(&clients));
-    let joined = join_others(loaded, clock.now().wall, (journal, authority), stop).await?;
-    if joined.members.is_some() {
-        brain.join();
+    let mut engine = Engine::from_ledger(reloader.engine_settings(loaded), replayed.ledger, replayed.last, clock.now());
+    engine.set_action_facts(crate::services::registry::action_facts(&clients));
+    let backend = open_backend(loaded, clock.now().wall, (journal, authority), stop).await?;
+    if backend.members.is_some() {
+        engine.join();
     }
 
-    let (votes_in, votes) = mpsc::channel(VOTES);
-    let mut witnesses = Witnesses::new(votes_in, metrics.clone(), stop.clone());
-    witnesses.members = joined.members.as_ref().map(|members| members.cluster.others());
+    let (vote_tx, votes) = mpsc::channel(VOTE_QUEUE_CAPACITY);
+    let mut witnesses = WitnessPoller::new(vote_tx, metrics.clone(), stop.clone());
+    witnesses.peers = backend.members.as_ref().map(|members| members.cluster.peers());
     witnesses
-        .reload(&Vantages::of(file), &loaded.settings)
+        .reload(&Vantages::from_file(file), &loaded.settings)
         .map_err(|error| StartError::Configuration(error.to_string()))?;
-    let (executor, finished) = Executor::new(Arc::clone(&clients), joined.authority);
-    let (status, status_seen) = watch::channel(Arc::new(brain.status(clock.now())));
-    let (requests_in, requests) = mpsc::channel(REQUESTS);
-    let pulse = Pulse::new();
-    let (desk, readiness) = ReadinessMonitor::start(
-        Subject::of(loaded),
+    let (executor, call_results) = Executor::new(Arc::clone(&clients), backend.authority);
+    let (status, status_rx) = watch::channel(Arc::new(engine.status(clock.now())));
+    let (request_tx, requests) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
+    let heartbeat = Heartbeat::new();
+    let (readiness_monitor, readiness) = ReadinessMonitor::start(
+        ReadinessConfig::from_config(loaded),
         clients,
-        status_seen.clone(),
-        (kept, witnesses.presented()),
+        status_rx.clone(),
+        (baseline_file, witnesses.presented()),
         stop.clone(),
     );
-    let tokens = watch::Sender::new(brain.ledger().tokens.values().cloned().collect());
-    let handle = Handle {
+    let tokens = watch::Sender::new(engine.ledger().tokens.values().cloned().collect());
+    let handle = DaemonHandle {
         tokens: tokens.subscribe(),
-        requests: requests_in,
-        status: status_seen.clone(),
-        readiness: desk.clone(),
-        state: state_file.clone(),
+        requests: request_tx,
+        status: status_rx.clone(),
+        readiness: readiness_monitor.clone(),
+        state_path: state_file.clone(),
     };
     reloader.reports.get_or_init(|| handle.clone());
     reloader.console = console::start(file, &reloader, handle.clone(), &metrics, stop).await?;
     let socket = serve_control(socket_path, handle, gate, &metrics, stop)?;
-    serve_health(file.metrics.listen.as_deref(), &pulse, status_seen, &metrics, stop).await?;
-    let signals = Signals::new().map_err(system("cannot listen to signals"))?;
-    let (renewals, renewed) = Renewals::start(Vantages::of(file), reloader.options.user, stop);
-    let history = History::start(&file.history, beside, &metrics);
-    let recording = Recording::start(&file.recording, inputs_path(&state_file), &metrics);
-    let notices = Notices::start(Arc::new(Mutex::new(outbox)), routes, &metrics);
-    let mut the_loop = Loop {
-        brain,
+    serve_health(file.metrics.listen.as_deref(), &heartbeat, status_rx, &metrics, stop).await?;
+    let signals = Signals::new().map_err(system_error("cannot listen to signals"))?;
+    let (renewals, renewal_requests) =
+        CertificateWatcher::start(Vantages::from_file(file), reloader.options.user, stop);
+    let history = HistoryRecorder::start(&file.history, history_file, &metrics);
+    let recording = InputRecorder::start(&file.recording, inputs_path(&state_file), &metrics);
+    let notices = NoticeDispatcher::start(Arc::new(Mutex::new(outbox)), routes, &metrics);
+    let mut event_loop = EventLoop {
+        engine,
         clock,
-        journal: joined.journal,
+        journal: backend.journal,
         executor,
         notices,
         runner,
         metrics,
-        pulse,
+        heartbeat,
         status,
         tokens,
         systemd,
         reloader,
         witnesses,
         renewals,
-        sight_log: SightLog::default(),
-        waiting: super::waiting::Waiting::default(),
+        vote_log: VoteLog::default(),
+        open_alerts: super::waiting::OpenAlerts::default(),
         protection: kernel::report::protection::Announcer::default(),
         history,
-        readiness: desk,
+        readiness: readiness_monitor,
         recording,
-        anchors: Anchors::new(file.audit.clone()),
-        members: joined.members,
+        anchors: AnchorSchedule::new(file.audit.clone()),
+        members: backend.members,
         shutdown_grace: file.daemon.shutdown_grace.get(),
-        published: Instant::now(),
-        untold: false,
-        viewed_in: Duration::ZERO,
-        gathers_until: Instant::now(),
-        unvoiced: false,
-        ending: None,
+        last_published: Instant::now(),
+        status_dirty: false,
+        view_build_time: Duration::ZERO,
+        batch_until: Instant::now(),
+        votes_dirty: false,
+        shutdown_deadline: None,
     };
-    let now = the_loop.clock.now();
-    the_loop.recording.begin(now, &the_loop.brain);
-    let effects = the_loop.brain.begin(now, env!("CARGO_PKG_VERSION"));
-    the_loop.recording.output(&effects);
-    the_loop.carry_out(effects)?;
-    the_loop.recording.settle(now, &the_loop.brain);
-    the_loop.pulse.set_state_open(true);
-    let members = joined.inputs;
-    let inputs = Inputs { finished, reports, votes, requests, readiness, signals, renewals: renewed, members };
-    Ok((the_loop, inputs, socket))
+    let now = event_loop.clock.now();
+    event_loop.recording.begin(now, &event_loop.engine);
+    let effects = event_loop.engine.begin(now, env!("CARGO_PKG_VERSION"));
+    event_loop.recording.record_effects(&effects);
+    event_loop.execute_effects(effects)?;
+    event_loop.recording.commit(now, &event_loop.engine);
+    event_loop.heartbeat.set_state_open(true);
+    let members = backend.inputs;
+    let inputs =
+        Inputs { call_results, reports, votes, requests, readiness, signals, renewals: renewal_requests, members };
+    Ok((event_loop, inputs, socket))
 }
 
-/// Reads and replays the journal, and tells the service manager how far it is.
-fn read_journal(claimed: Claimed, systemd: Systemd) -> Result<(SqliteState, Replayed, Systemd), StartError> {
-    let no_thread = |source| StartError::System { what: "cannot start the thread that replays the journal", source };
-    let mut replay = Replay::begin(claimed.base()?).map_err(no_thread)?;
-    let state = claimed.read(|record| {
-        if record.seq.is_multiple_of(TOLD_EVERY) {
-            systemd.extend_timeout(MORE_TIME);
+/// Reads and replays the journal, reporting progress to the service manager.
+fn read_journal(locked: LockedStore, systemd: Systemd) -> Result<(SqliteState, Replayed, Systemd), StartError> {
+    let spawn_error = |source| StartError::System { what: "cannot start the thread that replays the journal", source };
+    let mut replay = Replay::start(locked.archived_ledger()?).map_err(spawn_error)?;
+    let state = locked.read(|record| {
+        if record.seq.is_multiple_of(PROGRESS_EVERY_RECORDS) {
+            systemd.extend_timeout(STARTUP_EXTENSION);
             systemd.status(&format!("reading the journal: {} records", record.seq));
         }
-        replay.take(record);
+        replay.push(record);
     });
     let replayed = replay.finish();
     Ok((state?, replayed, systemd))
 }
 
-/// Who may use the socket.
-fn gate(file: &File) -> Arc<Gate> {
-    let (gate, warnings) = Gate::for_this_process(lists(file));
+/// Builds the control API's gate and logs its warnings.
+fn build_gate(file: &File) -> Arc<Gate> {
+    let (gate, warnings) = Gate::for_this_process(access_lists(file));
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     Arc::new(gate)
 }
 
 fn serve_control(
     path: &Path,
-    handle: Handle,
+    handle: DaemonHandle,
     gate: Arc<Gate>,
     metrics: &Metrics,
     stop: &CancellationToken,
 ) -> Result<socket::SocketPath, StartError> {
-    let (listener, ours) = socket::bind(path)?;
+    let (listener, socket_guard) = socket::bind(path)?;
     let router = api::router(Arc::new(handle), Arc::clone(&gate), metrics.clone());
-    tokio::spawn(serve(UnixSource { listener, gate }, router, Bounds::default(), stop.clone()));
-    Ok(ours)
+    tokio::spawn(serve(UnixSource { listener, gate }, router, ConnectionLimits::default(), stop.clone()));
+    Ok(socket_guard)
 }
 
 pub(super) async fn serve_health(
     listen: Option<&str>,
-    pulse: &Pulse,
+    heartbeat: &Heartbeat,
     status: watch::Receiver<Arc<StatusView>>,
     metrics: &Metrics,
     stop: &CancellationToken,
@@ -448,7 +453,7 @@ pub(super) async fn serve_health(
         setting: "metrics.listen",
         source,
     })?;
-    let health = Health { pulse: pulse.clone(), stuck_after: STUCK_AFTER, status, metrics: metrics.clone() };
-    tokio::spawn(serve(TcpSource(listener), health::router(health), Bounds::default(), stop.clone()));
+    let health = Health { pulse: heartbeat.clone(), stuck_after: STUCK_AFTER, status, metrics: metrics.clone() };
+    tokio::spawn(serve(TcpSource(listener), health::router(health), ConnectionLimits::default(), stop.clone()));
     Ok(())
 }

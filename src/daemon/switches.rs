@@ -1,4 +1,4 @@
-//! Serves the health switches from their durable settings.
+//! Serves the health switches from their persisted settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,53 +9,53 @@ use tokio_util::sync::CancellationToken;
 use super::start::StartError;
 use crate::clients::health_switch::Switches;
 use crate::config::shape::{HealthSwitches, SwitchState};
-use crate::control::health_switch::{BOUNDS, Look, router};
+use crate::control::health_switch::{LIMITS, SwitchLookup, router};
 use crate::control::metrics::Metrics;
 use crate::control::serve::{TcpSource, serve};
 
-/// How long a setting may be on disk before it is answered.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Interval at which the settings are reread from disk.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The switches of the file, each with what it answers before it was ever set.
-pub(super) fn initially(table: &HealthSwitches) -> BTreeMap<String, bool> {
-    table.switches.iter().map(|(name, switch)| (name.clone(), switch.initially == SwitchState::On)).collect()
+/// Returns the configured switches, each with its state before it is first set.
+pub(super) fn initial_states(config: &HealthSwitches) -> BTreeMap<String, bool> {
+    config.switches.iter().map(|(name, switch)| (name.clone(), switch.initially == SwitchState::On)).collect()
 }
 
-/// Listens, where the file says so. Every switch is known before the first question can come.
+/// Starts the listener if one is configured. All switches are loaded before the first request can arrive.
 ///
 /// # Errors
-/// Where the address cannot be listened on.
+/// Returns an error if the address cannot be bound.
 pub(super) async fn start(
-    table: &HealthSwitches,
+    config: &HealthSwitches,
     metrics: &Metrics,
     stop: &CancellationToken,
 ) -> Result<Arc<Switches>, StartError> {
-    let switches = Arc::new(Switches::new(table.directory().to_owned(), initially(table)));
-    let Some(address) = table.address() else { return Ok(switches) };
-    look(&switches, metrics).await;
+    let switches = Arc::new(Switches::new(config.directory().to_owned(), initial_states(config)));
+    let Some(address) = config.address() else { return Ok(switches) };
+    refresh(&switches, metrics).await;
     let listener = tokio::net::TcpListener::bind(address).await.map_err(|source| StartError::Listen {
         address: address.to_owned(),
         what: "the health switches",
         setting: "health_switch.listen",
         source,
     })?;
-    let answers = Arc::clone(&switches);
-    let answer: Look = Arc::new(move |name| answers.look(name));
-    tokio::spawn(serve(TcpSource(listener), router(answer), BOUNDS, stop.clone()));
-    tokio::spawn(keep_looking(Arc::clone(&switches), metrics.clone(), stop.clone()));
+    let served = Arc::clone(&switches);
+    let lookup: SwitchLookup = Arc::new(move |name| served.state(name));
+    tokio::spawn(serve(TcpSource(listener), router(lookup), LIMITS, stop.clone()));
+    tokio::spawn(refresh_loop(Arc::clone(&switches), metrics.clone(), stop.clone()));
     Ok(switches)
 }
 
-/// Until the end. Where the disk hangs, this does, and they answer as before.
-async fn keep_looking(switches: Arc<Switches>, metrics: Metrics, stop: CancellationToken) {
-    while tokio::time::timeout(LOOK_EVERY, stop.cancelled()).await.is_err() {
-        look(&switches, &metrics).await;
+/// Refreshes the switches until shutdown. If the disk hangs, so does this task, and the switches keep their last state.
+async fn refresh_loop(switches: Arc<Switches>, metrics: Metrics, stop: CancellationToken) {
+    while tokio::time::timeout(REFRESH_INTERVAL, stop.cancelled()).await.is_err() {
+        refresh(&switches, &metrics).await;
     }
 }
 
-async fn look(switches: &Arc<Switches>, metrics: &Metrics) {
-    let looking = Arc::clone(switches);
-    if tokio::task::spawn_blocking(move || looking.refresh()).await.is_ok() {
-        metrics.health_switches(&switches.all());
+async fn refresh(switches: &Arc<Switches>, metrics: &Metrics) {
+    let shared = Arc::clone(switches);
+    if tokio::task::spawn_blocking(move || shared.refresh()).await.is_ok() {
+        metrics.set_health_switches(&switches.states());
     }
 }

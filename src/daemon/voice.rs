@@ -1,4 +1,4 @@
-//! What this vantage says to others: its votes, and when they have changed.
+//! Publishes this vantage's votes to other vantages and signals when they change.
 
 use std::sync::Arc;
 
@@ -12,90 +12,90 @@ use super::start::StartError;
 use crate::config::shape::{VantageTls, Vantages, Witness};
 use crate::control::serve::serve;
 use crate::vantage::identity::{Identity, IdentityError};
-use crate::vantage::serve::{BOUNDS, TlsSource, Votes, router};
+use crate::vantage::serve::{LIMITS, TlsSource, Votes, router};
 use crate::vantage::wire;
 use kernel::model::{BallotVote, BootId, Health, Now, Settings, VantageId};
-use kernel::{Brain, Event};
+use kernel::{Engine, Event};
 
-/// Questions that wait for the loop.
-const QUESTIONS: usize = 64;
+/// Capacity of the queue of vote requests to the event loop.
+const REQUEST_QUEUE_CAPACITY: usize = 64;
 
-/// A question for the votes of now.
-pub(super) type Question = oneshot::Sender<Vec<BallotVote>>;
+/// A request for the current votes.
+pub(super) type VoteRequest = oneshot::Sender<Vec<BallotVote>>;
 
-/// The loop, seen from the server.
-struct Answers {
-    questions: mpsc::Sender<Question>,
+/// The event loop, as used by the ballot server.
+struct LoopVotes {
+    requests: mpsc::Sender<VoteRequest>,
     changes: watch::Receiver<u64>,
 }
 
 #[async_trait]
-impl Votes for Answers {
+impl Votes for LoopVotes {
     async fn votes(&self) -> Option<Vec<BallotVote>> {
-        let (question, answer) = oneshot::channel();
-        self.questions.send(question).await.ok()?;
-        answer.await.ok()
+        let (reply_tx, reply_rx) = oneshot::channel();
+        self.requests.send(reply_tx).await.ok()?;
+        reply_rx.await.ok()
     }
     fn changes(&self) -> watch::Receiver<u64> {
         self.changes.clone()
     }
 }
 
-/// Answers under one certificate, and under another one where there is a new one.
-struct Teller {
+/// Serves ballots under one certificate, and restarts when it is replaced.
+struct BallotListener {
     listener: Arc<TcpListener>,
-    answers: Arc<Answers>,
-    /// What a member serves beside its votes.
-    more: axum::Router,
-    /// Whose certificate is shown.
-    shown: Arc<Identity>,
-    /// Ends with the daemon.
+    votes: Arc<LoopVotes>,
+    /// Additional routes that a cluster member serves.
+    extra_routes: axum::Router,
+    /// The identity presented to clients.
+    identity: Arc<Identity>,
+    /// Cancelled at shutdown.
     stop: CancellationToken,
-    /// Ends with the certificate.
-    telling: CancellationToken,
+    /// Cancelled when the certificate is replaced.
+    server_stop: CancellationToken,
 }
 
-impl Teller {
-    /// Answers from here on, under the certificate that is shown.
-    fn tell(&mut self) -> Result<(), String> {
-        let config = self.shown.server().map_err(|error| error.to_string())?;
-        let boot = wire::random().map(BootId::new).ok_or("the system gives no randomness")?;
-        // Each connection has the certificate with which it began, and answers are signed with its key: those
-        // that stand are ended, and whoever asks comes again.
-        self.telling.cancel();
-        self.telling = self.stop.child_token();
+impl BallotListener {
+    /// Starts or restarts the server with the current identity.
+    fn restart(&mut self) -> Result<(), String> {
+        let config = self.identity.server_config().map_err(|error| error.to_string())?;
+        let boot = wire::random_id().map(BootId::new).ok_or("the system gives no randomness")?;
+        // A connection keeps the certificate it started with, and responses are signed with that key. Close the
+        // existing connections, so that clients reconnect.
+        self.server_stop.cancel();
+        self.server_stop = self.stop.child_token();
         let source = TlsSource { listener: Arc::clone(&self.listener), config: watch::channel(config).1 };
-        let votes: Arc<dyn Votes> = self.answers.clone();
-        let routes = router(Arc::clone(&self.shown), votes, boot).merge(self.more.clone());
-        tokio::spawn(serve(source, routes, BOUNDS, self.telling.clone()));
+        let votes: Arc<dyn Votes> = self.votes.clone();
+        let routes = router(Arc::clone(&self.identity), votes, boot).merge(self.extra_routes.clone());
+        tokio::spawn(serve(source, routes, LIMITS, self.server_stop.clone()));
         Ok(())
     }
 }
 
-/// Notes when our own votes change.
-pub(super) struct Voice {
-    teller: Option<Teller>,
+/// Detects changes of this vantage's votes and publishes them.
+pub(super) struct VotePublisher {
+    listener: Option<BallotListener>,
     changes: watch::Sender<u64>,
-    /// What the votes were at the last change.
-    said: Vec<BallotVote>,
-    /// Every probe has a vote, all say that it is up and well, and a good look can change none.
-    all_well: bool,
+    /// The votes as of the last change.
+    published: Vec<BallotVote>,
+    /// True if every probe has a healthy vote that no successful observation can change.
+    all_healthy: bool,
 }
 
-/// Listens for the questions of other vantages, where `table` says.
+/// Listens for vote requests from other vantages on the address in `table`.
 ///
 /// # Errors
-/// [`StartError`], which says what to do.
+/// Returns a [`StartError`] that names the remedy.
 pub(super) async fn listen(
-    file: &Vantages,
+    config: &Vantages,
     name: &VantageId,
     (table, setting): (&Witness, &'static str),
-    more: axum::Router,
+    extra_routes: axum::Router,
     stop: &CancellationToken,
-) -> Result<(Voice, mpsc::Receiver<Question>), StartError> {
-    let wrong = |error: &dyn std::fmt::Display| StartError::Configuration(error.to_string());
-    let tls = file.vantage_tls.as_ref().ok_or_else(|| wrong(&"there is no [vantage_tls]"))?;
-    let shown = Arc::new(identity(tls, name, table).map_err(|error| wrong(&error))?);
+) -> Result<(VotePublisher, mpsc::Receiver<VoteRequest>), StartError> {
+    let config_error = |error: &dyn std::fmt::Display| StartError::Configuration(error.to_string());
+    let tls = config.vantage_tls.as_ref().ok_or_else(|| config_error(&"there is no [vantage_tls]"))?;
+    let identity = Arc::new(load_identity(tls, name, table).map_err(|error| config_error(&error))?);
     let port = url::Url::parse(&table.url).ok().and_then(|url| url.port_or_known_default()).unwrap_or(443);
     let address = table.listen.clone().unwrap_or_else(|| format!("[::]:{port}"));
     let listener = TcpListener::bind(&address).await.map_err(|source| StartError::Listen {
@@ -104,69 +104,75 @@ pub(super) async fn listen(
         setting,
         source,
     })?;
-    let (questions_in, questions) = mpsc::channel(QUESTIONS);
-    let (mut voice, changes) = Voice::new();
-    let answers = Arc::new(Answers { questions: questions_in, changes });
+    let (request_tx, requests) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
+    let (mut publisher, changes) = VotePublisher::new();
+    let votes = Arc::new(LoopVotes { requests: request_tx, changes });
     let (listener, stop) = (Arc::new(listener), stop.clone());
-    let mut teller = Teller { listener, answers, more, shown, telling: stop.child_token(), stop };
-    teller.tell().map_err(|error| wrong(&error))?;
-    voice.teller = Some(teller);
-    Ok((voice, questions))
+    let mut server = BallotListener { listener, votes, extra_routes, identity, server_stop: stop.child_token(), stop };
+    server.restart().map_err(|error| config_error(&error))?;
+    publisher.listener = Some(server);
+    Ok((publisher, requests))
 }
 
-/// The certificate that is on disk now, where it is this vantage's.
-fn identity(tls: &VantageTls, name: &VantageId, table: &Witness) -> Result<Identity, IdentityError> {
+/// Loads the certificate from disk and checks that it belongs to this vantage.
+fn load_identity(tls: &VantageTls, name: &VantageId, table: &Witness) -> Result<Identity, IdentityError> {
     let identity = Identity::load(tls)?;
-    identity.is_of(name, &table.domain.as_str().into())?;
+    identity.check_subject(name, &table.domain.as_str().into())?;
     Ok(identity)
 }
 
-impl Voice {
-    /// Has said nothing yet.
+impl VotePublisher {
+    /// Creates a publisher with no votes.
     pub(super) fn new() -> (Self, watch::Receiver<u64>) {
-        let (changes, seen) = watch::channel(0);
-        (Self { teller: None, changes, said: Vec::new(), all_well: false }, seen)
+        let (changes, receiver) = watch::channel(0);
+        (Self { listener: None, changes, published: Vec::new(), all_healthy: false }, receiver)
     }
 
-    /// Answers under the certificate that is on disk now; `false` where it is the one that is shown.
+    /// Switches to the certificate on disk. Returns `false` if it is already in use.
     ///
     /// # Errors
-    /// What cannot be used, and what to do; then everything stays as it was.
-    pub(super) fn reload(&mut self, file: &Vantages, name: &VantageId, table: &Witness) -> Result<bool, String> {
-        let (Some(teller), Some(tls)) = (&mut self.teller, &file.vantage_tls) else { return Ok(false) };
-        let identity = identity(tls, name, table).map_err(|error| error.to_string())?;
-        if !identity.replaces(&teller.shown, UnixTime::now()).map_err(|error| error.to_string())? {
+    /// Returns the problem and its remedy, and leaves the server unchanged.
+    pub(super) fn reload_certificate(
+        &mut self,
+        config: &Vantages,
+        name: &VantageId,
+        table: &Witness,
+    ) -> Result<bool, String> {
+        let (Some(server), Some(tls)) = (&mut self.listener, &config.vantage_tls) else { return Ok(false) };
+        let identity = load_identity(tls, name, table).map_err(|error| error.to_string())?;
+        if !identity.replaces(&server.identity, UnixTime::now()).map_err(|error| error.to_string())? {
             return Ok(false);
         }
-        let before = std::mem::replace(&mut teller.shown, Arc::new(identity));
-        teller.tell().map(|()| true).inspect_err(|_| teller.shown = before)
+        let previous = std::mem::replace(&mut server.identity, Arc::new(identity));
+        server.restart().map(|()| true).inspect_err(|_| server.identity = previous)
     }
 
-    /// Can this event change no vote? Asked before the brain is told.
-    pub(super) fn changes_nothing(&self, event: &Event) -> bool {
-        self.all_well && is_good_look(event)
+    /// Returns true if this event cannot change any vote. Call before the engine handles it.
+    pub(super) fn cannot_change_votes(&self, event: &Event) -> bool {
+        self.all_healthy && is_healthy_observation(event)
     }
 
-    /// The brain was told. To look through ten thousand votes at each of two thousand looks a second would
-    /// be all that it does: not to be called where [`Self::changes_nothing`].
-    pub(super) fn note(&mut self, now: Now, brain: &Brain) {
-        let votes = brain.own_votes(now);
-        self.all_well = is_all_well(&votes, brain.settings());
-        let says = |vote: &BallotVote| (vote.probe.clone(), vote.health, vote.degraded);
-        if !votes.iter().map(says).eq(self.said.iter().map(says)) {
-            self.said = votes;
+    /// Publishes the votes if they changed. Call after the engine handles an event, unless
+    /// [`Self::cannot_change_votes`]: scanning ten thousand votes for each of two thousand observations a second would
+    /// take all the time.
+    pub(super) fn publish(&mut self, now: Now, engine: &Engine) {
+        let votes = engine.own_votes(now);
+        self.all_healthy = are_all_healthy(&votes, engine.settings());
+        let vote_key = |vote: &BallotVote| (vote.probe.clone(), vote.health, vote.degraded);
+        if !votes.iter().map(vote_key).eq(self.published.iter().map(vote_key)) {
+            self.published = votes;
             self.changes.send_modify(|change| *change += 1);
         }
     }
 }
 
-fn is_good_look(event: &Event) -> bool {
+fn is_healthy_observation(event: &Event) -> bool {
     let Event::Observed { observation, .. } = event else { return false };
     observation.health() == Health::Up && observation.cause().is_none()
 }
 
-/// A window is made of good looks too: where there is one, none is without a consequence.
-fn is_all_well(votes: &[BallotVote], settings: &Settings) -> bool {
+/// Successful observations also count toward a window, so with any window each of them can change a vote.
+fn are_all_healthy(votes: &[BallotVote], settings: &Settings) -> bool {
     let expected = settings.probes.len() - settings.anchors.len();
     votes.len() == expected
         && votes.iter().all(|vote| vote.health == Health::Up && !vote.degraded)

@@ -1,87 +1,96 @@
-//! The alerts of what waits for a person: each is resolved once the status shows that it waits no more.
+//! Tracks pager alerts for things that wait for an operator, and resolves each once the status shows that the wait is
+//! over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::notices::{Purpose, Route};
-use crate::notify::{Wait, own_alert};
-use crate::ports::Addressed;
-use kernel::Brain;
+use super::notices::{ReceiverKind, Route};
+use crate::notify::{WaitReason, dedicated_alert};
+use crate::ports::AddressedNotice;
+use kernel::Engine;
 use kernel::model::{Decision, Importance, Notice, NoticeKind, Now};
 use kernel::report::view::{StatusView, StepStateView};
 
 #[derive(Default)]
-pub(super) struct Waiting {
-    /// The alerts that may be open. They are known from the status too, since an earlier process or another member may
-    /// have opened them.
+pub(super) struct OpenAlerts {
+    /// The alerts that may be open. They are also derived from the status, because an earlier process or another member
+    /// may have opened them.
     open: BTreeSet<String>,
-    /// The ends that are not in the outbox yet.
-    ends: BTreeMap<String, Addressed>,
+    /// Resolutions that are not yet in the outbox.
+    resolutions: BTreeMap<String, AddressedNotice>,
 }
 
-impl Waiting {
-    /// Notes what was told: it may be answered before a status shows it.
-    pub(super) fn told(&mut self, notices: &[Addressed]) {
-        for alert in notices.iter().filter_map(|told| own_alert(&told.notice)) {
-            self.ends.remove(&alert);
+impl OpenAlerts {
+    /// Records the alerts that these notices open, because one may be answered before any status shows it.
+    pub(super) fn record_sent(&mut self, notices: &[AddressedNotice]) {
+        for alert in notices.iter().filter_map(|addressed| dedicated_alert(&addressed.notice)) {
+            self.resolutions.remove(&alert);
             self.open.insert(alert);
         }
     }
 
-    /// What is to be told now.
-    pub(super) fn ends(&mut self) -> Vec<Addressed> {
-        std::mem::take(&mut self.ends).into_values().collect()
+    /// Takes the resolutions that are ready to send.
+    pub(super) fn take_resolutions(&mut self) -> Vec<AddressedNotice> {
+        std::mem::take(&mut self.resolutions).into_values().collect()
     }
 
-    /// Ends the alerts that wait no more. `view` is newer than all that was told.
-    pub(super) fn see(&mut self, view: &StatusView, (brain, at): (&Brain, Now), routes: &[Route]) {
+    /// Resolves the alerts that no longer wait. `view` must be newer than all recorded notices.
+    pub(super) fn reconcile(&mut self, view: &StatusView, (engine, at): (&Engine, Now), routes: &[Route]) {
         let pagers: Vec<String> =
-            routes.iter().filter(|route| route.purpose == Purpose::Pager).map(|route| route.name.clone()).collect();
+            routes.iter().filter(|route| route.kind == ReceiverKind::Pager).map(|route| route.name.clone()).collect();
         if pagers.is_empty() {
             return self.open.clear();
         }
-        let mut now = waits(view, brain);
-        if brain.waits_for_second(at) {
-            now.extend(self.open.iter().filter(|alert| alert.ends_with(&Wait::Question.of(""))).cloned());
+        let mut current = waiting_alerts(view, engine);
+        if engine.awaits_second_approver(at) {
+            current.extend(
+                self.open.iter().filter(|alert| alert.ends_with(&WaitReason::Question.alert_name(""))).cloned(),
+            );
         }
-        let before = std::mem::replace(&mut self.open, now);
-        let end = |alert: &String| {
-            // As loud as its beginning, so that both keep their order in the outbox.
-            let notice = Notice::of_daemon(
+        let previous = std::mem::replace(&mut self.open, current);
+        let resolve = |alert: &String| {
+            // Use the importance of the opening notice, so that both keep their order in the outbox.
+            let notice = Notice::for_daemon(
                 view.at,
                 NoticeKind::IncidentClosed,
                 Importance::Page,
                 format!("{alert} waits no more"),
             );
-            Addressed { routes: pagers.clone(), notice: Notice { incident: Some(alert.as_str().into()), ..notice } }
+            AddressedNotice {
+                routes: pagers.clone(),
+                notice: Notice { incident: Some(alert.as_str().into()), ..notice },
+            }
         };
-        self.ends.retain(|alert, _| !self.open.contains(alert));
-        self.ends.extend(before.difference(&self.open).map(|alert| (alert.clone(), end(alert))));
+        self.resolutions.retain(|alert, _| !self.open.contains(alert));
+        self.resolutions.extend(previous.difference(&self.open).map(|alert| (alert.clone(), resolve(alert))));
     }
 }
 
-fn waits(view: &StatusView, brain: &Brain) -> BTreeSet<String> {
-    let mut all = BTreeSet::new();
-    for incident in brain.ledger().open_incidents() {
+fn waiting_alerts(view: &StatusView, engine: &Engine) -> BTreeSet<String> {
+    let mut alerts = BTreeSet::new();
+    for incident in engine.ledger().open_incidents() {
         let event = incident.event_id().as_str();
-        // A failover by hand answers it too.
+        // A manual failover also answers the approval request.
         let is_running =
-            incident.run.as_ref().and_then(|run| brain.ledger().runs.get(run)).is_some_and(|run| run.ended.is_none());
-        let is_asked = brain.is_unanswered(incident) || matches!(incident.decision, Some(Decision::AskApproval { .. }));
-        if is_asked && !is_running {
-            all.insert(Wait::Question.of(event));
+            incident.run.as_ref().and_then(|run| engine.ledger().runs.get(run)).is_some_and(|run| run.ended.is_none());
+        let needs_approval =
+            engine.is_unanswered(incident) || matches!(incident.decision, Some(Decision::AskApproval { .. }));
+        if needs_approval && !is_running {
+            alerts.insert(WaitReason::Question.alert_name(event));
         }
-        if brain.is_escalated(incident) {
-            all.insert(Wait::Escalation.of(event));
+        if engine.is_escalated(incident) {
+            alerts.insert(WaitReason::Escalation.alert_name(event));
         }
     }
     for run in view.active_runs() {
         for step in &run.steps {
             match (step.state, step.kind.as_str()) {
-                (StepStateView::Parked, _) => all.insert(Wait::Stopped.of(run.id.as_str())),
-                (StepStateView::Waiting, "approval" | "task") => all.insert(Wait::Question.of(run.id.as_str())),
+                (StepStateView::Parked, _) => alerts.insert(WaitReason::Stopped.alert_name(run.id.as_str())),
+                (StepStateView::Waiting, "approval" | "task") => {
+                    alerts.insert(WaitReason::Question.alert_name(run.id.as_str()))
+                }
                 _ => false,
             };
         }
     }
-    all
+    alerts
 }

@@ -1,5 +1,5 @@
-//! `failoverd witness NAME`: probes what the daemon probes, from another failure domain, and answers with
-//! its votes. It decides nothing, changes nothing and keeps nothing.
+//! `failoverd witness NAME`: runs the daemon's probes from another failure domain and serves its votes. It makes no
+//! decisions, changes nothing and stores nothing.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,57 +9,57 @@ use tokio_util::sync::CancellationToken;
 
 use super::clock::Clock;
 use super::notify_socket::Systemd;
-use super::reload::{ProbeBuilder, load_again};
-use super::renewal::{Renewal, Renewals};
-use super::sight_log::SightLog;
+use super::reload::{ProbeBuilder, load_config};
+use super::renewal::{CertificateWatcher, RenewalRequest};
+use super::sight_log::VoteLog;
 use super::signals::{SignalAction, Signals};
 use super::start::{StartError, serve_health};
-use super::voice::{Question, Voice};
+use super::voice::{VotePublisher, VoteRequest};
 use super::{logging, voice};
 use crate::config::load::{LoadOptions, Loaded};
 use crate::config::shape::Vantages;
-use crate::control::health::Pulse;
+use crate::control::health::Heartbeat;
 use crate::control::metrics::Metrics;
 use crate::probing::runner::{Pace, ProbeRunner, RunnerEvent, RunnerHandle};
 use kernel::model::{Mode, Settings, VantageId};
 use kernel::report::view::StatusView;
-use kernel::{Brain, Effect, Event};
+use kernel::{Effect, Engine, Event};
 
-/// The loop says that it lives at least this often.
-const BEAT: Duration = Duration::from_millis(500);
-/// What `/metrics` shows is made anew this often.
-const REFRESH: Duration = Duration::from_secs(1);
-/// Reports that wait for the loop.
-const REPORTS: usize = 1024;
+/// Maximum interval between heartbeats of the event loop.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval at which the status behind `/metrics` is rebuilt.
+const STATUS_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// Capacity of the queue of probe reports.
+const REPORT_QUEUE_CAPACITY: usize = 1024;
 
 struct Witness {
     name: VantageId,
-    brain: Brain,
+    engine: Engine,
     clock: Clock,
     runner: RunnerHandle,
-    load: LoadOptions,
-    builder: ProbeBuilder,
+    load_options: LoadOptions,
+    probe_builder: ProbeBuilder,
     metrics: Metrics,
-    pulse: Pulse,
+    heartbeat: Heartbeat,
     status: watch::Sender<Arc<StatusView>>,
-    voice: Voice,
-    renewals: Renewals,
-    sight_log: SightLog,
+    vote_publisher: VotePublisher,
+    renewals: CertificateWatcher,
+    vote_log: VoteLog,
     systemd: Systemd,
-    refreshed: Instant,
+    last_refresh: Instant,
 }
 
-/// What the brain of a witness knows: the probes, and nothing that could be carried out.
-fn settings_of(loaded: &Loaded, name: &VantageId) -> Result<Settings, StartError> {
-    let all = &loaded.settings;
-    let own = all.witnesses.iter().find(|witness| witness.name == *name).ok_or_else(|| {
-        let known: Vec<&str> = all.witnesses.iter().map(|witness| witness.name.as_str()).collect();
-        let known = if known.is_empty() { "there is none".into() } else { format!("there is {}", known.join(", ")) };
-        StartError::Configuration(format!("there is no [witnesses.{name}] in the configuration ({known})"))
+/// Returns the engine settings of a witness: the probes, without anything that could be executed.
+fn witness_settings(loaded: &Loaded, name: &VantageId) -> Result<Settings, StartError> {
+    let configured = &loaded.settings;
+    let local = configured.witnesses.iter().find(|witness| witness.name == *name).ok_or_else(|| {
+        let names: Vec<&str> = configured.witnesses.iter().map(|witness| witness.name.as_str()).collect();
+        let names = if names.is_empty() { "there is none".into() } else { format!("there is {}", names.join(", ")) };
+        StartError::Configuration(format!("there is no [witnesses.{name}] in the configuration ({names})"))
     })?;
     Ok(Settings {
-        name: own.name.clone(),
-        domain: own.domain.clone(),
+        name: local.name.clone(),
+        domain: local.domain.clone(),
         mode: Mode::AlertOnly,
         quorum: 1,
         witnesses: Vec::new(),
@@ -69,18 +69,18 @@ fn settings_of(loaded: &Loaded, name: &VantageId) -> Result<Settings, StartError
         drills: Default::default(),
         approvers: None,
         public_routes: Vec::new(),
-        ..all.clone()
+        ..configured.clone()
     })
 }
 
-/// Runs a witness until it is asked to end.
+/// Runs a witness until shutdown is requested.
 ///
 /// # Errors
-/// [`StartError`], which says what to do.
-pub async fn run(loaded: Loaded, load: LoadOptions, name: &str) -> Result<(), StartError> {
+/// Returns a [`StartError`] that names the remedy.
+pub async fn run(loaded: Loaded, load_options: LoadOptions, name: &str) -> Result<(), StartError> {
     let log = logging::init(&loaded.file.log)?;
-    live(&loaded, load, &name.into()).await.map_err(|error| {
-        if log.is_for_people() {
+    run_witness(&loaded, load_options, &name.into()).await.map_err(|error| {
+        if log.is_human_readable() {
             return error;
         }
         tracing::error!("{error}");
@@ -88,53 +88,53 @@ pub async fn run(loaded: Loaded, load: LoadOptions, name: &str) -> Result<(), St
     })
 }
 
-async fn live(loaded: &Loaded, load: LoadOptions, name: &VantageId) -> Result<(), StartError> {
-    let wrong = |error: String| StartError::Configuration(error);
-    let settings = settings_of(loaded, name)?;
+async fn run_witness(loaded: &Loaded, load_options: LoadOptions, name: &VantageId) -> Result<(), StartError> {
+    let config_error = |error: String| StartError::Configuration(error);
+    let settings = witness_settings(loaded, name)?;
     let stop = CancellationToken::new();
     let clock = Clock::new();
-    let metrics = Metrics::new().map_err(|error| wrong(error.to_string()))?;
-    let mut builder = ProbeBuilder::new(Arc::new(loaded.file.clients()));
-    let brain = Brain::new(settings, &[], clock.now())
+    let metrics = Metrics::new().map_err(|error| config_error(error.to_string()))?;
+    let mut probe_builder = ProbeBuilder::new(Arc::new(loaded.file.clients()));
+    let engine = Engine::new(settings, &[], clock.now())
         .map_err(|source| StartError::Replay { path: "nothing".into(), source })?;
-    let (reports_in, mut reports) = mpsc::channel(REPORTS);
-    let (probe_runner, runner) = ProbeRunner::new(reports_in, stop.clone());
-    let specs = builder.specs(loaded, &runner).map_err(wrong)?;
-    let vantages = Vantages::of(&loaded.file);
+    let (report_tx, mut reports) = mpsc::channel(REPORT_QUEUE_CAPACITY);
+    let (probe_runner, runner) = ProbeRunner::new(report_tx, stop.clone());
+    let specs = probe_builder.build_specs(loaded, &runner).map_err(config_error)?;
+    let vantages = Vantages::from_file(&loaded.file);
     let table = vantages.witnesses.get(name.as_str());
-    let table = table.ok_or_else(|| wrong("it is not in the file".to_owned()))?;
-    let (voice, mut questions) =
+    let table = table.ok_or_else(|| config_error("it is not in the file".to_owned()))?;
+    let (vote_publisher, mut vote_requests) =
         voice::listen(&vantages, name, (table, "witnesses.NAME.listen"), axum::Router::new(), &stop).await?;
-    let (status, status_seen) = watch::channel(Arc::new(brain.status(clock.now())));
-    let pulse = Pulse::new();
-    serve_health(loaded.file.metrics.listen.as_deref(), &pulse, status_seen, &metrics, &stop).await?;
-    pulse.set_state_open(true);
-    let (renewals, mut renewed) = Renewals::start(vantages, load.user, &stop);
+    let (status, status_rx) = watch::channel(Arc::new(engine.status(clock.now())));
+    let heartbeat = Heartbeat::new();
+    serve_health(loaded.file.metrics.listen.as_deref(), &heartbeat, status_rx, &metrics, &stop).await?;
+    heartbeat.set_state_open(true);
+    let (renewals, mut renewal_requests) = CertificateWatcher::start(vantages, load_options.user, &stop);
     let mut signals =
         Signals::new().map_err(|source| StartError::System { what: "cannot listen to signals", source })?;
-    signals.watch(&load.file, loaded.file.daemon.reload_on_change);
+    signals.watch_config(&load_options.file, loaded.file.daemon.reload_on_change);
     runner.replace(specs);
-    let no_thread = |source| StartError::System { what: "cannot start the thread of the probes", source };
-    probe_runner.on_own_thread().map_err(no_thread)?;
+    let spawn_error = |source| StartError::System { what: "cannot start the thread of the probes", source };
+    probe_runner.spawn_on_thread().map_err(spawn_error)?;
     let mut witness = Witness {
         name: name.clone(),
-        brain,
+        engine,
         clock,
         runner,
-        load,
-        builder,
+        load_options,
+        probe_builder,
         metrics,
-        pulse,
+        heartbeat,
         status,
-        voice,
+        vote_publisher,
         renewals,
-        sight_log: SightLog::default(),
+        vote_log: VoteLog::default(),
         systemd: Systemd::from_env(),
-        refreshed: Instant::now(),
+        last_refresh: Instant::now(),
     };
     tracing::info!(version = env!("CARGO_PKG_VERSION"), hash = %loaded.hash, "{}", witness.summary());
     witness.systemd.ready(&witness.summary());
-    witness.run(&mut reports, &mut questions, &mut renewed, &mut signals).await;
+    witness.run(&mut reports, &mut vote_requests, &mut renewal_requests, &mut signals).await;
     witness.systemd.stopping("ended");
     stop.cancel();
     tracing::info!("ended");
@@ -145,62 +145,68 @@ impl Witness {
     async fn run(
         &mut self,
         reports: &mut mpsc::Receiver<RunnerEvent>,
-        questions: &mut mpsc::Receiver<Question>,
-        renewed: &mut mpsc::Receiver<Renewal>,
+        vote_requests: &mut mpsc::Receiver<VoteRequest>,
+        renewal_requests: &mut mpsc::Receiver<RenewalRequest>,
         signals: &mut Signals,
     ) {
-        let mut beat = tokio::time::interval(BEAT.min(self.systemd.watchdog_interval().unwrap_or(BEAT)));
-        beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticker = tokio::time::interval(
+            HEARTBEAT_INTERVAL.min(self.systemd.watchdog_interval().unwrap_or(HEARTBEAT_INTERVAL)),
+        );
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let idle = Instant::now() + Duration::from_secs(3600);
-            let wake = self.brain.next_wake().map_or(idle, |at| self.clock.instant(at));
+            let wake = self.engine.next_wake().map_or(idle, |at| self.clock.instant(at));
             tokio::select! {
                 biased;
                 action = signals.next() => match action {
-                    SignalAction::End => return,
+                    SignalAction::Shutdown => return,
                     SignalAction::Reload => self.reload().await,
                     SignalAction::Failover | SignalAction::TogglePause => {
                         tracing::warn!("a witness has nothing to fail over and nothing to pause");
                     }
                 },
-                _ = beat.tick() => self.beat(),
+                _ = ticker.tick() => self.on_heartbeat(),
                 () = tokio::time::sleep_until(wake.into()) => self.feed(Event::Tick),
-                Some(question) = questions.recv() => {
-                    // Whoever asked may have gone away.
-                    drop(question.send(self.brain.own_votes(self.clock.now())));
+                Some(vote_request) = vote_requests.recv() => {
+                    // The requester may have disconnected.
+                    drop(vote_request.send(self.engine.own_votes(self.clock.now())));
                 }
-                Some(renewal) = renewed.recv() => self.renew(renewal),
-                Some(report) = reports.recv() => self.report(report),
+                Some(renewal) = renewal_requests.recv() => self.renew_certificate(renewal),
+                Some(report) = reports.recv() => self.on_probe_report(report),
             }
-            self.pulse.beat();
+            self.heartbeat.beat();
         }
     }
 
-    /// Takes the certificate that is on disk now, where it is another one than before.
-    fn renew(&mut self, renewal: Renewal) {
-        let file = self.renewals.file();
-        let table = file.witnesses.get(self.name.as_str());
-        // Who looks at the files ends with the daemon.
-        drop(renewal.send(table.map_or(Ok(false), |table| self.voice.reload(file, &self.name, table))));
+    /// Switches to the certificate on disk if it changed.
+    fn renew_certificate(&mut self, renewal: RenewalRequest) {
+        let config = self.renewals.config();
+        let table = config.witnesses.get(self.name.as_str());
+        // The watcher may already have stopped during shutdown.
+        drop(
+            renewal.send(
+                table.map_or(Ok(false), |table| self.vote_publisher.reload_certificate(config, &self.name, table)),
+            ),
+        );
     }
 
-    fn beat(&mut self) {
+    fn on_heartbeat(&mut self) {
         self.systemd.feed();
-        if let Some(by) = self.clock.jumped() {
+        if let Some(by) = self.clock.detect_jump() {
             tracing::warn!(?by, "the wall clock jumped");
             self.feed(Event::Stalled { by });
         }
-        if self.refreshed.elapsed() >= REFRESH {
-            self.refreshed = Instant::now();
-            self.status.send_replace(Arc::new(self.brain.status(self.clock.now())));
+        if self.last_refresh.elapsed() >= STATUS_REFRESH_INTERVAL {
+            self.last_refresh = Instant::now();
+            self.status.send_replace(Arc::new(self.engine.status(self.clock.now())));
         }
     }
 
-    fn report(&mut self, event: RunnerEvent) {
+    fn on_probe_report(&mut self, event: RunnerEvent) {
         match event {
             RunnerEvent::Report(report) => {
-                let took = report.finished.saturating_duration_since(report.started);
-                self.metrics.probe_attempt(&report.probe, &report.observation, took);
+                let elapsed = report.finished.saturating_duration_since(report.started);
+                self.metrics.probe_attempt(&report.probe, &report.observation, elapsed);
                 let started = self.clock.mono(report.started);
                 self.feed(Event::Observed { probe: report.probe, started, observation: report.observation });
             }
@@ -212,10 +218,10 @@ impl Witness {
     }
 
     fn feed(&mut self, event: Event) {
-        let (now, about) = (self.clock.now(), SightLog::about(&event));
-        let changes_nothing = self.voice.changes_nothing(&event);
-        let effects = self.brain.handle(now, event);
-        self.sight_log.note(about, &self.brain, now);
+        let (now, scope) = (self.clock.now(), VoteLog::scope_of(&event));
+        let votes_unchanged = self.vote_publisher.cannot_change_votes(&event);
+        let effects = self.engine.handle(now, event);
+        self.vote_log.log_changes(scope, &self.engine, now);
         for effect in effects {
             match effect {
                 Effect::Pace { probe, fast } => {
@@ -223,7 +229,7 @@ impl Witness {
                 }
                 Effect::ProbeNow(probe) => self.runner.probe_now(&probe),
                 Effect::Notify(notice) => tracing::warn!("{}", notice.subject),
-                // Without scenarios and plans there is nothing to be kept, called or answered.
+                // Without scenarios and plans there is nothing to journal, call or reply to.
                 Effect::Journal(_)
                 | Effect::Call(_)
                 | Effect::Cancel(_)
@@ -231,32 +237,34 @@ impl Witness {
                 | Effect::HandOver { .. } => {}
             }
         }
-        if !changes_nothing {
-            self.voice.note(now, &self.brain);
+        if !votes_unchanged {
+            self.vote_publisher.publish(now, &self.engine);
         }
     }
 
     async fn reload(&mut self) {
         self.systemd.reloading();
-        let taken = load_again(&self.load).await;
-        let settings = taken.and_then(|loaded| {
-            let settings = settings_of(&loaded, &self.name).map_err(|error| error.to_string())?;
-            self.runner.replace(self.builder.specs(&loaded, &self.runner)?);
-            let vantages = Vantages::of(&loaded.file);
+        let result = load_config(&self.load_options).await;
+        let settings = result.and_then(|loaded| {
+            let settings = witness_settings(&loaded, &self.name).map_err(|error| error.to_string())?;
+            self.runner.replace(self.probe_builder.build_specs(&loaded, &self.runner)?);
+            let vantages = Vantages::from_file(&loaded.file);
             let table = vantages.witnesses.get(self.name.as_str());
-            let told = table.map_or(Ok(false), |table| self.voice.reload(&vantages, &self.name, table));
-            self.renewals.replace(vantages);
-            if let Err(error) = &told {
+            let cert_result =
+                table.map_or(Ok(false), |table| self.vote_publisher.reload_certificate(&vantages, &self.name, table));
+            self.renewals.reconfigure(vantages);
+            if let Err(error) = &cert_result {
                 tracing::error!("votes are told under the former certificate: {error}");
             }
-            Ok((settings, told.is_ok()))
+            Ok((settings, cert_result.is_ok()))
         });
         self.metrics.config_reload(matches!(settings, Ok((_, true))));
         match settings {
-            Ok((settings, told)) => {
+            Ok((settings, cert_reloaded)) => {
                 self.feed(Event::Reload(Box::new(settings)));
-                let but = if told { "" } else { ", but for the certificate, of which the former one holds" };
-                tracing::info!("configuration reloaded{but}; its address is taken at the next start");
+                let caveat =
+                    if cert_reloaded { "" } else { ", but for the certificate, of which the former one holds" };
+                tracing::info!("configuration reloaded{caveat}; its address is taken at the next start");
             }
             Err(error) => tracing::error!("the configuration was not reloaded, the old one holds:\n{error}"),
         }
@@ -264,7 +272,7 @@ impl Witness {
     }
 
     fn summary(&self) -> String {
-        let settings = self.brain.settings();
+        let settings = self.engine.settings();
         format!("witness {} in {}, watching {} probes", settings.name, settings.domain, settings.probes.len())
     }
 }

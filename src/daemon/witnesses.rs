@@ -1,4 +1,4 @@
-//! The witnesses, as the daemon asks them: one question at a time to each.
+//! Polls the witnesses, with one request in flight to each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,185 +12,193 @@ use url::Url;
 use super::clock::Clock;
 use crate::config::shape::Vantages;
 use crate::control::metrics::Metrics;
-use crate::readiness::Presented;
-use crate::state::etcd::Others;
-use crate::vantage::ask::{self, Heard, Unheard};
+use crate::readiness::PeerCertificates;
+use crate::state::etcd::PeerState;
+use crate::vantage::ask::{self, BallotError, PollResult};
 use crate::vantage::identity::Identity;
 use crate::vantage::member;
 use kernel::model::{Settings, VantageId};
-use kernel::{Event, Juror};
+use kernel::{BallotValidator, Event};
 
-/// A question waits for a change no longer than this, and no shorter than [`SHORTEST_WAIT`].
-const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// See [`LONGEST_WAIT`].
-const SHORTEST_WAIT: Duration = Duration::from_millis(50);
+/// Upper bound on how long a request waits for a change. The lower bound is [`MIN_POLL_WAIT`].
+const MAX_POLL_WAIT: Duration = Duration::from_secs(1);
+/// See [`MAX_POLL_WAIT`].
+const MIN_POLL_WAIT: Duration = Duration::from_millis(50);
 
-/// Who is asked.
-pub(super) struct Witnesses {
-    heard: mpsc::Sender<Heard>,
+/// Manages the polling tasks and validates their ballots.
+pub(super) struct WitnessPoller {
+    results: mpsc::Sender<PollResult>,
     stop: CancellationToken,
-    /// Ends the questions of the configuration that holds.
-    asking: CancellationToken,
-    /// Each witness, and why it is not heard.
-    jurors: BTreeMap<VantageId, (Juror, Option<Unheard>)>,
-    /// With which they are asked.
+    /// Cancels the polling tasks of the current configuration.
+    polling_stop: CancellationToken,
+    /// Each witness's ballot validator and its current error, if any.
+    validators: BTreeMap<VantageId, (BallotValidator, Option<BallotError>)>,
+    /// The client identity used for polling.
     identity: Option<Identity>,
-    presented: Presented,
-    /// When each that does not answer stopped to.
-    lost: BTreeMap<VantageId, Instant>,
-    /// Where this is one of several: the others are asked how they stand too.
-    pub(super) members: Option<Others>,
+    presented: PeerCertificates,
+    /// The time at which each unresponsive witness stopped responding.
+    lost_since: BTreeMap<VantageId, Instant>,
+    /// Set in a cluster, where the other members are also polled for their status.
+    pub(super) peers: Option<PeerState>,
     metrics: Metrics,
 }
 
-impl Witnesses {
-    /// Asks nobody yet.
-    pub(super) fn new(heard: mpsc::Sender<Heard>, metrics: Metrics, stop: CancellationToken) -> Self {
-        let asking = stop.child_token();
+impl WitnessPoller {
+    /// Creates a poller without any witnesses.
+    pub(super) fn new(results: mpsc::Sender<PollResult>, metrics: Metrics, stop: CancellationToken) -> Self {
+        let polling_stop = stop.child_token();
         Self {
-            heard,
+            results,
             stop,
-            asking,
-            jurors: BTreeMap::new(),
+            polling_stop,
+            validators: BTreeMap::new(),
             identity: None,
-            presented: Presented::default(),
-            members: None,
-            lost: BTreeMap::new(),
+            presented: PeerCertificates::default(),
+            peers: None,
+            lost_since: BTreeMap::new(),
             metrics,
         }
     }
 
-    /// The certificates under which they answer.
-    pub(super) fn presented(&self) -> Presented {
+    /// Returns the certificates that the witnesses have presented.
+    pub(super) fn presented(&self) -> PeerCertificates {
         self.presented.clone()
     }
 
-    /// Does this member live? The question for its votes is the first to tell that it died, and the last that it is back.
+    /// Returns true if this member is alive. The vote poll is the first to notice that it died and the last to notice
+    /// that it is back.
     pub(super) fn is_alive(&self, name: &VantageId) -> bool {
-        let votes = self.jurors.get(name).is_some_and(|(_, trouble)| trouble.is_none());
-        let answers = self.members.as_ref().is_some_and(|others| others.report().hears.contains(name));
-        votes || (answers && self.lost.get(name).is_none_or(|at| at.elapsed() > LONGEST_WAIT))
+        let is_voting = self.validators.get(name).is_some_and(|(_, error)| error.is_none());
+        let is_responding = self.peers.as_ref().is_some_and(|peers| peers.report().hears.contains(name));
+        is_voting || (is_responding && self.lost_since.get(name).is_none_or(|at| at.elapsed() > MAX_POLL_WAIT))
     }
 
-    /// Asks the witnesses of this configuration instead of all others, with the certificates as they are on
-    /// disk now. What a juror knows of former answers stays: a reload lets no replay in.
+    /// Restarts polling for the witnesses of this configuration, with the certificates now on disk. Validators keep
+    /// their state, so a reload does not admit replayed ballots.
     ///
     /// # Errors
-    /// What cannot be used, and what to do; then everything stays as it was.
-    pub(super) fn reload(&mut self, file: &Vantages, settings: &Settings) -> Result<(), String> {
+    /// Returns the problem and its remedy, and leaves polling unchanged.
+    pub(super) fn reload(&mut self, config: &Vantages, settings: &Settings) -> Result<(), String> {
         let mut tasks = Vec::new();
-        if let Some(tls) = file.vantage_tls.as_ref().filter(|_| !settings.witnesses.is_empty()) {
+        if let Some(tls) = config.vantage_tls.as_ref().filter(|_| !settings.witnesses.is_empty()) {
             let identity = Identity::load(tls).map_err(|error| error.to_string())?;
-            identity.is_of(&settings.name, &settings.domain).map_err(|error| error.to_string())?;
-            if let Some(before) = &self.identity {
-                identity.replaces(before, UnixTime::now()).map_err(|error| error.to_string())?;
+            identity.check_subject(&settings.name, &settings.domain).map_err(|error| error.to_string())?;
+            if let Some(previous) = &self.identity {
+                identity.replaces(previous, UnixTime::now()).map_err(|error| error.to_string())?;
             }
             let client = Arc::new(ask::client(&identity).map_err(|error| error.to_string())?);
-            for known in &settings.witnesses {
-                let name = known.name.as_str();
-                let Some(table) = file.witnesses.get(name).or_else(|| file.members.get(name)) else { continue };
-                let url = Url::parse(&table.url).map_err(|_| format!("witnesses.{}.url: no address", known.name))?;
+            for configured in &settings.witnesses {
+                let name = configured.name.as_str();
+                let Some(table) = config.witnesses.get(name).or_else(|| config.members.get(name)) else { continue };
+                let url =
+                    Url::parse(&table.url).map_err(|_| format!("witnesses.{}.url: no address", configured.name))?;
                 let asker = settings.name.clone();
-                let witness = ask::Witness { name: known.name.clone(), url, asker, wait: wait(settings) };
-                tasks.push((witness, known.domain.clone(), Arc::clone(&client)));
+                let witness = ask::Witness { name: configured.name.clone(), url, asker, wait: poll_wait(settings) };
+                tasks.push((witness, configured.domain.clone(), Arc::clone(&client)));
             }
             self.identity = Some(identity);
         }
-        self.asking.cancel();
-        self.asking = self.stop.child_token();
-        let mut known = std::mem::take(&mut self.jurors);
+        self.polling_stop.cancel();
+        self.polling_stop = self.stop.child_token();
+        let mut old_validators = std::mem::take(&mut self.validators);
         for (witness, domain, client) in tasks {
-            let (name, within) = (witness.name.clone(), witness.within());
-            let not_yet = Some(Unheard::Silent("it was not asked yet".into()));
-            let fresh = || (Juror::new(name.clone(), domain.clone(), within), not_yet);
-            let (mut juror, trouble) = known.remove(&name).unwrap_or_else(fresh);
-            juror.adjust(domain, within);
-            if let Some(others) = self.members.clone().filter(|_| file.members.contains_key(name.as_str())) {
-                tokio::spawn(member::keep_asking(
+            let (name, timeout) = (witness.name.clone(), witness.timeout());
+            let not_polled = Some(BallotError::Silent("it was not asked yet".into()));
+            let new_validator = || (BallotValidator::new(name.clone(), domain.clone(), timeout), not_polled);
+            let (mut validator, error) = old_validators.remove(&name).unwrap_or_else(new_validator);
+            validator.reconfigure(domain, timeout);
+            if let Some(peers) = self.peers.clone().filter(|_| config.members.contains_key(name.as_str())) {
+                tokio::spawn(member::poll_loop(
                     (name.clone(), witness.url.clone()),
                     Arc::clone(&client),
-                    others,
-                    self.asking.clone(),
+                    peers,
+                    self.polling_stop.clone(),
                 ));
             }
-            self.jurors.insert(name, (juror, trouble));
-            tokio::spawn(ask::keep_asking(witness, client, self.heard.clone(), self.asking.clone()));
+            self.validators.insert(name, (validator, error));
+            tokio::spawn(ask::poll_loop(witness, client, self.results.clone(), self.polling_stop.clone()));
         }
-        if let Some(others) = &self.members {
-            others.only(|name| file.members.contains_key(name.as_str()));
+        if let Some(peers) = &self.peers {
+            peers.retain(|name| config.members.contains_key(name.as_str()));
         }
-        self.presented.retain(|name| self.jurors.contains_key(name));
-        self.show();
+        self.presented.retain(|name| self.validators.contains_key(name));
+        self.update_metrics();
         Ok(())
     }
 
-    /// Asks under the certificates that are on disk now; `false` where they are those that are used.
+    /// Switches to the certificates on disk. Returns `false` if they are already in use.
     ///
     /// # Errors
     /// See [`Self::reload`].
-    pub(super) fn renew(&mut self, file: &Vantages, settings: &Settings) -> Result<bool, String> {
-        let (Some(tls), Some(before)) = (&file.vantage_tls, &self.identity) else { return Ok(false) };
+    pub(super) fn renew(&mut self, config: &Vantages, settings: &Settings) -> Result<bool, String> {
+        let (Some(tls), Some(previous)) = (&config.vantage_tls, &self.identity) else { return Ok(false) };
         let identity = Identity::load(tls).map_err(|error| error.to_string())?;
-        if !identity.replaces(before, UnixTime::now()).map_err(|error| error.to_string())? {
+        if !identity.replaces(previous, UnixTime::now()).map_err(|error| error.to_string())? {
             return Ok(false);
         }
-        self.reload(file, settings).map(|()| true)
+        self.reload(config, settings).map(|()| true)
     }
 
-    /// Shows who is heard.
-    fn show(&self) {
-        let all = self.jurors.iter().map(|(name, (_, trouble))| (name.to_string(), trouble.is_none()));
-        self.metrics.witnesses(all);
+    /// Updates the availability metric of each witness.
+    fn update_metrics(&self) {
+        let availability = self.validators.iter().map(|(name, (_, error))| (name.to_string(), error.is_none()));
+        self.metrics.set_witnesses(availability);
     }
 
-    /// What came of a question: an event where it counts.
-    pub(super) fn count(&mut self, heard: Heard, clock: &Clock, settings: &Settings) -> Option<Event> {
+    /// Validates a poll result. Returns an event if the ballot counts.
+    pub(super) fn on_poll_result(
+        &mut self,
+        poll_result: PollResult,
+        clock: &Clock,
+        settings: &Settings,
+    ) -> Option<Event> {
         let metrics = &self.metrics;
-        let name = heard.witness.as_str();
-        let (juror, trouble) = self.jurors.get_mut(&heard.witness)?;
-        juror.ask(clock.mono(heard.asked), heard.nonce);
-        if let Some(certificate) = heard.certificate {
-            self.presented.note(&heard.witness, certificate);
+        let name = poll_result.witness.as_str();
+        let (validator, error) = self.validators.get_mut(&poll_result.witness)?;
+        validator.record_request(clock.mono(poll_result.asked), poll_result.nonce);
+        if let Some(certificate) = poll_result.certificate {
+            self.presented.record(&poll_result.witness, certificate);
         }
-        let judged =
-            heard.answer.and_then(|ballot| juror.judge(clock.now().mono, &ballot, settings).map_err(Unheard::Refused));
-        let before = std::mem::replace(trouble, judged.as_ref().err().cloned());
-        let event = match judged {
+        let validated = poll_result
+            .answer
+            .and_then(|ballot| validator.validate(clock.now().mono, &ballot, settings).map_err(BallotError::Refused));
+        let previous = std::mem::replace(error, validated.as_ref().err().cloned());
+        let event = match validated {
             Ok(counted) => {
-                metrics.ballot(name, "counted");
-                counted.refused.iter().for_each(|why| metrics.votes_refused(name, why.as_str()));
-                if before.is_some() {
+                metrics.record_ballot(name, "counted");
+                counted.refused.iter().for_each(|reason| metrics.votes_refused(name, reason.as_str()));
+                if previous.is_some() {
                     tracing::info!(witness = name, "the witness answers");
                 }
                 Some(counted.event)
             }
-            Err(trouble) => {
-                let result = match &trouble {
-                    Unheard::Silent(_) => "silent",
-                    Unheard::Refused(why) => why.as_str(),
+            Err(error) => {
+                let result = match &error {
+                    BallotError::Silent(_) => "silent",
+                    BallotError::Refused(reason) => reason.as_str(),
                 };
-                metrics.ballot(name, result);
-                // Once for each reason, not ten times a second.
-                if before.as_ref() != Some(&trouble) {
-                    tracing::warn!(witness = name, "the witness is not heard: {trouble}");
+                metrics.record_ballot(name, result);
+                // Log once per reason, not ten times a second.
+                if previous.as_ref() != Some(&error) {
+                    tracing::warn!(witness = name, "the witness is not heard: {error}");
                 }
                 None
             }
         };
-        if before.is_some() != event.is_none() {
+        if previous.is_some() != event.is_none() {
             if event.is_some() {
-                self.lost.remove(&heard.witness);
+                self.lost_since.remove(&poll_result.witness);
             } else {
-                self.lost.insert(heard.witness.clone(), Instant::now());
+                self.lost_since.insert(poll_result.witness.clone(), Instant::now());
             }
-            self.show();
+            self.update_metrics();
         }
         event
     }
 }
 
-/// A vote is renewed at least as often as our own probes look.
-fn wait(settings: &Settings) -> Duration {
+/// Returns the long-poll duration, so that votes are refreshed at least as often as our own probes run.
+fn poll_wait(settings: &Settings) -> Duration {
     let shortest = settings.probes.iter().map(|probe| probe.interval.get()).min();
-    shortest.unwrap_or(LONGEST_WAIT).clamp(SHORTEST_WAIT, LONGEST_WAIT)
+    shortest.unwrap_or(MAX_POLL_WAIT).clamp(MIN_POLL_WAIT, MAX_POLL_WAIT)
 }

@@ -1,22 +1,22 @@
-//! What an AWS account has that a failover could use.
+//! Discovers the AWS resources that a failover could use.
 
 use std::time::Instant;
 
-use super::MOST;
-use super::draft::{Draft, Target, quoted};
+use super::MAX_RESOURCES;
+use super::draft::{Draft, ProbeTarget, quoted};
 use crate::clients::{Api, Clients, Failure, aws};
 
-pub(crate) async fn replicas(
+pub(crate) async fn discover_replicas(
     draft: &mut Draft,
     clients: &Clients,
     (primary, backup): (&str, &str),
-    until: Instant,
+    deadline: Instant,
 ) -> Result<String, Failure> {
-    let rds = clients.aws(backup, until).await?.api(aws_sdk_rds::Client::new);
-    let listed = rds.describe_db_instances().into_paginator().items().send().try_collect();
-    let all = aws::call("rds DescribeDBInstances", until, listed).await?;
-    // A source in another region is named by its ARN.
-    let pairs: Vec<(&str, &str)> = all
+    let rds = clients.aws(backup, deadline).await?.api(aws_sdk_rds::Client::new);
+    let request = rds.describe_db_instances().into_paginator().items().send().try_collect();
+    let instances = aws::call("rds DescribeDBInstances", deadline, request).await?;
+    // A source in another region is identified by its ARN.
+    let pairs: Vec<(&str, &str)> = instances
         .iter()
         .filter_map(|replica| {
             let source = replica
@@ -24,56 +24,59 @@ pub(crate) async fn replicas(
                 .filter(|arn| arn.split(':').nth(3) == Some(primary))?;
             Some((source.rsplit(':').next()?, replica.db_instance_identifier()?))
         })
-        .take(MOST)
+        .take(MAX_RESOURCES)
         .collect();
     for (source, replica) in &pairs {
-        let named = |region, instance| format!("region = {}, instance = {}", quoted(region), quoted(instance));
+        let format_keys = |region, instance| format!("region = {}, instance = {}", quoted(region), quoted(instance));
         let [down, up] = [(primary, *source), (backup, *replica)].map(|(region, instance)| {
-            let lines = format!("interval = \"30s\"\ntimeout = \"10s\"\nrds = {{ {} }}", named(region, instance));
-            draft.probe(instance, &Target { lines, region: Some(region.to_owned()) })
+            let lines = format!("interval = \"30s\"\ntimeout = \"10s\"\nrds = {{ {} }}", format_keys(region, instance));
+            draft.add_probe(instance, &ProbeTarget { lines, region: Some(region.to_owned()) })
         });
-        draft.scenario(source, &[down], Some(up));
-        let step =
-            format!("rds.promote_read_replica = {{ {}, replica_of = {} }}", named(backup, replica), quoted(source));
-        draft.step(&format!("promote-{replica}"), "A promotion cannot be undone.", &step);
+        draft.add_scenario(source, &[down], Some(up));
+        let step = format!(
+            "rds.promote_read_replica = {{ {}, replica_of = {} }}",
+            format_keys(backup, replica),
+            quoted(source)
+        );
+        draft.suggest_step(&format!("promote-{replica}"), "A promotion cannot be undone.", &step);
     }
     if !pairs.is_empty() {
-        draft.open.push("How to log in to the databases. RDS cannot report its own outage, nor the lag: add `postgres` probes and an `rpo`.".into());
+        draft.open_questions.push("How to log in to the databases. RDS cannot report its own outage, nor the lag: add `postgres` probes and an `rpo`.".into());
     }
-    if all.iter().any(|instance| instance.db_cluster_identifier().is_some()) {
+    if instances.iter().any(|instance| instance.db_cluster_identifier().is_some()) {
         draft
-            .open
+            .open_questions
             .push("How your Aurora clusters replicate: see `failoverd actions rds.failover_global_cluster`.".into());
     }
     Ok(format!("replicas of databases in {primary}: {}", pairs.len()))
 }
 
-pub(crate) async fn topics(
+pub(crate) async fn discover_topics(
     draft: &mut Draft,
     clients: &Clients,
     region: &str,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<String, Failure> {
-    let sns = clients.aws(region, until).await?.api(aws_sdk_sns::Client::new);
-    let all =
-        aws::call("sns ListTopics", until, sns.list_topics().into_paginator().items().send().try_collect()).await?;
-    for arn in all.iter().filter_map(|topic| topic.topic_arn()).take(MOST) {
+    let sns = clients.aws(region, deadline).await?.api(aws_sdk_sns::Client::new);
+    let topics =
+        aws::call("sns ListTopics", deadline, sns.list_topics().into_paginator().items().send().try_collect()).await?;
+    for arn in topics.iter().filter_map(|topic| topic.topic_arn()).take(MAX_RESOURCES) {
         let name = arn.rsplit(':').next().unwrap_or_default();
         draft.suggest("notify", name, "If this topic pages you:", &format!("sns = {{ topic = {} }}", quoted(arn)));
     }
-    Ok(format!("topics in {region}: {}", all.len()))
+    Ok(format!("topics in {region}: {}", topics.len()))
 }
 
-pub(crate) async fn aliases(
+pub(crate) async fn discover_aliases(
     draft: &mut Draft,
     clients: &Clients,
     (primary, backup): (&str, &str),
-    until: Instant,
+    deadline: Instant,
 ) -> Result<String, Failure> {
-    let dns = clients.aws(backup, until).await?.api(aws_sdk_route53::Client::new);
+    let dns = clients.aws(backup, deadline).await?.api(aws_sdk_route53::Client::new);
     let zones = aws::call(
         "route53 ListHostedZones",
-        until,
+        deadline,
         dns.list_hosted_zones().into_paginator().items().send().try_collect(),
     )
     .await?;
@@ -81,8 +84,8 @@ pub(crate) async fn aliases(
     for zone in zones.iter().filter_map(|zone| zone.id().rsplit('/').next()) {
         let mut request = dns.list_resource_record_sets().hosted_zone_id(zone);
         loop {
-            clients.pace(Api::Route53, until).await?;
-            let page = aws::call("route53 ListResourceRecordSets", until, request.clone().send()).await?;
+            clients.pace(Api::Route53, deadline).await?;
+            let page = aws::call("route53 ListResourceRecordSets", deadline, request.clone().send()).await?;
             for set in page.resource_record_sets().iter().filter(|set| set.set_identifier().is_none()) {
                 let Some(alias) = set.alias_target().filter(|alias| alias.dns_name().contains(primary)) else {
                     continue;
@@ -91,7 +94,7 @@ pub(crate) async fn aliases(
                 let step = format!(
                     "route53.upsert_alias = {{ zone = {zone}, name = {name}, record = {record}, target = \"\", target_zone = \"\" }}"
                 );
-                draft.step(
+                draft.suggest_step(
                     &format!("route-{name}"),
                     &format!("It leads to {} Fill in its counterpart in {backup}.", alias.dns_name()),
                     &step,

@@ -1,23 +1,23 @@
-//! A configuration that is being put together. Whatever comes from outside is quoted, or made a plain name.
+//! Builds a draft configuration. External strings are quoted or reduced to plain names.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use kernel::model::{HumanDuration, text};
 
-/// As a string of TOML.
+/// Quotes `value` as a TOML string.
 pub(crate) fn quoted(value: &str) -> String {
-    toml::Value::from(text::line(value).as_ref()).to_string()
+    toml::Value::from(text::escape_line(value).as_ref()).to_string()
 }
 
-/// What a probe asks.
-pub(crate) struct Target {
-    /// Its lines of TOML.
+/// The target of a drafted probe.
+pub(crate) struct ProbeTarget {
+    /// The probe's settings, as lines of TOML.
     pub(crate) lines: String,
     pub(crate) region: Option<String>,
 }
 
-impl Target {
+impl ProbeTarget {
     pub(crate) fn http(url: &str, region: Option<&String>) -> Self {
         Self { lines: format!("http = {{ url = {} }}", quoted(url)), region: region.cloned() }
     }
@@ -26,41 +26,41 @@ impl Target {
 #[derive(Default)]
 pub(crate) struct Draft {
     pub(crate) rto: HumanDuration,
-    /// What was found, and what could not be found out.
-    pub(crate) found: Vec<String>,
-    pub(crate) open: Vec<String>,
-    pub(crate) probes: usize,
+    /// Summaries of the discovered resources. `open_questions` lists what could not be determined.
+    pub(crate) summaries: Vec<String>,
+    pub(crate) open_questions: Vec<String>,
+    pub(crate) probe_count: usize,
     names: BTreeSet<String>,
     tables: String,
     suggestions: String,
 }
 
 impl Draft {
-    /// A plain name that nothing else has.
-    fn name(&mut self, wanted: &str) -> String {
+    /// Derives a unique plain name from `preferred`.
+    fn unique_name(&mut self, preferred: &str) -> String {
         let words: Vec<&str> =
-            wanted.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+            preferred.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
         let plain =
             if words.is_empty() { "target".to_owned() } else { format!("{:.48}", words.join("-").to_lowercase()) };
-        let mut all = [plain.clone()].into_iter().chain((2..).map(|number| format!("{plain}-{number}")));
-        all.find(|name| self.names.insert(name.clone())).unwrap_or_default()
+        let mut candidates = [plain.clone()].into_iter().chain((2..).map(|number| format!("{plain}-{number}")));
+        candidates.find(|name| self.names.insert(name.clone())).unwrap_or_default()
     }
 
-    /// Adds a probe, and gives its name.
-    pub(crate) fn probe(&mut self, name: &str, target: &Target) -> String {
-        let name = self.name(name);
+    /// Adds a probe and returns its name.
+    pub(crate) fn add_probe(&mut self, name: &str, target: &ProbeTarget) -> String {
+        let name = self.unique_name(name);
         let region = target.region.as_ref().map(|region| format!("region = {}\n", quoted(region))).unwrap_or_default();
         let _ = write!(self.tables, "\n[probes.{name}]\n{region}{}\n", target.lines);
-        self.probes += 1;
+        self.probe_count += 1;
         name
     }
 
-    /// Adds a scenario: all of these probes are down.
-    pub(crate) fn scenario(&mut self, name: &str, down: &[String], backup: Option<String>) {
-        let name = self.name(&format!("{name}-outage"));
+    /// Adds a scenario whose condition is that all of the `down` probes are down.
+    pub(crate) fn add_scenario(&mut self, name: &str, down: &[String], backup: Option<String>) {
+        let name = self.unique_name(&format!("{name}-outage"));
         let when = match &down.iter().map(|probe| format!("\"{probe} is down\"")).collect::<Vec<_>>()[..] {
-            [one] => one.clone(),
-            all => format!("{{ all = [{}] }}", all.join(", ")),
+            [condition] => condition.clone(),
+            conditions => format!("{{ all = [{}] }}", conditions.join(", ")),
         };
         let requires =
             backup.map(|probe| format!("requires = [\"{probe} is up\"]   # else there is nothing to fail over to\n"));
@@ -72,22 +72,23 @@ impl Draft {
         );
     }
 
-    /// Adds a table as a comment: whether it is wanted, only a person knows.
-    pub(crate) fn suggest(&mut self, table: &str, name: &str, why: &str, line: &str) {
-        let name = self.name(name);
-        let _ = write!(self.suggestions, "\n# {}\n#[{table}.{name}]\n#{line}\n", text::line(why));
+    /// Adds a commented-out table for the operator to review.
+    pub(crate) fn suggest(&mut self, table: &str, name: &str, reason: &str, line: &str) {
+        let name = self.unique_name(name);
+        let _ = write!(self.suggestions, "\n# {}\n#[{table}.{name}]\n#{line}\n", text::escape_line(reason));
     }
 
-    pub(crate) fn step(&mut self, name: &str, why: &str, line: &str) {
-        self.suggest("plans.failover.steps", name, why, line);
+    pub(crate) fn suggest_step(&mut self, name: &str, reason: &str, line: &str) {
+        self.suggest("plans.failover.steps", name, reason, line);
     }
 
-    /// `head`: the tables that come before the probes.
-    pub(crate) fn text(&self, head: &str) -> String {
-        let open: String = self.open.iter().map(|line| format!("# - {}\n", text::line(line))).collect();
+    /// Renders the draft. `head` holds the tables that precede the probes.
+    pub(crate) fn render(&self, head: &str) -> String {
+        let questions: String =
+            self.open_questions.iter().map(|line| format!("# - {}\n", text::escape_line(line))).collect();
         format!(
             "# Written by `failoverd init`. After an edit: `failoverd check --explain`, then reload the daemon.\n#\n\
-             # Not found out:\n{open}\n[daemon]\nmode = \"alert-only\"   # changes nothing; later: approve, then auto\n{head}{}{}",
+             # Not found out:\n{questions}\n[daemon]\nmode = \"alert-only\"   # changes nothing; later: approve, then auto\n{head}{}{}",
             self.tables, self.suggestions
         )
     }

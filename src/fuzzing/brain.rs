@@ -1,5 +1,5 @@
-//! What reaches the brain: commands and questions over the socket, ballots, the journal, recordings, and what
-//! calls and probes bring home.
+//! Fuzz targets for the engine's inputs: API requests, ballots, the journal, recordings, and the results of calls and
+//! probes.
 
 use std::cell::RefCell;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -13,105 +13,105 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tower_service::Service;
 
-use crate::clients::fuzz::text;
+use crate::clients::fuzz::lossy_text;
 use crate::config::{LoadOptions, load};
 use crate::console;
 use crate::control::Metrics;
 use crate::control::api::{self, Handle};
-use crate::control::peer::{Gate, Lists, Peer};
+use crate::control::peer::{AccessLists, Gate, Peer};
 use kernel::brain::tape;
 use kernel::model::{Ballot, BallotRequest, IncidentId, MonoTime, Now, ProbeName, Record, RunId, Settings, WallTime};
-use kernel::report::incident::{Linked, Report};
+use kernel::report::incident::{ChainedRecord, Report};
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
-use kernel::report::view::{IncidentView, Page, ReadinessAsked, ReadinessView, RunView, StatusView};
-use kernel::{Answer, Brain, Command, Effect, Event, Juror, Refusal};
+use kernel::report::view::{IncidentView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
+use kernel::{Answer, BallotValidator, Command, Effect, Engine, Event, Refusal};
 
-/// The moment at which every input begins.
+/// The start time of every input.
 pub(super) const NOW: Now = Now { mono: MonoTime(1_000_000_000_000), wall: WallTime(1_785_381_164_000) };
-/// So many lines of an input are taken.
-const MOST: usize = 64;
-/// An HMAC's key.
+/// Maximum number of lines used from one input.
+const MAX_LINES: usize = 64;
+/// The HMAC key of the console.
 const KEY: &str = "0123456789abcdef0123456789abcdef";
 
-/// The settings of an example.
+/// Returns the settings of the demo configuration.
 pub(super) fn settings() -> &'static Settings {
     static SETTINGS: LazyLock<Settings> = LazyLock::new(|| {
         let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/demo.toml");
         let loaded = load(&LoadOptions::file_only(path));
-        loaded.map(|loaded| loaded.settings).unwrap_or_else(|faults| panic!("the example is good: {faults}"))
+        loaded.map(|loaded| loaded.settings).unwrap_or_else(|diagnostics| panic!("the example is good: {diagnostics}"))
     });
     &SETTINGS
 }
 
-/// A brain that has begun, where it takes the settings.
-pub(super) fn brain(settings: Settings) -> Option<Brain> {
-    let mut brain = Brain::new(settings, &[], NOW).ok()?;
-    let _effects = brain.begin(NOW, "fuzz");
-    let _effects = brain.handle(later(1), Event::Tick);
-    look(&brain, later(1));
-    Some(brain)
+/// Returns a started engine, or `None` if it rejects the settings.
+pub(super) fn started_engine(settings: Settings) -> Option<Engine> {
+    let mut engine = Engine::new(settings, &[], NOW).ok()?;
+    let _effects = engine.begin(NOW, "fuzz");
+    let _effects = engine.handle(later(1), Event::Tick);
+    build_views(&engine, later(1));
+    Some(engine)
 }
 
 pub(super) fn later(milliseconds: u64) -> Now {
-    let by = Duration::from_millis(milliseconds);
-    Now { mono: NOW.mono + by, wall: NOW.wall + by }
+    let offset = Duration::from_millis(milliseconds);
+    Now { mono: NOW.mono + offset, wall: NOW.wall + offset }
 }
 
-/// Everything that is shown of it.
-fn look(brain: &Brain, now: Now) {
-    let status = serde_json::to_string(&brain.status(now)).unwrap_or_default();
-    let _read: Option<StatusView> = serde_json::from_str(&status).ok();
-    let (_incidents, _runs) = (brain.incidents(), brain.runs(now));
-    let (_evidence, _scorecard) = (brain.plan_evidence(now), brain.scorecard(&Page::default()));
+/// Builds every view of the engine.
+fn build_views(engine: &Engine, now: Now) {
+    let status = serde_json::to_string(&engine.status(now)).unwrap_or_default();
+    let _parsed: Option<StatusView> = serde_json::from_str(&status).ok();
+    let (_incidents, _runs) = (engine.incidents(), engine.runs(now));
+    let (_evidence, _scorecard) = (engine.plan_evidence(now), engine.scorecard(&Page::default()));
 }
 
-/// The daemon behind the socket.
-pub(super) struct Desk {
-    pub(super) brain: Mutex<Brain>,
-    /// What time it is there.
-    pub(super) at: Now,
+/// An API handle backed directly by an engine.
+pub(super) struct EngineHandle {
+    pub(super) engine: Mutex<Engine>,
+    /// The fixed current time.
+    pub(super) now: Now,
 }
 
-impl Desk {
-    fn with<T>(&self, of: impl FnOnce(&mut Brain) -> T) -> T {
-        of(&mut self.brain.lock().unwrap_or_else(PoisonError::into_inner))
+impl EngineHandle {
+    fn with_engine<T>(&self, action: impl FnOnce(&mut Engine) -> T) -> T {
+        action(&mut self.engine.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 #[async_trait]
-impl Handle for Desk {
+impl Handle for EngineHandle {
     async fn status(&self) -> StatusView {
-        self.with(|brain| brain.status(self.at))
+        self.with_engine(|engine| engine.status(self.now))
     }
     async fn incidents(&self, page: Page) -> Vec<IncidentView> {
-        self.with(|brain| brain.page_of_incidents(&page))
+        self.with_engine(|engine| engine.page_of_incidents(&page))
     }
     async fn incident(&self, id: &IncidentId) -> Option<IncidentView> {
-        self.with(|brain| brain.incident(id))
+        self.with_engine(|engine| engine.incident(id))
     }
     async fn runs(&self, page: Page) -> Vec<RunView> {
-        self.with(|brain| brain.page_of_runs(self.at, &page))
+        self.with_engine(|engine| engine.page_of_runs(self.now, &page))
     }
     async fn run(&self, id: &RunId) -> Option<RunView> {
-        self.with(|brain| brain.run(self.at, id))
+        self.with_engine(|engine| engine.run(self.now, id))
     }
     async fn evidence(&self) -> Option<EvidenceView> {
-        Some(self.with(|brain| brain.plan_evidence(self.at)))
+        Some(self.with_engine(|engine| engine.plan_evidence(self.now)))
     }
     async fn scorecard(&self, page: Page) -> Option<Scorecard> {
-        Some(self.with(|brain| brain.scorecard(&page)))
+        Some(self.with_engine(|engine| engine.scorecard(&page)))
     }
     async fn report(&self, id: &IncidentId) -> Result<Report, Refusal> {
         Err(Refusal { code: "not_found".into(), message: format!("there is no incident {id}") })
     }
     async fn command(
         &self,
-        by: String,
+        offset: String,
         role: kernel::model::access::Role,
         command: Command,
     ) -> Result<Answer, Refusal> {
-        let effects = self.with(|brain| brain.handle(self.at, Event::Command { by, role, command }));
+        let effects = self.with_engine(|engine| engine.handle(self.now, Event::Command { by: offset, role, command }));
         let reply = effects.into_iter().find_map(|effect| match effect {
             Effect::Reply(reply) => Some(reply),
             _ => None,
@@ -122,14 +122,14 @@ impl Handle for Desk {
     async fn readiness(&self) -> ReadinessView {
         ReadinessView::default()
     }
-    async fn look_at_readiness(&self) -> ReadinessAsked {
-        ReadinessAsked { round: 1 }
+    async fn look_at_readiness(&self) -> ReadinessRequested {
+        ReadinessRequested { round: 1 }
     }
     fn watch(&self) -> watch::Receiver<Arc<StatusView>> {
-        watch::channel(Arc::new(self.with(|brain| brain.status(self.at)))).1
+        watch::channel(Arc::new(self.with_engine(|engine| engine.status(self.now)))).1
     }
-    fn audit_refused(&self, by: String, what: String) {
-        self.with(|brain| brain.handle(self.at, Event::Refused { by, what }));
+    fn audit_refused(&self, offset: String, what: String) {
+        self.with_engine(|engine| engine.handle(self.now, Event::Refused { by: offset, what }));
     }
 }
 
@@ -138,13 +138,17 @@ thread_local! {
     static METRICS: RefCell<Option<Metrics>> = const { RefCell::new(None) };
 }
 
-/// The console of this daemon, at `https://a.example`.
-pub(super) fn pages(desk: Arc<Desk>, gate: Arc<Gate>, metrics: Metrics) -> (Router, Arc<console::Access>) {
+/// Builds the console of this daemon, at `https://a.example`.
+pub(super) fn console_router(
+    handle: Arc<EngineHandle>,
+    gate: Arc<Gate>,
+    metrics: Metrics,
+) -> (Router, Arc<console::Access>) {
     let table = serde_json::json!({ "url": "https://a.example", "listen": "", "key": { "env": "KEY" } });
     let access = Arc::new(console::Access::new(KEY, &serde_json::from_value(table).expect("a table")).expect("a key"));
-    let (now, clients) = (desk.at.wall, Arc::new(crate::clients::Clients::new(&Default::default())));
+    let (now, clients) = (handle.now.wall, Arc::new(crate::clients::Clients::new(&Default::default())));
     let parts = console::Parts {
-        handle: desk,
+        handle,
         access: watch::channel(Arc::clone(&access)).1,
         gate,
         metrics,
@@ -155,119 +159,122 @@ pub(super) fn pages(desk: Arc<Desk>, gate: Arc<Gate>, metrics: Metrics) -> (Rout
     (console::router(parts), access)
 }
 
-/// `METHOD PATH`, a line break, and the body; to the socket, and to the pages of the links.
+/// Sends the input (`METHOD PATH`, a line break and the body) to both the socket API and the console.
 pub(super) fn api(data: &[u8]) {
     let end = data.iter().position(|byte| *byte == b'\n').unwrap_or(data.len());
-    let head = text(&data[..end]);
+    let head = lossy_text(&data[..end]);
     let body = data.get(end + 1..).unwrap_or_default().to_vec();
     let (method, path) = head.split_once(' ').unwrap_or(("GET", &head));
-    let metrics = METRICS.with_borrow_mut(|kept| kept.get_or_insert_with(|| Metrics::new().expect("metrics")).clone());
-    let Some(brain) = brain(settings().clone()) else { return };
-    let desk = Arc::new(Desk { brain: Mutex::new(brain), at: later(2) });
-    // An approver, a viewer, a stranger.
-    let lists = Lists { viewers: vec!["7".into()], linked: vec!["ann".into()], ..Lists::default() };
+    let metrics =
+        METRICS.with_borrow_mut(|cached| cached.get_or_insert_with(|| Metrics::new().expect("metrics")).clone());
+    let Some(engine) = started_engine(settings().clone()) else { return };
+    let handle = Arc::new(EngineHandle { engine: Mutex::new(engine), now: later(2) });
+    // The caller is an approver, a viewer or an unlisted user.
+    let lists = AccessLists { viewers: vec!["7".into()], linked: vec!["ann".into()], ..AccessLists::default() };
     let gate = Arc::new(Gate::new(998, lists).0);
     let uid = [998, 7, 9][body.len() % 3];
-    let socket = api::router(Arc::<Desk>::clone(&desk), Arc::clone(&gate), metrics.clone());
-    let pages = pages(desk, gate, metrics).0;
-    for mut router in [socket, pages] {
+    let socket = api::router(Arc::<EngineHandle>::clone(&handle), Arc::clone(&gate), metrics.clone());
+    let console = console_router(handle, gate, metrics).0;
+    for mut router in [socket, console] {
         let request = Request::builder().method(method).uri(path).body(Body::from(body.clone()));
         let Ok(mut request) = request else { return };
         request.extensions_mut().insert(Peer { uid, gid: uid });
         request.extensions_mut().insert(std::net::SocketAddr::from(([127, 0, 0, 1], 1)));
-        ask(&mut router, request);
+        send_request(&mut router, request);
     }
 }
 
-fn ask(router: &mut Router, request: Request<Body>) {
-    RUNTIME.with_borrow_mut(|kept| {
+fn send_request(router: &mut Router, request: Request<Body>) {
+    RUNTIME.with_borrow_mut(|cached| {
         let make = || tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-        let runtime = kept.get_or_insert_with(make);
+        let runtime = cached.get_or_insert_with(make);
         runtime.block_on(async {
             let Ok(response) = router.call(request).await;
             let status = response.status().as_u16();
             assert!(status != 500, "a handler failed");
-            // A watcher would be answered for ever.
+            // A watch stream never ends, so read it only briefly.
             let body = axum::body::to_bytes(response.into_body(), 1 << 20);
-            let _read = tokio::time::timeout(Duration::from_millis(5), body).await;
+            let _parsed = tokio::time::timeout(Duration::from_millis(5), body).await;
         });
     });
 }
 
-/// A question to a witness, and its answer: to our own question, else nobody would look at it any further.
+/// Parses the input as a ballot request and as a ballot. The ballot is made to match our own request, so that
+/// validation gets past that check.
 pub(super) fn witness(data: &[u8]) {
     if let Ok(request) = serde_json::from_slice::<BallotRequest>(data) {
-        let _said = serde_json::to_string(&request);
+        let _json = serde_json::to_string(&request);
     }
-    let _opened = crate::vantage::wire::open(data, Some("AAAA"), Some(data), 0);
-    let _named = crate::vantage::identity::named(data);
+    let _verified = crate::vantage::wire::verify_ballot(data, Some("AAAA"), Some(data), 0);
+    let _subject = crate::vantage::identity::parse_subject(data);
     let Ok(mut ballot) = serde_json::from_slice::<Ballot>(data) else { return };
-    let mut juror = Juror::new(ballot.vantage.clone(), ballot.domain.clone(), Duration::from_secs(5));
-    juror.ask(NOW.mono, ballot.nonce.clone());
+    let mut validator = BallotValidator::new(ballot.vantage.clone(), ballot.domain.clone(), Duration::from_secs(5));
+    validator.record_request(NOW.mono, ballot.nonce.clone());
     ballot.asker = settings().name.clone();
-    // Nobody guesses a hash: `=` is that of the probe.
+    // The fuzzer cannot guess a hash, so `=` stands for the probe's target hash.
     for vote in ballot.votes.iter_mut().filter(|vote| vote.target.as_str() == "=") {
         if let Some(probe) = settings().probe(&vote.probe) {
             vote.target = probe.target.clone();
         }
     }
-    let Ok(counted) = juror.judge(later(1).mono, &ballot, settings()) else { return };
-    assert!(juror.judge(later(2).mono, &ballot, settings()).is_err(), "one ballot counts twice");
-    let Some(mut brain) = brain(settings().clone()) else { return };
-    let _effects = brain.handle(later(2), counted.event);
-    look(&brain, later(3));
+    let Ok(counted) = validator.validate(later(1).mono, &ballot, settings()) else { return };
+    assert!(validator.validate(later(2).mono, &ballot, settings()).is_err(), "one ballot counts twice");
+    let Some(mut engine) = started_engine(settings().clone()) else { return };
+    let _effects = engine.handle(later(2), counted.event);
+    build_views(&engine, later(3));
 }
 
 fn lines(data: &[u8]) -> impl Iterator<Item = &[u8]> {
-    data.split(|byte| *byte == b'\n').take(MOST)
+    data.split(|byte| *byte == b'\n').take(MAX_LINES)
 }
 
-/// Rows of the journal, one record a line; numbered anew, so that a record that was left out hides none.
+/// Replays a journal given as one record per line. Records are renumbered, so that a skipped line does not hide the
+/// rest.
 pub(super) fn journal(data: &[u8]) {
-    crate::state::fuzz::rows(data);
-    let read = lines(data).filter_map(|line| serde_json::from_slice::<Record>(line).ok());
-    let records: Vec<Record> = (1..).zip(read).map(|(seq, record)| Record { seq, ..record }).collect();
-    let linked = crate::state::fuzz::linked(&records).into_iter();
-    let linked: Vec<Linked> = linked.map(|(record, checksum)| Linked { record, checksum }).collect();
+    crate::state::fuzz::verify_rows(data);
+    let parsed = lines(data).filter_map(|line| serde_json::from_slice::<Record>(line).ok());
+    let records: Vec<Record> = (1..).zip(parsed).map(|(seq, record)| Record { seq, ..record }).collect();
+    let linked = crate::state::fuzz::with_checksums(&records).into_iter();
+    let linked: Vec<ChainedRecord> = linked.map(|(record, checksum)| ChainedRecord { record, checksum }).collect();
     for id in kernel::report::incident::incidents(&linked) {
-        let _report = Report::of(&linked, &id);
+        let _report = Report::from_journal(&linked, &id);
     }
-    let Ok(mut brain) = Brain::new(settings().clone(), &records, NOW) else { return };
-    look(&brain, NOW);
-    let _effects = brain.begin(NOW, "fuzz");
-    let _effects = brain.handle(later(1), Event::Tick);
-    let _effects = brain.handle(later(100_000), Event::Tick);
-    look(&brain, later(100_000));
+    let Ok(mut engine) = Engine::new(settings().clone(), &records, NOW) else { return };
+    build_views(&engine, NOW);
+    let _effects = engine.begin(NOW, "fuzz");
+    let _effects = engine.handle(later(1), Event::Tick);
+    let _effects = engine.handle(later(100_000), Event::Tick);
+    build_views(&engine, later(100_000));
 }
 
-/// What commands, probes, witnesses and calls bring, one event a line. Our own clock is right: so the times are
-/// those at which the events come, a second apart.
+/// Feeds events from commands, probes, witnesses and calls, one per line. Our own clock is trusted, so events get their
+/// arrival times, one second apart.
 pub(super) fn events(data: &[u8]) {
-    let Some(mut brain) = brain(settings().clone()) else { return };
-    for (place, line) in (1u64..).zip(lines(data)) {
-        let now = later(place * 1000);
+    let Some(mut engine) = started_engine(settings().clone()) else { return };
+    for (index, line) in (1u64..).zip(lines(data)) {
+        let now = later(index * 1000);
         let Ok(event) = serde_json::from_slice::<Event>(line) else { continue };
         let event = match event {
             Event::Observed { probe, observation, .. } => Event::Observed { probe, started: now.mono, observation },
-            // A witness's go through its juror; a reload through the configuration's checks.
+            // Witness votes pass through the ballot validator first, and a reload through configuration validation.
             Event::PeerVote { .. } | Event::Ballot { .. } | Event::Reload(_) => continue,
             event => event,
         };
-        for effect in brain.handle(now, event) {
-            // What it wants is written down, and must be readable.
+        for effect in engine.handle(now, event) {
+            // Effects are recorded, so their JSON must be readable.
             let json = serde_json::to_string(&effect).unwrap_or_default();
             assert!(serde_json::from_str::<Value>(&json).is_ok(), "an effect without JSON: {effect:?}");
         }
     }
-    look(&brain, later(100_000));
+    build_views(&engine, later(100_000));
 }
 
-/// The frames of a recording; and the file that they are in.
+/// Parses the input as recording frames, as a segment file and as a checkpoint.
 pub(super) fn recording(data: &[u8]) {
-    let name = |place: usize| settings().probes.get(place).map(|probe| -> ProbeName { probe.name.clone() });
-    let _frames = tape::read(NOW, data, name);
-    let _blocks = crate::state::fuzz::segment(data);
+    let probe_name = |index: usize| settings().probes.get(index).map(|probe| -> ProbeName { probe.name.clone() });
+    let _frames = tape::read(NOW, data, probe_name);
+    let _blocks = crate::state::fuzz::parse_segment(data);
     if let Ok(checkpoint) = serde_json::from_slice::<kernel::Checkpoint>(data) {
-        let _again = serde_json::to_string(&checkpoint);
+        let _json = serde_json::to_string(&checkpoint);
     }
 }

@@ -1,25 +1,25 @@
-//! Every parser of foreign bytes behind one door, for the fuzzer (`make fuzz`) and for the test that replays
-//! its corpus. Compiled for tests and with the feature `fuzzing` only.
+//! Fuzz targets for every parser of untrusted bytes, used by the fuzzer (`make fuzz`) and by the test that replays its
+//! corpus. Compiled only for tests and with the feature `fuzzing`.
 //!
-//! Lives here: the targets. Does not live here: the fuzzer itself (`tests/fuzz`), and what a parser needs of
-//! its own room to be reached (`services::fuzz`, `state::fuzz`). Imports everything.
+//! The fuzzer itself is in `tests/fuzz`, and the entry points to private parsers are in their own modules
+//! (`services::fuzz`, `state::fuzz`). This module may import every other.
 //!
-//! A target must not panic, whatever it is given, and must come back soon. What overflows counts as a panic:
-//! in a release build it would wrap, and be wrong without a word.
+//! A target must not panic on any input and must return quickly. Arithmetic overflow counts as a panic, because a
+//! release build would wrap and be silently wrong.
 
 mod brain;
 #[cfg(test)]
 mod shown_tests;
 mod texts;
 
-/// A target by its name.
+/// A fuzz target with its name.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[
     ("config", texts::config),
     ("language", texts::language),
-    ("texts", texts::texts),
+    ("texts", texts::strings),
     ("api", brain::api),
     ("witness", brain::witness),
     ("journal", brain::journal),
@@ -29,34 +29,34 @@ pub const TARGETS: &[Target] = &[
     ("clients", texts::clients),
 ];
 
-/// The target of this name.
+/// Looks up a target by name.
 pub fn target(name: &str) -> Option<fn(&[u8])> {
-    TARGETS.iter().find(|(known, _)| *known == name).map(|(_, target)| *target)
+    TARGETS.iter().find(|(target_name, _)| *target_name == name).map(|(_, target)| *target)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// What the fuzzer found, and what it begins with, through the same functions.
+    /// Runs the seed inputs and the fuzzer's findings through the same targets.
     #[test]
-    fn the_corpus_goes_through() {
+    fn corpus_does_not_panic() {
         let corpus = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus");
         for (name, target) in TARGETS {
-            let mut seen = 0;
+            let mut count = 0;
             for entry in std::fs::read_dir(corpus.join(name)).unwrap_or_else(|error| panic!("{name}: {error}")) {
                 let path = entry.unwrap().path();
                 let data = std::fs::read(&path).unwrap();
-                let ended = std::panic::catch_unwind(|| target(&data));
-                assert!(ended.is_ok(), "{name}: {}", path.display());
-                seen += 1;
+                let result = std::panic::catch_unwind(|| target(&data));
+                assert!(result.is_ok(), "{name}: {}", path.display());
+                count += 1;
             }
-            assert!(seen > 0, "{name} has no corpus");
+            assert!(count > 0, "{name} has no corpus");
         }
     }
 
     #[test]
-    fn every_folder_of_the_corpus_is_a_target_s() {
+    fn every_corpus_directory_has_a_target() {
         let corpus = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus");
         for entry in std::fs::read_dir(corpus).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();

@@ -1,4 +1,5 @@
-//! What servers answer and people type, through a whole outage, into everything that is shown of it: it stays text.
+//! Plays a whole outage with hostile server responses and operator input, and checks that they stay inert text in every
+//! output.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -7,17 +8,17 @@ use std::time::Duration;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::brain::{Desk, NOW, later};
+use super::brain::{EngineHandle, NOW, later};
 use crate::cli::render;
 use crate::cli::render::Style;
 use crate::clients::Clients;
 use crate::config::{LoadOptions, load};
 use crate::control::Metrics;
-use crate::control::peer::{Gate, Lists};
+use crate::control::peer::{AccessLists, Gate};
 use crate::notify::Templates;
 use crate::notify::email::Email;
 use crate::notify::slack::Slack;
-use crate::notify::words::Words;
+use crate::notify::words::Renderer;
 use crate::reports::page;
 use crate::settings::Limits;
 use kernel::model::access::Role;
@@ -25,12 +26,13 @@ use kernel::model::{
     Applied, Audience, CallOutcome, Cause, CauseKind, Notice, NoticeKind, Observation, Observed, Phase, Record,
     Settings, Verified,
 };
-use kernel::report::incident::{Linked, Report};
+use kernel::report::incident::{ChainedRecord, Report};
 use kernel::report::view::{NoticeState, NoticeView, Page};
-use kernel::{Brain, Command, Effect, Event};
+use kernel::{Command, Effect, Engine, Event};
 
-/// What a text is made of: names as they are, and what each format would obey. `q7x` is in no text of ours.
-const PIECES: &[&str] = &[
+/// Fragments of hostile text: ordinary names, and syntax that each output format would interpret. `q7x` occurs in none
+/// of our own strings.
+const FRAGMENTS: &[&str] = &[
     "Conan O'Brien",
     "x'), ('y",
     "\"",
@@ -96,30 +98,30 @@ http.request = { url = "https://h.example/", body = { join = ["to ", { param = "
 "#;
 
 fn settings() -> Settings {
-    let folder = tempfile::tempdir().expect("a directory");
-    let path = folder.path().join("failoverd.toml");
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("failoverd.toml");
     std::fs::write(&path, CONFIG).expect("written");
-    load(&LoadOptions::file_only(path)).unwrap_or_else(|faults| panic!("it is good: {faults}")).settings
+    load(&LoadOptions::file_only(path)).unwrap_or_else(|diagnostics| panic!("it is good: {diagnostics}")).settings
 }
 
-/// An outage, as it is played with one text in place of all that comes from outside.
+/// A simulated outage in which one string replaces all external input.
 struct Outage {
-    brain: Brain,
+    engine: Engine,
     text: String,
-    at: u64,
+    elapsed_ms: u64,
     records: Vec<Record>,
     notices: Vec<Notice>,
-    /// The bodies of what was to be sent.
+    /// The parameters of the calls that were applied.
     sent: Vec<Value>,
-    refused: bool,
+    has_refused: bool,
 }
 
 impl Outage {
-    fn event(&mut self, event: Event) {
+    fn feed(&mut self, event: Event) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
-            self.at += 10;
-            for effect in self.brain.handle(later(self.at), event) {
+            self.elapsed_ms += 10;
+            for effect in self.engine.handle(later(self.elapsed_ms), event) {
                 match effect {
                     Effect::Journal(records) => self.records.extend(records),
                     Effect::Notify(notice) => self.notices.push(notice),
@@ -130,8 +132,8 @@ impl Outage {
                             Phase::Observe => {
                                 CallOutcome::Observed(Observed::NotDone { evidence, before: Value::Null })
                             }
-                            Phase::Apply if !self.refused => {
-                                self.refused = true;
+                            Phase::Apply if !self.has_refused => {
+                                self.has_refused = true;
                                 CallOutcome::Applied(Applied::Refused { reason: evidence, again: false })
                             }
                             Phase::Apply | Phase::Compensate => {
@@ -153,7 +155,7 @@ impl Outage {
 
     fn command(&mut self, command: Value) {
         let command: Command = serde_json::from_value(command).expect("a command");
-        self.event(Event::Command { by: "ann (uid 7)".into(), role: Role::Approver, command });
+        self.feed(Event::Command { by: "ann (uid 7)".into(), role: Role::Approver, command });
     }
 
     fn observe(&mut self, is_up: bool) {
@@ -162,95 +164,96 @@ impl Outage {
             true => Observation::up(Duration::from_millis(1)),
             false => Observation::Down { cause, facts: None },
         };
-        self.event(Event::Observed { probe: "api".into(), started: later(self.at).mono, observation });
+        self.feed(Event::Observed { probe: "api".into(), started: later(self.elapsed_ms).mono, observation });
     }
 
-    /// Up to the question whether to fail over.
-    fn asked(settings: &Settings, text: &str) -> Self {
-        let brain = Brain::new(settings.clone(), &[], NOW).expect("a good configuration");
+    /// Plays the outage up to the approval request.
+    fn until_approval_request(settings: &Settings, text: &str) -> Self {
+        let engine = Engine::new(settings.clone(), &[], NOW).expect("a good configuration");
         let (records, notices, sent) = (Vec::new(), Vec::new(), Vec::new());
-        let mut this = Self { brain, text: text.to_owned(), at: 0, records, notices, sent, refused: false };
-        let begun = this.brain.begin(NOW, "test");
-        this.records.extend(begun.into_iter().flat_map(|effect| match effect {
+        let mut outage =
+            Self { engine, text: text.to_owned(), elapsed_ms: 0, records, notices, sent, has_refused: false };
+        let effects = outage.engine.begin(NOW, "test");
+        outage.records.extend(effects.into_iter().flat_map(|effect| match effect {
             Effect::Journal(records) => records,
             _ => Vec::new(),
         }));
-        this.observe(true);
-        this.wait();
-        this
+        outage.observe(true);
+        outage.wait();
+        outage
     }
 
-    /// Ten seconds pass, in which the probe still fails.
+    /// Advances ten seconds during which the probe keeps failing.
     fn wait(&mut self) {
         for _ in 0..10 {
-            self.at += 1000;
+            self.elapsed_ms += 1000;
             self.observe(false);
-            self.event(Event::Tick);
+            self.feed(Event::Tick);
         }
     }
 
-    /// Through the run: its step is refused and tried again, and its task done with a note.
-    fn failed_over(&mut self) {
-        let incident = self.brain.incidents()[0].id.clone();
+    /// Plays the run: its step is refused and retried, and its task is completed with a note.
+    fn fail_over(&mut self) {
+        let incident = self.engine.incidents()[0].id.clone();
         self.command(json!({ "command": "approve", "incident": incident }));
         self.wait();
         self.command(json!({ "command": "step_retry", "step": "call" }));
         self.wait();
         self.command(json!({ "command": "step_done", "step": "hand", "note": self.text }));
         self.wait();
-        // No system takes a NUL, and neither does a parameter.
+        // No system accepts a NUL, and neither does a parameter.
         let who = self.text.replace('\0', "") + "!";
         self.command(json!({ "command": "execute", "plan": "tell", "parameters": { "who": who } }));
         self.wait();
     }
 }
 
-/// One line of ours stays one, and nothing in it is obeyed.
-fn is_plain(what: &str, shown: &str) {
-    let hidden = shown.chars().find(|c| *c != '\n' && kernel::model::text::is_hidden(*c));
-    assert!(hidden.is_none(), "{what} has {hidden:?}: {shown}");
-    let forged = shown.lines().find(|line| line.trim_start_matches([' ', '>', '*']).starts_with("FORGED"));
-    assert!(forged.is_none(), "{what} has a line of somebody else:\n{shown}");
-    assert!(!shown.contains("829348951"), "{what} carried out a template:\n{shown}");
+/// Asserts that the output has no injected line, hidden character or evaluated template.
+fn assert_plain(label: &str, output: &str) {
+    let hidden = output.chars().find(|c| *c != '\n' && kernel::model::text::is_hidden(*c));
+    assert!(hidden.is_none(), "{label} has {hidden:?}: {output}");
+    let forged = output.lines().find(|line| line.trim_start_matches([' ', '>', '*']).starts_with("FORGED"));
+    assert!(forged.is_none(), "{label} has a line of somebody else:\n{output}");
+    assert!(!output.contains("829348951"), "{label} carried out a template:\n{output}");
 }
 
-fn is_markup_of_ours(what: &str, shown: &str) {
-    is_plain(what, shown);
-    for theirs in ["<b id=q7x", "<script>q7x", "\" onload=\"q7x", "' onload='q7x"] {
-        assert!(!shown.contains(theirs), "{what} has {theirs}:\n{shown}");
+fn assert_safe_html(label: &str, output: &str) {
+    assert_plain(label, output);
+    for injected in ["<b id=q7x", "<script>q7x", "\" onload=\"q7x", "' onload='q7x"] {
+        assert!(!output.contains(injected), "{label} has {injected}:\n{output}");
     }
 }
 
-fn is_markdown_of_ours(what: &str, shown: &str) {
-    is_plain(what, shown);
-    for theirs in ["<b id=q7x", "<script>q7x", "\n# q7x", " [q7x](", " | q7x | "] {
-        assert!(!shown.contains(theirs), "{what} has {theirs}:\n{shown}");
+fn assert_safe_markdown(label: &str, output: &str) {
+    assert_plain(label, output);
+    for injected in ["<b id=q7x", "<script>q7x", "\n# q7x", " [q7x](", " | q7x | "] {
+        assert!(!output.contains(injected), "{label} has {injected}:\n{output}");
     }
 }
 
-fn on_terminals(outage: &Outage) {
-    let (now, style) = (later(outage.at), Style::default());
-    let view = outage.brain.status(now);
-    let (incidents, runs, at) = (outage.brain.incidents(), outage.brain.runs(now), now.wall);
-    is_plain("status", &render::status::render_status(&view, at, &style));
-    is_plain("explain", &render::explain::render_explain(&view.scenarios, at, &style));
-    is_plain("watch", &render::changes::render_changes(None, &view).join("\n"));
-    is_plain("incidents", &render::incident::render_incidents(&incidents, at, &style));
-    is_plain("runs", &render::run::render_runs(&runs, at, &style));
-    is_plain("people", &render::people::people(&view, at, &style));
+fn check_terminal_output(outage: &Outage) {
+    let (now, style) = (later(outage.elapsed_ms), Style::default());
+    let view = outage.engine.status(now);
+    let (incidents, runs, at) = (outage.engine.incidents(), outage.engine.runs(now), now.wall);
+    assert_plain("status", &render::status::render_status(&view, at, &style));
+    assert_plain("explain", &render::explain::render_explain(&view.scenarios, at, &style));
+    assert_plain("watch", &render::changes::render_changes(None, &view).join("\n"));
+    assert_plain("incidents", &render::incident::render_incidents(&incidents, at, &style));
+    assert_plain("runs", &render::run::render_runs(&runs, at, &style));
+    assert_plain("people", &render::people::render_open_items(&view, at, &style));
     incidents
         .iter()
-        .for_each(|incident| is_plain("incident", &render::incident::render_incident(incident, at, &style)));
-    runs.iter().for_each(|run| is_plain("run", &render::run::render_run(run, at, &style)));
+        .for_each(|incident| assert_plain("incident", &render::incident::render_incident(incident, at, &style)));
+    runs.iter().for_each(|run| assert_plain("run", &render::run::render_run(run, at, &style)));
     let notices: Vec<NoticeView> = outage.notices.iter().map(|notice| undelivered(notice, &outage.text)).collect();
-    is_plain("notices", &render::people::render_notices(&notices, at, &style));
-    let card = outage.brain.scorecard(&Page::default());
-    is_plain("scorecard", &render::scorecard::render_scorecard(&card, at, &style));
-    is_markdown_of_ours("scorecard", &render::scorecard::render_markdown(&card));
-    let evidence = outage.brain.plan_evidence(now);
-    is_plain("matrix", &render::matrix::render_matrix(&evidence, &style));
-    is_markdown_of_ours("matrix", &render::matrix::render_markdown(&evidence));
-    is_markup_of_ours("matrix", &render::matrix::render_html(&evidence));
+    assert_plain("notices", &render::people::render_notices(&notices, at, &style));
+    let scorecard = outage.engine.scorecard(&Page::default());
+    assert_plain("scorecard", &render::scorecard::render_scorecard(&scorecard, at, &style));
+    assert_safe_markdown("scorecard", &render::scorecard::render_markdown(&scorecard));
+    let evidence = outage.engine.plan_evidence(now);
+    assert_plain("matrix", &render::matrix::render_matrix(&evidence, &style));
+    assert_safe_markdown("matrix", &render::matrix::render_markdown(&evidence));
+    assert_safe_html("matrix", &render::matrix::render_html(&evidence));
 }
 
 fn undelivered(notice: &Notice, reason: &str) -> NoticeView {
@@ -268,27 +271,27 @@ fn undelivered(notice: &Notice, reason: &str) -> NoticeView {
     }
 }
 
-fn in_reports(outage: &Outage) {
-    let linked = crate::state::fuzz::linked(&outage.records).into_iter();
-    let linked: Vec<Linked> = linked.map(|(record, checksum)| Linked { record, checksum }).collect();
-    let incident = outage.brain.incidents()[0].id.clone();
-    let report = Report::of(&linked, &incident).expect("a journal that can be read").expect("there is one");
-    is_markdown_of_ours("report", &page::markdown(&report).expect("a good template"));
-    is_markup_of_ours("report", &page::html(&report).expect("a good template"));
+fn check_reports(outage: &Outage) {
+    let linked = crate::state::fuzz::with_checksums(&outage.records).into_iter();
+    let linked: Vec<ChainedRecord> = linked.map(|(record, checksum)| ChainedRecord { record, checksum }).collect();
+    let incident = outage.engine.incidents()[0].id.clone();
+    let report = Report::from_journal(&linked, &incident).expect("a journal that can be read").expect("there is one");
+    assert_safe_markdown("report", &page::markdown(&report).expect("a good template"));
+    assert_safe_html("report", &page::html(&report).expect("a good template"));
 }
 
-fn in_messages(outage: &Outage) {
+fn check_notifications(outage: &Outage) {
     let clients = Arc::new(Clients::new(&Limits::default()));
     let slack = json!({ "webhook": "http://127.0.0.1:1/" });
     let slack = Slack::new(serde_json::from_value(slack).expect("a route"), "shop", clients).expect("a route");
     let email = json!({ "host": "mail", "from": "failoverd@shop.example", "to": ["a@shop.example"] });
     for notice in &outage.notices {
-        is_plain("a notice's subject", &notice.subject);
+        assert_plain("a notice's subject", &notice.subject);
         let message = slack.message(notice).to_string();
-        for theirs in ["<!channel>", "<@U7>"] {
-            assert!(!message.contains(theirs), "Slack is told {theirs}: {message}");
+        for injected in ["<!channel>", "<@U7>"] {
+            assert!(!message.contains(injected), "Slack is told {injected}: {message}");
         }
-        let words = Words::new(Audience::Internal, &Templates::default());
+        let words = Renderer::new(Audience::Internal, &Templates::default());
         let email =
             Email::new(serde_json::from_value(email.clone()).expect("a route"), "shop", words).expect("a route");
         let mail = String::from_utf8(email.message(notice).expect("a message")).expect("ASCII");
@@ -297,43 +300,44 @@ fn in_messages(outage: &Outage) {
     }
 }
 
-/// The page of a signed link, as it stands when the question is asked.
-async fn on_the_page(outage: Outage) {
-    let asked = outage.notices.iter().find(|notice| notice.kind == NoticeKind::ApprovalAsked).expect("it was asked");
-    let now = later(outage.at);
+/// Checks the metrics and the page of a signed link while the approval request is open.
+async fn check_approval_page(outage: Outage) {
+    let request_notice =
+        outage.notices.iter().find(|notice| notice.kind == NoticeKind::ApprovalAsked).expect("it was asked");
+    let now = later(outage.elapsed_ms);
     let metrics = Metrics::new().expect("metrics");
-    let scraped = metrics.render(&outage.brain.status(now)).expect("metrics");
-    is_plain("metrics", &String::from_utf8(scraped).expect("UTF-8"));
-    let gate = Gate::new(998, Lists { linked: vec!["ann".into()], ..Lists::default() }).0;
-    let desk = Arc::new(Desk { brain: Mutex::new(outage.brain), at: now });
-    let (mut pages, access) = super::brain::pages(desk, Arc::new(gate), metrics);
-    let line = access.invitation(asked, Some("ann")).expect("a question");
+    let scraped = metrics.render(&outage.engine.status(now)).expect("metrics");
+    assert_plain("metrics", &String::from_utf8(scraped).expect("UTF-8"));
+    let gate = Gate::new(998, AccessLists { linked: vec!["ann".into()], ..AccessLists::default() }).0;
+    let handle = Arc::new(EngineHandle { engine: Mutex::new(outage.engine), now });
+    let (mut console, access) = super::brain::console_router(handle, Arc::new(gate), metrics);
+    let line = access.link_line(request_notice, Some("ann")).expect("a question");
     let path = line.strip_prefix("Answer as ann: https://a.example").expect("under the url");
     let mut request = axum::http::Request::builder().uri(path).body(axum::body::Body::empty()).expect("a request");
     request.extensions_mut().insert(std::net::SocketAddr::from(([127, 0, 0, 1], 1)));
-    let Ok(response) = tower_service::Service::call(&mut pages, request).await;
+    let Ok(response) = tower_service::Service::call(&mut console, request).await;
     let body = axum::body::to_bytes(response.into_body(), 1 << 20).await.expect("a page");
     let page = String::from_utf8(body.into()).expect("UTF-8");
     assert!(page.contains("Approve as ann"), "{page}");
-    is_markup_of_ours("the page of a link", &page);
+    assert_safe_html("the page of a link", &page);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_text_from_outside_stays_text_wherever_it_is_shown(
-        pieces in prop::collection::vec(prop::sample::select(PIECES), 1..5)
+    fn external_text_is_inert_in_every_output(
+        fragments in prop::collection::vec(prop::sample::select(FRAGMENTS), 1..5)
     ) {
-        let (text, settings) = (pieces.concat(), settings());
-        let mut outage = Outage::asked(&settings, &text);
-        on_terminals(&outage);
-        outage.failed_over();
-        on_terminals(&outage);
-        in_reports(&outage);
-        in_messages(&outage);
+        let (text, settings) = (fragments.concat(), settings());
+        let mut outage = Outage::until_approval_request(&settings, &text);
+        check_terminal_output(&outage);
+        outage.fail_over();
+        check_terminal_output(&outage);
+        check_reports(&outage);
+        check_notifications(&outage);
         prop_assert!(outage.sent.iter().any(|sent| sent["http"]["request"]["body"] == json!(format!("to {}!", text.replace('\0', "")))), "what a person typed is sent as it is: {:?}", outage.sent);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-        runtime.block_on(on_the_page(Outage::asked(&settings, &text)));
+        runtime.block_on(check_approval_page(Outage::until_approval_request(&settings, &text)));
     }
 }

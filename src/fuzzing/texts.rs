@@ -1,4 +1,4 @@
-//! The configuration, its little languages, and what the clients of other systems read.
+//! Fuzz targets for the configuration, its embedded languages, and the responses that clients parse.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::backtest::{labels, source_csv};
 use crate::clients::failure::one_line;
-use crate::clients::fuzz::{choose, text};
+use crate::clients::fuzz::{choose, lossy_text};
 use crate::clients::redact::Redactor;
 use crate::clients::{
     aws, dns, http_body, kubernetes, postgres_address, prometheus_range, redis as redis_server, sns, velero,
@@ -17,40 +17,40 @@ use kernel::detect::anchor::Anchor;
 use kernel::model::{Audience, HumanDuration, Reference, WallTime, schedule};
 
 thread_local! {
-    /// A file of this thread's own: the loader reads files.
+    /// A per-thread configuration file, because the loader reads from files.
     static FILE: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
 }
 
-/// A configuration as it is loaded, without a look at what it refers to.
-fn loaded(text: &[u8]) -> Option<Loaded> {
+/// Loads a configuration without resolving its references.
+fn load_config(text: &[u8]) -> Option<Loaded> {
     let path = FILE.with_borrow_mut(|file| {
         let make = || {
             let name = format!("failoverd-fuzz-{}-{:?}", std::process::id(), std::thread::current().id());
-            let folder = std::env::temp_dir().join(name);
-            std::fs::create_dir_all(&folder).map(|()| folder.join("failoverd.toml")).unwrap_or_default()
+            let dir = std::env::temp_dir().join(name);
+            std::fs::create_dir_all(&dir).map(|()| dir.join("failoverd.toml")).unwrap_or_default()
         };
         file.get_or_insert_with(make).clone()
     });
     std::fs::write(&path, text).ok()?;
     match load(&LoadOptions::file_only(path)) {
         Ok(loaded) => Some(loaded),
-        Err(faults) => {
-            // What is told of it must not fail either.
-            let (_text, _json) = (faults.render(false), faults.to_json().to_string());
+        Err(diagnostics) => {
+            // Rendering the diagnostics must not panic either.
+            let (_text, _json) = (diagnostics.render(false), diagnostics.to_json().to_string());
             None
         }
     }
 }
 
 pub(super) fn config(data: &[u8]) {
-    if let Some(loaded) = loaded(data) {
-        let _brain = super::brain::brain(loaded.settings);
+    if let Some(loaded) = load_config(data) {
+        let _engine = super::brain::started_engine(loaded.settings);
     }
 }
 
-/// Conditions, durations, cron expressions, references, drills: within a configuration that is good.
+/// Fuzzes conditions, durations, cron expressions, references and drills inside an otherwise valid configuration.
 pub(super) fn language(data: &[u8]) {
-    let data = text(data);
+    let data = lossy_text(data);
     let mut parts = data.splitn(6, '\n');
     let mut quoted = || Value::from(parts.next().unwrap_or_default()).to_string();
     let (when, confirm, cron, given, template, lag) = (quoted(), quoted(), quoted(), quoted(), quoted(), quoted());
@@ -87,96 +87,96 @@ body = {template}
     config(file.as_bytes());
 }
 
-/// Small texts that people or other programs write.
-pub(super) fn texts(data: &[u8]) {
-    let of: [fn(&[u8]); 8] = [
+/// Fuzzes the parsers of short strings written by operators or other programs.
+pub(super) fn strings(data: &[u8]) {
+    let parsers: [fn(&[u8]); 8] = [
         |data| {
-            if let Ok(schedule) = schedule::Schedule::parse(&text(data)) {
+            if let Ok(schedule) = schedule::Schedule::parse(&lossy_text(data)) {
                 let _next = schedule.next_after(WallTime(1_785_381_164_000), &[]);
             }
         },
         |data| {
-            if let Ok(duration) = text(data).parse::<HumanDuration>() {
-                let written = serde_json::to_string(&duration).unwrap_or_default();
-                let read: Option<HumanDuration> = serde_json::from_str(&written).ok();
-                assert_eq!(read, Some(duration), "it does not read what it wrote");
-                // For people it may be rounded.
+            if let Ok(duration) = lossy_text(data).parse::<HumanDuration>() {
+                let json = serde_json::to_string(&duration).unwrap_or_default();
+                let parsed: Option<HumanDuration> = serde_json::from_str(&json).ok();
+                assert_eq!(parsed, Some(duration), "it does not read what it wrote");
+                // The display form may be rounded.
                 assert!(duration.to_string().parse::<HumanDuration>().is_ok(), "it does not read what it shows");
             }
         },
-        |data| drop(Anchor::read(&text(data))),
+        |data| drop(Anchor::parse_all(&lossy_text(data))),
         |data| {
             for audience in [Audience::Internal, Audience::Customers] {
-                let _wrong = crate::notify::words::wrong(&text(data), audience);
+                let _error = crate::notify::words::validate_template(&lossy_text(data), audience);
             }
         },
         |data| {
             if let Ok(value) = serde_json::from_slice::<Value>(data) {
-                let _reference = Reference::of(&value);
+                let _reference = Reference::from_value(&value);
             }
         },
         |data| drop(source_csv::read(data, "file", super::brain::settings(), (None, None))),
         |data| drop(labels::parse(data, "file", super::brain::settings())),
         |data| {
-            let data = text(data);
+            let data = lossy_text(data);
             let (passwd, group) = data.split_once("\n\n").unwrap_or((&data, ""));
             let accounts = crate::control::accounts::Accounts::parse(passwd, group);
             let _user = accounts.user("alice");
         },
     ];
-    if let Some((parser, rest)) = choose(data, &of) {
+    if let Some((parser, rest)) = choose(data, &parsers) {
         parser(rest);
     }
 }
 
-/// What the servers of others answer to our clients, and addresses that lead to them.
+/// Fuzzes the parsers of server responses and server addresses.
 pub(super) fn clients(data: &[u8]) {
-    let of: [fn(&[u8]); 11] = [
-        |data| drop(crate::clients::aws_signed::values(&text(data))),
+    let parsers: [fn(&[u8]); 11] = [
+        |data| drop(crate::clients::aws_signed::parse_body(&lossy_text(data))),
         |data| {
-            let said = text(data);
-            let (code, message) = said.split_once('\n').unwrap_or(("", &said));
+            let input = lossy_text(data);
+            let (code, message) = input.split_once('\n').unwrap_or(("", &input));
             for status in [200, 400, 403, 429, 500, 503] {
-                let _aws = aws::answer("call", status, Some(code), message);
-                let _kubernetes = kubernetes::answer("call", status, code, message);
+                let _aws = aws::classify_response("call", status, Some(code), message);
+                let _kubernetes = kubernetes::classify_response("call", status, code, message);
             }
         },
         |data| {
-            let line = one_line(&text(data));
+            let line = one_line(&lossy_text(data));
             assert!(!line.contains(['\n', '\r']), "{line:?} is not one line");
         },
         |data| {
-            let said = text(data);
-            let (url, rest) = said.split_once('\n').unwrap_or((&said, ""));
+            let input = lossy_text(data);
+            let (url, rest) = input.split_once('\n').unwrap_or((&input, ""));
             let mut redactor = Redactor::default();
             redactor.hide_url(url);
             let _clean = redactor.clean(rest);
             let _hidden = crate::outside::redact::redact(rest, &[]);
         },
-        |data| drop(postgres_address::Address::parse(&text(data), None)),
-        |data| drop(redis_server::Address::parse(&text(data))),
+        |data| drop(postgres_address::Address::parse(&lossy_text(data), None)),
+        |data| drop(redis_server::Address::parse(&lossy_text(data))),
         |data| {
-            let _name = dns::name(&text(data));
-            let _normal = dns::normal_text(&text(data));
+            let _name = dns::parse_name(&lossy_text(data));
+            let _normal = dns::normalize_text(&lossy_text(data));
         },
-        |data| drop(prometheus_range::read(200, data)),
+        |data| drop(prometheus_range::parse_response(200, data)),
         |data| {
-            let mut wanted = std::collections::BTreeMap::new();
-            wanted.insert("/status".to_owned(), Value::from("ok"));
-            let _json = http_body::json(data, &wanted);
+            let mut expected = std::collections::BTreeMap::new();
+            expected.insert("/status".to_owned(), Value::from("ok"));
+            let _json = http_body::check_json(data, &expected);
         },
         |data| {
-            let mut newest = velero::Newest::default();
-            if let Ok(Value::Array(all)) = serde_json::from_slice(data) {
-                all.iter().for_each(|one| newest.take("backup", one));
+            let mut newest = velero::NewestBackup::default();
+            if let Ok(Value::Array(items)) = serde_json::from_slice(data) {
+                items.iter().for_each(|item| newest.add("backup", item));
             }
         },
-        |data| drop(sns::region(None, &text(data))),
+        |data| drop(sns::resolve_region(None, &lossy_text(data))),
     ];
     if data.first().is_some_and(|first| *first >= 128) {
         return crate::services::fuzz::actions::actions(&data[1..]);
     }
-    if let Some((parser, rest)) = choose(data, &of) {
+    if let Some((parser, rest)) = choose(data, &parsers) {
         parser(rest);
     }
 }

@@ -1,20 +1,20 @@
-//! The vocabulary of `failoverd`, and everything in it that decides: events and `now` in, effects out.
+//! The domain types and decision logic of `failoverd`: events and `now` go in, effects come out.
 //!
-//! No clock, socket, file, environment, randomness or await. Each folder imports and calls only what stands
-//! above it:
+//! This crate uses no clock, socket, file, environment, randomness or await. Each module imports and calls only the
+//! modules listed above it:
 //!
-//! | folder | what lives there |
+//! | module | contents |
 //! |---|---|
-//! | [`model`] | the words: names, times, health, plans, records, settings |
-//! | [`event`] | what goes in and what comes out |
-//! | [`plan`] | what follows from the settings alone: order, longest path, detection budget |
-//! | [`detect`] | `Monitor`: from observations to votes, verdicts and conditions |
-//! | [`journal`] | `Journal`: what the records replay to, and what waits to leave; the lease |
-//! | [`report`] | what can be said afterwards, from the journal alone |
+//! | [`model`] | domain types: names, times, health, plans, records, settings |
+//! | [`event`] | the engine's inputs and outputs |
+//! | [`plan`] | values derived from the settings alone: order, critical path, detection budget |
+//! | [`detect`] | `Monitor`: turns observations into votes, verdicts and conditions |
+//! | [`journal`] | `Journal`: the replayed state and the pending output; the lease |
+//! | [`report`] | reports derived from the journal alone |
 //! | [`people`] | notices, escalation, tasks, follow-ups |
-//! | [`decide`] | `Decider`: incidents, guards, predicted loss, consent, decisions |
+//! | [`decide`] | `Decider`: incidents, guards, predicted loss, authorization, decisions |
 //! | [`run`] | `Runs`: pre-failover check, steps, undo, drills |
-//! | [`brain`] | [`Brain`]: the order of it all, commands, views, one among several daemons |
+//! | [`brain`] | [`Engine`]: evaluation order, commands, views, cluster membership |
 
 #![warn(missing_docs)]
 
@@ -29,11 +29,11 @@ pub mod plan;
 pub mod report;
 pub mod run;
 
-pub use brain::Brain;
+pub use brain::Engine;
 pub use brain::checkpoint::Checkpoint;
 pub use brain::recorder::Recorder;
-pub use detect::ballot::{Juror, Refused};
+pub use detect::ballot::{BallotRejection, BallotValidator};
 pub use detect::verdict::ProbeStatus;
-pub use event::{Answer, Command, Effect, Event, PeerVoteOf, Refusal};
-pub use model::{Membership, Resigned};
+pub use event::{Answer, Command, Effect, Event, ReceivedVote, Refusal};
+pub use model::{Membership, StepDownReason};
 pub use run::given::ActionFacts;

@@ -8,8 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::lifecycle::{Level, Turn, kind, level, turn};
-use super::parameters::{Route, RouteParameters, address};
+use super::lifecycle::{AlertAction, AlertLevel, alert_action, alert_level, kind_name};
+use super::parameters::{NotifierContext, ReceiverParameters, validate_endpoint};
 use super::post::Delivery;
 use crate::clients::Clients;
 use crate::ports::{AnyNotifier, Notifier};
@@ -32,43 +32,43 @@ pub struct NotifyAlertmanager {
     pub labels: BTreeMap<String, String>,
 }
 
+/// Returns true if `name` is a valid label name that failoverd does not set itself.
 /// <https://prometheus.io/docs/concepts/data_model/#metric-names-and-labels>
-fn is_label(name: &str) -> bool {
-    let well = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    let ours = ["alertname", "daemon", "incident", "scenario", "severity", "kind"];
-    well && !name.is_empty() && !name.as_bytes()[0].is_ascii_digit() && !ours.contains(&name)
+fn is_custom_label(name: &str) -> bool {
+    let valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    let reserved = ["alertname", "daemon", "incident", "scenario", "severity", "kind"];
+    valid_chars && !name.is_empty() && !name.as_bytes()[0].is_ascii_digit() && !reserved.contains(&name)
 }
 
-impl RouteParameters for NotifyAlertmanager {
+impl ReceiverParameters for NotifyAlertmanager {
     const ABOUT: &'static str = "Prometheus Alertmanager.";
     const PAGES: bool = true;
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        secrets::headers(report, &at.key("headers"), &self.headers);
-        for name in self.labels.keys().filter(|name| !is_label(name)) {
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        secrets::validate_headers(report, &path.key("headers"), &self.headers);
+        for name in self.labels.keys().filter(|name| !is_custom_label(name)) {
             report.error_at_key(
                 "bad_label",
-                &at.key("labels").key(name),
+                &path.key("labels").key(name),
                 format!("`{name}` is not the name of a label, or one that failoverd gives itself"),
                 "letters, digits and `_`, not beginning with a digit; not alertname, daemon, incident, scenario, severity, kind",
             );
         }
-        Some(address(report, &at.key("url"), &self.url))
+        Some(validate_endpoint(report, &path.key("url"), &self.url))
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Ok(Box::new(Alertmanager::new(self, route.daemon, route.clients())))
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Alertmanager::new(self, context.daemon, context.clients())))
     }
 }
 
-/// An incident that nobody closed ends there by itself after so long; each notice renews it.
-const OPEN_FOR: Duration = Duration::from_secs(24 * 3600);
-/// What is of no incident ends after so long.
-const SHOWN_FOR: Duration = Duration::from_secs(15 * 60);
+/// Time after which an incident's alert expires if it is not closed. Each notice renews it.
+const INCIDENT_ALERT_TTL: Duration = Duration::from_secs(24 * 3600);
+/// Time after which an alert without an incident expires.
+const NOTICE_ALERT_TTL: Duration = Duration::from_secs(15 * 60);
 
-/// One alert for each incident, with the same labels from its first notice to its last; who is told,
-/// grouping and silences are Alertmanager's.
-/// <https://prometheus.io/docs/alerting/latest/alerts_api/>
+/// Sends one alert per incident, with the same labels from its first notice to its last. Routing, grouping and silences
+/// are left to Alertmanager. <https://prometheus.io/docs/alerting/latest/alerts_api/>
 pub struct Alertmanager {
     params: NotifyAlertmanager,
     daemon: String,
@@ -76,7 +76,7 @@ pub struct Alertmanager {
 }
 
 impl Alertmanager {
-    /// The route for these parameters.
+    /// Creates the notifier.
     pub fn new(params: NotifyAlertmanager, daemon: &str, clients: Arc<Clients>) -> Self {
         Self { params, daemon: daemon.to_owned(), clients }
     }
@@ -84,7 +84,8 @@ impl Alertmanager {
     fn alert(&self, notice: &Notice) -> Value {
         let mut labels = Map::new();
         let mut label = |name: &str, value: String| labels.insert(name.to_owned(), Value::String(value));
-        // What tells one alert from another must not change while it is open: neither kind nor level.
+        // Labels identify an alert and must not change while it is open, so they include neither the kind nor the
+        // level.
         match &notice.incident {
             Some(incident) => {
                 label("alertname", "FailoverdIncident".into());
@@ -92,7 +93,7 @@ impl Alertmanager {
             }
             None => {
                 label("alertname", "FailoverdNotice".into());
-                label("kind", kind(notice));
+                label("kind", kind_name(notice));
             }
         }
         label("daemon", self.daemon.clone());
@@ -100,23 +101,23 @@ impl Alertmanager {
         if let Some(severity) = &notice.severity {
             label("severity", severity.to_string());
         } else {
-            label("severity", if level(notice) == Level::Info { "info".into() } else { "critical".into() });
+            label("severity", if alert_level(notice) == AlertLevel::Info { "info".into() } else { "critical".into() });
         }
         for (name, value) in &self.params.labels {
             label(name, value.clone());
         }
-        let ends: WallTime = match (turn(notice), &notice.incident) {
-            (Turn::Close, _) => notice.at,
-            (_, Some(_)) => notice.at + OPEN_FOR,
-            (_, None) => notice.at + SHOWN_FOR,
+        let ends_at: WallTime = match (alert_action(notice), &notice.incident) {
+            (AlertAction::Close, _) => notice.at,
+            (_, Some(_)) => notice.at + INCIDENT_ALERT_TTL,
+            (_, None) => notice.at + NOTICE_ALERT_TTL,
         };
-        // Without it Alertmanager takes the end for the beginning.
-        let starts = notice.situation.as_ref().map_or(notice.at, |situation| situation.outage_start.min(notice.at));
+        // Without `startsAt`, Alertmanager uses the end time as the start.
+        let starts_at = notice.situation.as_ref().map_or(notice.at, |situation| situation.outage_start.min(notice.at));
         json!({
             "labels": labels,
             "annotations": { "summary": notice.subject, "description": notice.body },
-            "startsAt": starts.to_string(),
-            "endsAt": ends.to_string(),
+            "startsAt": starts_at.to_string(),
+            "endsAt": ends_at.to_string(),
         })
     }
 }
@@ -127,16 +128,16 @@ impl Notifier for Alertmanager {
     }
 
     async fn warm(&self) {
-        let _told_when_it_counts = self.clients.http(None);
+        let _warmed = self.clients.http(None);
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
         let mut delivery = Delivery::new("alertmanager", &self.clients);
-        let url = delivery.address(&self.params.url)?;
+        let url = delivery.read_url(&self.params.url)?;
         let url = format!("{}/api/v2/alerts", url.trim_end_matches('/'));
         let mut headers = Vec::with_capacity(self.params.headers.len());
         for (name, value) in &self.params.headers {
-            headers.push((name.as_str(), delivery.secret(value)?));
+            headers.push((name.as_str(), delivery.read_secret(value)?));
         }
         delivery.post(&url, &headers, &json!([self.alert(notice)])).await.map(drop)
     }

@@ -1,4 +1,4 @@
-//! Mail, through an SMTP server.
+//! Email through an SMTP server.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -17,16 +17,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::lifecycle::kind;
-use super::parameters::{Route, RouteParameters};
-use super::worded::worded;
-use super::words::Words;
+use super::lifecycle::kind_name;
+use super::parameters::{NotifierContext, ReceiverParameters};
+use super::worded::render_notice;
+use super::words::Renderer;
 use crate::clients::Redactor;
 use crate::clients::failure::one_line;
 use crate::clients::tls::authority_files;
 use crate::clients::watched_files::{Fingerprint, Watched};
 use crate::ports::{AnyNotifier, Notifier};
-use crate::settings::common::{file_is_there, not_empty};
+use crate::settings::common::{validate_file, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::text_file;
@@ -61,7 +61,7 @@ pub struct NotifyEmail {
 }
 
 impl NotifyEmail {
-    /// The port that holds.
+    /// Returns the configured port, or the default for the encryption mode.
     pub fn port(&self) -> u16 {
         self.port.unwrap_or(match self.security {
             EmailSecurity::Starttls => 587,
@@ -84,36 +84,36 @@ pub enum EmailSecurity {
     None,
 }
 
-impl RouteParameters for NotifyEmail {
+impl ReceiverParameters for NotifyEmail {
     const ABOUT: &'static str = "Email.";
 
     fn says_itself(&self) -> bool {
         true
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        not_empty(report, &at.key("host"), &self.host);
-        let address = |text: &str| text.parse::<lettre::message::Mailbox>().is_ok();
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_not_empty(report, &path.key("host"), &self.host);
+        let is_address = |text: &str| text.parse::<lettre::message::Mailbox>().is_ok();
         let fix = "write `name@host`, or `Somebody <name@host>`";
-        if !address(&self.from) {
-            report.error("bad_address", &at.key("from"), format!("`{}` is no address of mail", self.from), fix);
+        if !is_address(&self.from) {
+            report.error("bad_address", &path.key("from"), format!("`{}` is no address of mail", self.from), fix);
         }
-        for (place, to) in self.to.iter().enumerate().filter(|(_, to)| !address(to)) {
-            report.error("bad_address", &at.key("to").index(place), format!("`{to}` is no address of mail"), fix);
+        for (index, to) in self.to.iter().enumerate().filter(|(_, to)| !is_address(to)) {
+            report.error("bad_address", &path.key("to").index(index), format!("`{to}` is no address of mail"), fix);
         }
         if self.to.is_empty() {
-            report.error("empty", &at.key("to"), "nobody would be told", "name at least one recipient");
+            report.error("empty", &path.key("to"), "nobody would be told", "name at least one recipient");
         }
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
         if let Some(password) = &self.password {
-            secrets::secret(report, &at.key("password"), password);
+            secrets::validate_secret(report, &path.key("password"), password);
         }
         match (&self.username, &self.password) {
-            (Some(_), None) => report.error("missing_key", at, "`password` is missing", "add it, by reference"),
-            (None, Some(_)) => report.error("missing_key", at, "`username` is missing", "add it"),
+            (Some(_), None) => report.error("missing_key", path, "`password` is missing", "add it, by reference"),
+            (None, Some(_)) => report.error("missing_key", path, "`username` is missing", "add it"),
             (Some(_), Some(_)) if self.security == EmailSecurity::None => report.error(
                 "password_in_the_open",
-                &at.key("security"),
+                &path.key("security"),
                 "the password would go over the network as it is",
                 "write `starttls` or `tls`, or leave `username` and `password` out",
             ),
@@ -122,59 +122,59 @@ impl RouteParameters for NotifyEmail {
         Some(self.host.clone())
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+    fn build(self, route: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
         Email::new(self, route.daemon, route.words.clone()).map(|route| Box::new(route) as _)
     }
 }
 
-/// For one command of the server; the whole delivery is bounded by the caller.
-const COMMAND: Duration = Duration::from_secs(8);
-/// What a server said is told up to here, in characters.
-const TOLD_CHARS: usize = 200;
-/// So many messages are remembered that some recipients have and others do not.
-const REMEMBERED: usize = 200;
+/// Timeout of one SMTP command. The caller bounds the whole delivery.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
+/// Maximum length of a server error in a message.
+const MAX_ERROR_CHARS: usize = 200;
+/// Maximum number of successful per-recipient deliveries that are remembered.
+const MAX_REMEMBERED_DELIVERIES: usize = 200;
 
 type Transport = AsyncSmtpTransport<Tokio1Executor>;
 
-/// Mails each notice as plain text. All of one incident is one thread: its opening has the id that the
-/// others refer to, and they carry the same subject. Each recipient is mailed on its own, so that one that
-/// the server refuses for good keeps the message from nobody else; it is named in the log.
+/// Sends each notice as a plain-text email. All notices of an incident form one thread: they share a subject and refer
+/// to the ID of the opening message. Each recipient is sent to separately, so a permanently rejected address does not
+/// affect the others; it is logged.
 pub struct Email {
     params: NotifyEmail,
     from: Mailbox,
     to: Vec<Mailbox>,
     daemon: String,
-    /// The daemon, in the ids of messages.
-    named: String,
-    words: Words,
-    /// The connection and its login. A changed password or authority makes a new one.
+    /// The daemon's identifier in message IDs.
+    daemon_id: String,
+    renderer: Renderer,
+    /// The transport and its login. It is rebuilt when the password or the CA changes.
     transport: Watched<(Login, Transport)>,
-    /// The messages that some recipients have, by id and address, so that a second attempt is for the rest.
-    taken: Mutex<VecDeque<(String, String)>>,
+    /// The (message ID, address) pairs already delivered, so that a retry skips them.
+    delivered: Mutex<VecDeque<(String, String)>>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
 struct Login(Option<(String, String)>);
 
 impl Email {
-    /// The route for these parameters.
+    /// Creates the notifier.
     ///
     /// # Errors
-    /// Where an address is none.
-    pub fn new(params: NotifyEmail, daemon: &str, words: Words) -> Result<Self, String> {
-        let address = |text: &str| text.parse::<Mailbox>().map_err(|_| format!("`{text}` is no address of mail"));
-        let from = address(&params.from)?;
-        let to = params.to.iter().map(|to| address(to)).collect::<Result<Vec<_>, _>>()?;
+    /// Fails if an address is invalid or there is no recipient.
+    pub fn new(params: NotifyEmail, daemon: &str, renderer: Renderer) -> Result<Self, String> {
+        let parse_address = |text: &str| text.parse::<Mailbox>().map_err(|_| format!("`{text}` is no address of mail"));
+        let from = parse_address(&params.from)?;
+        let to = params.to.iter().map(|to| parse_address(to)).collect::<Result<Vec<_>, _>>()?;
         if to.is_empty() {
             return Err("email needs at least one recipient in `to`".into());
         }
-        let (transport, taken) = (Watched::default(), Mutex::default());
-        // Also what no program shows of a message is read by whoever gets it.
-        let named = match words.audience().is_public() {
+        let (transport, delivered) = (Watched::default(), Mutex::default());
+        // Recipients can read hidden headers too, so a public audience gets only a hash of the daemon's name.
+        let daemon_id = match renderer.audience().is_public() {
             true => Sha256::digest(daemon).iter().take(6).map(|byte| format!("{byte:02x}")).collect(),
             false => daemon.to_owned(),
         };
-        Ok(Self { params, from, to, daemon: daemon.to_owned(), named, words, transport, taken })
+        Ok(Self { params, from, to, daemon: daemon.to_owned(), daemon_id, renderer, transport, delivered })
     }
 
     fn login(&self, redactor: &mut Redactor) -> Result<Login, String> {
@@ -188,31 +188,31 @@ impl Email {
     }
 
     fn transport(&self, login: Login) -> Result<Transport, String> {
-        if let Some((_, transport)) = self.transport.current().filter(|(known, _)| *known == login) {
+        if let Some((_, transport)) = self.transport.current().filter(|(cached, _)| *cached == login) {
             return Ok(transport);
         }
-        let files = Fingerprint::of(authority_files(self.params.ca_file.as_deref()));
-        let built = self.build(&login).map(|transport| (files, (login, transport)));
+        let files = Fingerprint::new(authority_files(self.params.ca_file.as_deref()));
+        let built = self.build_transport(&login).map(|transport| (files, (login, transport)));
         self.transport.update(built).map(|(_, transport)| transport)
     }
 
-    fn build(&self, login: &Login) -> Result<Transport, String> {
+    fn build_transport(&self, login: &Login) -> Result<Transport, String> {
         let params = &self.params;
         let tls = match params.security {
-            EmailSecurity::Starttls => Tls::Required(self.tls()?),
-            EmailSecurity::Tls => Tls::Wrapper(self.tls()?),
+            EmailSecurity::Starttls => Tls::Required(self.tls_parameters()?),
+            EmailSecurity::Tls => Tls::Wrapper(self.tls_parameters()?),
             EmailSecurity::None => Tls::None,
         };
         let mut builder = Transport::builder_dangerous(&params.host)
             .port(params.port())
             .tls(tls)
-            .timeout(Some(COMMAND))
+            .timeout(Some(COMMAND_TIMEOUT))
             .pool_config(PoolConfig::new().max_size(1).idle_timeout(Duration::from_secs(30)));
         let host = rustix::system::uname();
-        let is_whole = host.nodename().to_bytes().contains(&b'.');
-        if self.words.audience().is_public() || !is_whole {
-            // By default the greeting has the name of this host. The server writes it into each message, and many refuse
-            // one without a domain, as containers have it.
+        let is_fqdn = host.nodename().to_bytes().contains(&b'.');
+        if self.renderer.audience().is_public() || !is_fqdn {
+            // The greeting defaults to the host name. Servers copy it into each message, and many reject a name without
+            // a domain, which is usual in containers.
             builder = builder.hello_name(ClientId::Domain(self.from.email.domain().to_owned()));
         }
         if let Login(Some((username, password))) = login {
@@ -221,89 +221,94 @@ impl Email {
         Ok(builder.build())
     }
 
-    fn tls(&self) -> Result<TlsParameters, String> {
+    fn tls_parameters(&self) -> Result<TlsParameters, String> {
         let mut builder = TlsParameters::builder(self.params.host.clone());
         if let Some(file) = &self.params.ca_file {
-            let shown = file.display();
+            let display_path = file.display();
             let pem = text_file::read(file)
                 .map(String::into_bytes)
-                .map_err(|error| format!("email: ca_file {shown}: {error}"))?;
+                .map_err(|error| format!("email: ca_file {display_path}: {error}"))?;
             let certificate = Certificate::from_pem(&pem)
-                .map_err(|_| format!("email: ca_file {shown}: holds no certificate in PEM"))?;
+                .map_err(|_| format!("email: ca_file {display_path}: holds no certificate in PEM"))?;
             builder = builder.certificate_store(CertificateStore::None).add_root_certificate(certificate);
         }
-        builder.build().map_err(|error| format!("email: tls: {}", chain(&error)))
+        builder.build().map_err(|error| format!("email: tls: {}", format_error_chain(&error)))
     }
 
-    /// The id of the message that begins the thread of an incident: also known where that was never sent.
-    fn root(&self, notice: &Notice) -> Option<String> {
+    /// Returns the ID of the first message in an incident's thread. It is derived, so it is known even if that message
+    /// was never sent.
+    fn thread_root_id(&self, notice: &Notice) -> Option<String> {
         let incident = notice.incident.as_ref()?;
-        Some(format!("<{incident}.{}@{}>", self.named, self.from.email.domain()))
+        Some(format!("<{incident}.{}@{}>", self.daemon_id, self.from.email.domain()))
     }
 
-    /// The same for each attempt, so that a message that arrives twice is one.
-    fn id(&self, notice: &Notice) -> String {
-        if let Some(root) = self.root(notice).filter(|_| notice.kind == NoticeKind::IncidentOpened) {
+    /// Returns a message ID that is stable across retries, so that duplicates are merged.
+    fn message_id(&self, notice: &Notice) -> String {
+        if let Some(root) = self.thread_root_id(notice).filter(|_| notice.kind == NoticeKind::IncidentOpened) {
             return root;
         }
         let incident = notice.incident.as_ref().map_or("", |incident| incident.as_str());
-        let text = format!("{}\n{incident}\n{}\n{}\n{}", self.daemon, kind(notice), notice.at, notice.subject);
+        let text = format!("{}\n{incident}\n{}\n{}\n{}", self.daemon, kind_name(notice), notice.at, notice.subject);
         let hash: String = Sha256::digest(text).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
-        format!("<{hash}.{}@{}>", self.named, self.from.email.domain())
+        format!("<{hash}.{}@{}>", self.daemon_id, self.from.email.domain())
     }
 
-    /// What is said: the line above is one for the whole thread, since programs put together what has the
-    /// same; so what is new comes first in the text.
-    fn said(&self, notice: &Notice) -> (String, String) {
-        let told = if self.words.is_plain() { notice.clone() } else { worded(&self.words, &self.daemon, notice) };
-        let internal = self.words.audience() == Audience::Internal && !self.words.has_subject(notice.kind);
+    /// Returns the subject and body. Mail clients group by subject, so it is the same for the whole thread and the news
+    /// comes first in the body.
+    fn subject_and_body(&self, notice: &Notice) -> (String, String) {
+        let rendered = if self.renderer.is_passthrough() {
+            notice.clone()
+        } else {
+            render_notice(&self.renderer, &self.daemon, notice)
+        };
+        let internal = self.renderer.audience() == Audience::Internal && !self.renderer.has_subject(notice.kind);
         let subject = match (&notice.incident, &notice.scenario, &notice.severity) {
             (Some(incident), Some(scenario), Some(severity)) if internal => {
                 format!("{severity} {scenario} ({incident})")
             }
-            (Some(incident), ..) if !internal => format!("{} ({incident})", told.subject),
-            _ => told.subject.clone(),
+            (Some(incident), ..) if !internal => format!("{} ({incident})", rendered.subject),
+            _ => rendered.subject.clone(),
         };
         let reply = notice.incident.is_some() && notice.kind != NoticeKind::IncidentOpened;
         let subject = if reply { format!("Re: {subject}") } else { subject };
         let body = match internal {
-            true => format!("{}\n\n{}\n\n-- \n{} by failoverd", told.subject, told.body, self.daemon),
-            false => told.body,
+            true => format!("{}\n\n{}\n\n-- \n{} by failoverd", rendered.subject, rendered.body, self.daemon),
+            false => rendered.body,
         };
         (subject, body)
     }
 
     pub(crate) fn message(&self, notice: &Notice) -> Result<Vec<u8>, String> {
-        let (subject, body) = self.said(notice);
-        let id = self.id(notice);
+        let (subject, body) = self.subject_and_body(notice);
+        let id = self.message_id(notice);
         let mut builder = Message::builder().from(self.from.clone()).subject(subject).message_id(Some(id.clone()));
         for to in &self.to {
             builder = builder.to(to.clone());
         }
-        if let Some(root) = self.root(notice).filter(|root| *root != id) {
+        if let Some(root) = self.thread_root_id(notice).filter(|root| *root != id) {
             builder = builder.in_reply_to(root.clone()).references(root);
         }
         if notice.importance == Importance::Page {
             builder = builder.raw_header(header("X-Priority", "1")?).raw_header(header("Importance", "high")?);
         }
-        // RFC 3834: no automatic answer to it.
+        // RFC 3834: suppresses automatic replies.
         builder = builder.raw_header(header("Auto-Submitted", "auto-generated")?);
         let builder = builder.header(ContentType::TEXT_PLAIN).header(ContentTransferEncoding::QuotedPrintable);
         let message = builder.body(body).map_err(|error| format!("email: {error}"))?;
         Ok(message.formatted())
     }
 
-    fn has(&self, id: &str, to: &str) -> bool {
-        let taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        taken.iter().any(|(known, by)| known == id && by == to)
+    fn is_delivered(&self, id: &str, to: &str) -> bool {
+        let delivered = self.delivered.lock().unwrap_or_else(PoisonError::into_inner);
+        delivered.iter().any(|(cached, recipient)| cached == id && recipient == to)
     }
 
-    fn remember(&self, id: &str, to: &str) {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        if taken.len() >= REMEMBERED {
-            taken.pop_front();
+    fn record_delivery(&self, id: &str, to: &str) {
+        let mut delivered = self.delivered.lock().unwrap_or_else(PoisonError::into_inner);
+        if delivered.len() >= MAX_REMEMBERED_DELIVERIES {
+            delivered.pop_front();
         }
-        taken.push_back((id.to_owned(), to.to_owned()));
+        delivered.push_back((id.to_owned(), to.to_owned()));
     }
 }
 
@@ -312,18 +317,18 @@ fn header(name: &'static str, value: &str) -> Result<HeaderValue, String> {
     Ok(HeaderValue::new(name, value.to_owned()))
 }
 
-/// An error with its causes, in one line.
-fn chain(error: &dyn std::error::Error) -> String {
+/// Formats an error and its causes on one line.
+fn format_error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(inner) = source {
-        let said = inner.to_string();
-        if !text.contains(&said) {
-            text = format!("{text}: {said}");
+        let cause = inner.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
         }
         source = inner.source();
     }
-    one_line(&text).chars().take(TOLD_CHARS).collect()
+    one_line(&text).chars().take(MAX_ERROR_CHARS).collect()
 }
 
 impl Notifier for Email {
@@ -333,48 +338,48 @@ impl Notifier for Email {
 
     async fn warm(&self) {
         let mut redactor = Redactor::default();
-        let _told_when_it_counts = self.login(&mut redactor).and_then(|login| self.transport(login)).map(drop);
+        let _warmed = self.login(&mut redactor).and_then(|login| self.transport(login)).map(drop);
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
         let mut redactor = Redactor::default();
         let transport = self.transport(self.login(&mut redactor)?)?;
-        let (id, message) = (self.id(notice), self.message(notice)?);
-        let (mut refused, mut later, mut taken) = (BTreeSet::new(), None, 0);
+        let (id, message) = (self.message_id(notice), self.message(notice)?);
+        let (mut rejected, mut retryable_error, mut delivered) = (BTreeSet::new(), None, 0);
         for to in &self.to {
             let address = to.email.to_string();
-            if self.has(&id, &address) {
-                taken += 1;
+            if self.is_delivered(&id, &address) {
+                delivered += 1;
                 continue;
             }
             let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.email.clone()]);
             let envelope = envelope.map_err(|error| format!("email: {error}"))?;
             match transport.send_raw(&envelope, &message).await {
                 Ok(_) => {
-                    taken += 1;
-                    self.remember(&id, &address);
+                    delivered += 1;
+                    self.record_delivery(&id, &address);
                 }
                 Err(error) => {
-                    let told = redactor.clean(&format!("email to {address}: {}", chain(&error)));
-                    if error.is_permanent() && error.status().is_some_and(is_of_recipient) {
-                        refused.insert(told);
+                    let reason = redactor.clean(&format!("email to {address}: {}", format_error_chain(&error)));
+                    if error.is_permanent() && error.status().is_some_and(is_recipient_error) {
+                        rejected.insert(reason);
                         continue;
                     }
-                    let of_recipient = error.is_transient() && error.status().is_some_and(is_of_recipient);
-                    later = Some(told);
-                    // Of the server, and not of one recipient: the others would wait for it as long.
-                    if !of_recipient {
+                    let is_per_recipient = error.is_transient() && error.status().is_some_and(is_recipient_error);
+                    retryable_error = Some(reason);
+                    // A server-wide error would delay every other recipient just as long.
+                    if !is_per_recipient {
                         break;
                     }
                 }
             }
         }
-        match (later, refused.is_empty(), taken) {
-            (Some(later), ..) => Err(later),
+        match (retryable_error, rejected.is_empty(), delivered) {
+            (Some(retryable_error), ..) => Err(retryable_error),
             (None, true, _) => Ok(()),
-            (None, false, 0) => Err(refused.into_iter().collect::<Vec<_>>().join("; ")),
+            (None, false, 0) => Err(rejected.into_iter().collect::<Vec<_>>().join("; ")),
             (None, false, _) => {
-                for reason in refused {
+                for reason in rejected {
                     tracing::error!(subject = %notice.subject, %reason, "undelivered: a recipient was refused for good");
                 }
                 Ok(())
@@ -383,8 +388,8 @@ impl Notifier for Email {
     }
 }
 
-/// Does the server refuse one mailbox (450 to 453, 550 to 553, RFC 5321), and not us?
-fn is_of_recipient(code: lettre::transport::smtp::response::Code) -> bool {
+/// Returns true if the code rejects one mailbox (450 to 453, 550 to 553; RFC 5321) and not the sender.
+fn is_recipient_error(code: lettre::transport::smtp::response::Code) -> bool {
     matches!(u16::from(code), 450..=453 | 550..=553)
 }
 
@@ -397,34 +402,34 @@ mod tests {
     fn email() -> Email {
         let table =
             serde_json::json!({ "host": "mail", "from": "Shop <failoverd@shop.example>", "to": ["a@shop.example"] });
-        Email::new(serde_json::from_value(table).unwrap(), "shop", Words::default()).unwrap()
+        Email::new(serde_json::from_value(table).unwrap(), "shop", Renderer::default()).unwrap()
     }
 
     #[test]
-    fn an_incident_is_one_thread_by_its_ids_and_by_its_subject() {
+    fn incident_notices_form_one_thread() {
         let email = email();
         let text = |kind| String::from_utf8(email.message(&sample::page(kind, "P0")).unwrap()).unwrap();
-        let (opened, parked) = (text(NoticeKind::IncidentOpened), text(NoticeKind::RunParked));
+        let (opened, stopped) = (text(NoticeKind::IncidentOpened), text(NoticeKind::RunParked));
         assert!(opened.contains("Message-ID: <INC-1.shop@shop.example>\r\n"), "{opened}");
         assert!(opened.contains("Subject: P0 outage (INC-1)\r\n") && !opened.contains("References:"), "{opened}");
-        assert!(parked.contains("References: <INC-1.shop@shop.example>\r\n"), "{parked}");
-        assert!(parked.contains("Subject: Re: P0 outage (INC-1)\r\n"), "{parked}");
+        assert!(stopped.contains("References: <INC-1.shop@shop.example>\r\n"), "{stopped}");
+        assert!(stopped.contains("Subject: Re: P0 outage (INC-1)\r\n"), "{stopped}");
         assert_eq!(
             text(NoticeKind::RunParked).lines().find(|line| line.starts_with("Message-ID")),
-            parked.lines().find(|line| line.starts_with("Message-ID"))
+            stopped.lines().find(|line| line.starts_with("Message-ID"))
         );
     }
 
     #[test]
-    fn customers_read_no_name_of_ours() {
+    fn customer_email_has_no_internal_names() {
         let mut email = email();
-        email.words = Words::new(Audience::Customers, &Templates::default());
+        email.renderer = Renderer::new(Audience::Customers, &Templates::default());
         let mut notice = sample::page(NoticeKind::IncidentOpened, "P0");
         notice.subject = "P0 outage: db.internal is down".into();
         let text = String::from_utf8(email.message(&notice).unwrap()).unwrap();
         assert!(text.contains("Subject: Service disruption (INC-1)") && text.contains("looking into it"), "{text}");
-        for ours in ["db.internal", "outage", "P0", "first bad"] {
-            assert!(!text.contains(ours), "{ours}: {text}");
+        for internal_name in ["db.internal", "outage", "P0", "first bad"] {
+            assert!(!text.contains(internal_name), "{internal_name}: {text}");
         }
     }
 }

@@ -8,23 +8,23 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::DELIVERY;
-use super::lifecycle::kind;
-use super::parameters::{Route, RouteParameters};
-use super::post::cut;
+use super::DELIVERY_TIMEOUT;
+use super::lifecycle::kind_name;
+use super::parameters::{NotifierContext, ReceiverParameters};
+use super::post::truncate;
 use crate::clients::aws_signed::Request;
 use crate::clients::{Clients, Failure};
 use crate::ports::{AnyNotifier, Notifier};
-use crate::services::Needs;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::Requirements;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty};
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{Audience, Notice};
 
 /// Keeps an entry below 256 KB.
-const BODY_CHARS: usize = 30_000;
+const MAX_BODY_CHARS: usize = 30_000;
 
 /// An EventBridge bus. Events have the source `failoverd`, the kind of the notice as their detail type, and the notice
 /// as their detail.
@@ -44,26 +44,27 @@ impl NotifyEventbridge {
     }
 }
 
-impl Needing for NotifyEventbridge {
-    const NEEDS: &'static [Need<Self>] =
-        &[Need::aws(&["events:PutEvents"], |route| vec![Arn::new("events", &route.region, "event-bus/", route.bus())])];
+impl RequiredPermissions for NotifyEventbridge {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws(&["events:PutEvents"], |params| {
+        vec![Arn::new("events", &params.region, "event-bus/", params.bus())]
+    })];
 }
 
-impl RouteParameters for NotifyEventbridge {
+impl ReceiverParameters for NotifyEventbridge {
     const ABOUT: &'static str = "An Amazon EventBridge bus.";
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("bus"), self.bus());
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_aws_region(report, &path.key("region"), &self.region);
+        validate_not_empty(report, &path.key("bus"), self.bus());
         Some(format!("EventBridge in {}", self.region))
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Ok(Box::new(Bus { params: self, daemon: route.shown().to_owned(), clients: route.clients() }))
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Bus { params: self, daemon: context.display_name().to_owned(), clients: context.clients() }))
     }
 }
 
@@ -75,25 +76,28 @@ struct Bus {
 
 impl Bus {
     async fn put(&self, notice: &Notice) -> Result<(), Failure> {
-        let until = Instant::now() + DELIVERY;
-        let mut detail = json!(Notice { body: cut(&notice.body, BODY_CHARS), routes: None, ..notice.clone() });
+        let deadline = Instant::now() + DELIVERY_TIMEOUT;
+        let mut detail = json!(Notice { body: truncate(&notice.body, MAX_BODY_CHARS), routes: None, ..notice.clone() });
         detail["daemon"] = json!(self.daemon);
         let entry = json!({
             "EventBusName": self.params.bus(),
             "Source": "failoverd",
-            "DetailType": kind(notice),
+            "DetailType": kind_name(notice),
             "Time": notice.at.0 / 1000,
             "Detail": detail.to_string(),
         });
         let request = Request::json("events", "1.1", "AWSEvents.PutEvents", &json!({ "Entries": [entry] }));
-        let region = self.clients.aws(&self.params.region, until).await?;
-        let answer = request.sign(&self.clients, &region, until).await?.read(until).await?.value;
-        // The status is 200 also where the entry failed.
-        let entry = &answer["Entries"][0];
+        let region = self.clients.aws(&self.params.region, deadline).await?;
+        let response = request.sign(&self.clients, &region, deadline).await?.read(deadline).await?.value;
+        // The status is 200 even if the entry failed.
+        let entry = &response["Entries"][0];
         if entry["EventId"].is_string() {
             return Ok(());
         }
-        Err(Failure::again(format!("events PutEvents: not taken: {}: {}", entry["ErrorCode"], entry["ErrorMessage"])))
+        Err(Failure::retryable(format!(
+            "events PutEvents: not taken: {}: {}",
+            entry["ErrorCode"], entry["ErrorMessage"]
+        )))
     }
 }
 

@@ -1,18 +1,18 @@
-//! Jira Service Management. Its integrations speak the Alert API of Opsgenie.
+//! Jira Service Management, whose integrations implement the Opsgenie Alert API.
 //! <https://developer.atlassian.com/cloud/jira/service-desk-ops/rest/v1/api-group-integration-events/>
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::opsgenie::{NotifyOpsgenie, Opsgenie};
-use super::parameters::{Route, RouteParameters, api, secret};
+use super::parameters::{NotifierContext, ReceiverParameters, validate_api_url, validate_secret_key};
 use crate::ports::AnyNotifier;
 use crate::settings::SecretText;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::Audience;
 
-const API: &str = "https://api.atlassian.com/jsm/ops/integration";
+const DEFAULT_API_URL: &str = "https://api.atlassian.com/jsm/ops/integration";
 
 /// Alerts in Jira Service Management.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -28,21 +28,24 @@ pub struct NotifyJsm {
     pub url: Option<String>,
 }
 
-impl RouteParameters for NotifyJsm {
+impl ReceiverParameters for NotifyJsm {
     const ABOUT: &'static str = "Jira Service Management.";
     const PAGES: bool = true;
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        secret(report, at, "key", Some(&self.key));
-        api(report, at, self.url.as_deref());
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_secret_key(report, path, "key", Some(&self.key));
+        validate_api_url(report, path, self.url.as_deref());
         Some("Jira Service Management".to_owned())
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        let params =
-            NotifyOpsgenie { key: self.key, teams: self.teams, url: self.url.or_else(|| Some(API.to_owned())) };
-        let mut alerts = Opsgenie::new(params, route.daemon, route.clients());
-        alerts.what = "jsm";
-        Ok(Box::new(alerts))
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        let params = NotifyOpsgenie {
+            key: self.key,
+            teams: self.teams,
+            url: self.url.or_else(|| Some(DEFAULT_API_URL.to_owned())),
+        };
+        let mut notifier = Opsgenie::new(params, context.daemon, context.clients());
+        notifier.provider = "jsm";
+        Ok(Box::new(notifier))
     }
 }

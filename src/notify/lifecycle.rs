@@ -1,25 +1,23 @@
-//! What a notice means to a provider that follows incidents: it opens, adds to, or closes one.
+//! Maps notices to the lifecycle of a provider's alerts: trigger, acknowledge or resolve.
 
 use kernel::model::{Importance, Notice, NoticeKind};
 
-/// What happens to the provider's own incident.
+/// The effect of a notice on the provider's alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Turn {
-    /// It is opened; where it is open, this is added to it.
+pub(super) enum AlertAction {
+    /// Opens the alert, or adds to it if it is already open.
     Open,
-    /// Somebody has seen it.
     Acknowledge,
-    /// It is over.
     Close,
 }
 
-/// What a notice does to the incident that it is of.
-pub(super) fn turn(notice: &Notice) -> Turn {
+/// Returns the effect of a notice on its incident's alert.
+pub(super) fn alert_action(notice: &Notice) -> AlertAction {
     match notice.kind {
-        NoticeKind::IncidentClosed => Turn::Close,
-        // There is one again.
-        NoticeKind::TwoPrimaries if notice.importance == Importance::Info => Turn::Close,
-        NoticeKind::IncidentAcknowledged => Turn::Acknowledge,
+        NoticeKind::IncidentClosed => AlertAction::Close,
+        // The informational notice means that there is a single primary again.
+        NoticeKind::TwoPrimaries if notice.importance == Importance::Info => AlertAction::Close,
+        NoticeKind::IncidentAcknowledged => AlertAction::Acknowledge,
         NoticeKind::IncidentOpened
         | NoticeKind::TwoPrimaries
         | NoticeKind::LossUnderpredicted
@@ -44,49 +42,49 @@ pub(super) fn turn(notice: &Notice) -> Turn {
         | NoticeKind::Protection
         | NoticeKind::Anchor
         | NoticeKind::Blind
-        | NoticeKind::Daemon => Turn::Open,
+        | NoticeKind::Daemon => AlertAction::Open,
     }
 }
 
-/// One key for all that is of one incident; what is of none has one for each kind, so that a storm
-/// becomes one entry.
-pub(super) fn key(daemon: &str, notice: &Notice) -> String {
+/// Returns the deduplication key: one per incident, or one per kind for notices without an incident, so that a storm
+/// becomes one alert.
+pub(super) fn dedup_key(daemon: &str, notice: &Notice) -> String {
     match (&notice.incident, &notice.scenario) {
         (Some(incident), _) => format!("failoverd/{daemon}/{incident}"),
-        // It ends for each by itself.
+        // This condition is resolved separately for each scenario.
         (None, Some(scenario)) if notice.kind == NoticeKind::TwoPrimaries => {
-            format!("failoverd/{daemon}/{}/{scenario}", kind(notice))
+            format!("failoverd/{daemon}/{}/{scenario}", kind_name(notice))
         }
-        (None, _) => format!("failoverd/{daemon}/{}", kind(notice)),
+        (None, _) => format!("failoverd/{daemon}/{}", kind_name(notice)),
     }
 }
 
-/// Why a person is waited for.
+/// The reason that the daemon is waiting for an operator.
 #[derive(Clone, Copy, Debug)]
-pub enum Wait {
-    /// To answer a question.
+pub enum WaitReason {
+    /// An approval request needs a response.
     Question,
-    /// To help a run that has stopped.
+    /// A run has stopped and needs help.
     Stopped,
-    /// To acknowledge an incident.
+    /// An incident needs to be acknowledged.
     Escalation,
 }
 
-impl Wait {
-    /// The name of its alert, for an incident or a run.
-    pub fn of(self, id: &str) -> String {
-        let word = match self {
+impl WaitReason {
+    /// Returns the name of the alert for the incident or run `id`.
+    pub fn alert_name(self, id: &str) -> String {
+        let suffix = match self {
             Self::Question => "question",
             Self::Stopped => "stopped",
             Self::Escalation => "escalation",
         };
-        format!("{id}/{word}")
+        format!("{id}/{suffix}")
     }
 }
 
-/// The name of the alert that a notice has for itself. What is added to an acknowledged alert wakes nobody.
-/// <https://support.pagerduty.com/main/docs/event-management#deduplicate-incidents>
-pub fn own_alert(notice: &Notice) -> Option<String> {
+/// Returns the name of the notice's dedicated alert, if it needs one. Adding to an acknowledged alert would page no
+/// one. <https://support.pagerduty.com/main/docs/event-management#deduplicate-incidents>
+pub fn dedicated_alert(notice: &Notice) -> Option<String> {
     let event = notice
         .situation
         .as_ref()
@@ -95,53 +93,53 @@ pub fn own_alert(notice: &Notice) -> Option<String> {
         .map(|id| id.as_str());
     let run = notice.run.as_ref().map(|id| id.as_str());
     match notice.kind {
-        NoticeKind::ApprovalAsked => {
-            Some(Wait::Question.of(run.filter(|_| notice.approval.is_none()).or(event).unwrap_or("by-hand")))
-        }
-        NoticeKind::RunParked | NoticeKind::RunOverdue => Some(Wait::Stopped.of(run?)),
-        NoticeKind::Escalated | NoticeKind::Unanswered => Some(Wait::Escalation.of(event?)),
+        NoticeKind::ApprovalAsked => Some(
+            WaitReason::Question.alert_name(run.filter(|_| notice.approval.is_none()).or(event).unwrap_or("by-hand")),
+        ),
+        NoticeKind::RunParked | NoticeKind::RunOverdue => Some(WaitReason::Stopped.alert_name(run?)),
+        NoticeKind::Escalated | NoticeKind::Unanswered => Some(WaitReason::Escalation.alert_name(event?)),
         _ => None,
     }
 }
 
-/// The key of a notice where alerts are acknowledged.
-pub(super) fn pager_key(daemon: &str, notice: &Notice) -> String {
-    own_alert(notice).map_or_else(|| key(daemon, notice), |own| format!("failoverd/{daemon}/{own}"))
+/// Returns the deduplication key for providers whose alerts can be acknowledged.
+pub(super) fn pager_dedup_key(daemon: &str, notice: &Notice) -> String {
+    dedicated_alert(notice).map_or_else(|| dedup_key(daemon, notice), |alert| format!("failoverd/{daemon}/{alert}"))
 }
 
-/// The kind as in metrics: `incident_opened`.
-pub(super) fn kind(notice: &Notice) -> String {
+/// Returns the notice's kind as spelled in metrics, such as `incident_opened`.
+pub(super) fn kind_name(notice: &Notice) -> String {
     serde_json::to_value(notice.kind).ok().and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
 }
 
-/// How bad it is, in four steps that every provider knows.
+/// A severity on the four-step scale that all providers support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Level {
-    /// Nobody has to do anything.
+pub(super) enum AlertLevel {
+    /// No action is needed.
     Info,
-    /// Soon.
+    /// Action is needed soon.
     Warning,
-    /// Now.
+    /// Action is needed now.
     Error,
-    /// Now, and it is as bad as it gets.
+    /// Action is needed now, at the highest severity.
     Critical,
 }
 
-/// From the owner's own word of severity: its number (`P0`, `SEV-1`, `S2`) or its meaning (`critical`,
-/// `high`). One that says neither is an error where it pages.
-pub(super) fn level(notice: &Notice) -> Level {
+/// Derives the level from the user-defined severity, by its number (`P0`, `SEV-1`, `S2`) or its name (`critical`,
+/// `high`). A paging notice with an unrecognized severity is an error.
+pub(super) fn alert_level(notice: &Notice) -> AlertLevel {
     if notice.importance == Importance::Info {
-        return Level::Info;
+        return AlertLevel::Info;
     }
-    let Some(severity) = &notice.severity else { return Level::Error };
-    let word = severity.0.to_ascii_lowercase();
-    let number = word.chars().rev().find(char::is_ascii_digit);
-    // What counts from zero (P0) and what counts from one (SEV-1) both begin with the worst.
-    match (number, word.as_str()) {
-        (Some('0' | '1'), _) | (None, "critical" | "disaster" | "emergency") => Level::Critical,
-        (Some('2'), _) | (None, "high" | "error" | "major") => Level::Error,
-        (Some(_), _) | (None, "medium" | "moderate" | "warning" | "low" | "minor") => Level::Warning,
-        (None, _) => Level::Error,
+    let Some(severity) = &notice.severity else { return AlertLevel::Error };
+    let name = severity.0.to_ascii_lowercase();
+    let number = name.chars().rev().find(char::is_ascii_digit);
+    // Both zero-based (P0) and one-based (SEV-1) scales start with the most severe.
+    match (number, name.as_str()) {
+        (Some('0' | '1'), _) | (None, "critical" | "disaster" | "emergency") => AlertLevel::Critical,
+        (Some('2'), _) | (None, "high" | "error" | "major") => AlertLevel::Error,
+        (Some(_), _) | (None, "medium" | "moderate" | "warning" | "low" | "minor") => AlertLevel::Warning,
+        (None, _) => AlertLevel::Error,
     }
 }
 
@@ -151,30 +149,30 @@ mod tests {
     use crate::notify::sample;
 
     #[test]
-    fn the_owners_severities_are_understood() {
-        for (text, wanted) in [
-            ("P0", Level::Critical),
-            ("SEV-1", Level::Critical),
-            ("critical", Level::Critical),
-            ("P2", Level::Error),
-            ("High", Level::Error),
-            ("sev3", Level::Warning),
-            ("low", Level::Warning),
-            ("terrible", Level::Error),
+    fn maps_user_defined_severities() {
+        for (text, expected) in [
+            ("P0", AlertLevel::Critical),
+            ("SEV-1", AlertLevel::Critical),
+            ("critical", AlertLevel::Critical),
+            ("P2", AlertLevel::Error),
+            ("High", AlertLevel::Error),
+            ("sev3", AlertLevel::Warning),
+            ("low", AlertLevel::Warning),
+            ("terrible", AlertLevel::Error),
         ] {
-            assert_eq!(level(&sample::page(NoticeKind::IncidentOpened, text)), wanted, "{text}");
+            assert_eq!(alert_level(&sample::page(NoticeKind::IncidentOpened, text)), expected, "{text}");
         }
-        assert_eq!(level(&sample::info(NoticeKind::IncidentClosed)), Level::Info);
+        assert_eq!(alert_level(&sample::info(NoticeKind::IncidentClosed)), AlertLevel::Info);
     }
 
     #[test]
-    fn all_of_one_incident_has_one_key_and_only_its_end_closes_it() {
+    fn incident_has_one_key_and_closes_at_its_end() {
         let opened = sample::page(NoticeKind::IncidentOpened, "P0");
         let closed = sample::info(NoticeKind::IncidentClosed);
-        assert_eq!(key("shop", &opened), key("shop", &closed));
-        assert_eq!((turn(&opened), turn(&closed)), (Turn::Open, Turn::Close));
+        assert_eq!(dedup_key("shop", &opened), dedup_key("shop", &closed));
+        assert_eq!((alert_action(&opened), alert_action(&closed)), (AlertAction::Open, AlertAction::Close));
         let mut daemon = sample::page(NoticeKind::Daemon, "P0");
         daemon.incident = None;
-        assert_eq!(key("shop", &daemon), "failoverd/shop/daemon");
+        assert_eq!(dedup_key("shop", &daemon), "failoverd/shop/daemon");
     }
 }

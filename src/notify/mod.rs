@@ -1,10 +1,10 @@
-//! Routes to people.
+//! Notification receivers.
 //!
-//! Lives here: how a notice is delivered and in which words, one file per kind of route with its parameters;
-//! a new kind is its file and its line in the list of `route.rs`. Does not live here: what is told to whom and
-//! when (the brain), what is kept until it is delivered (the outbox in `state`).
+//! This module formats and delivers notices. Each kind of receiver has one file with its parameters; to add a kind, add
+//! its file and a line to the list in `receivers/registry.rs`. The engine decides who is notified and when, and the
+//! outbox in `state` stores notices until they are delivered.
 //!
-//! A delivery needs no permit: telling people twice, or by two daemons, is better than not at all.
+//! A delivery needs no permit: a duplicate notice, even from two daemons, is better than none.
 
 pub mod alertmanager;
 pub mod email;
@@ -28,31 +28,31 @@ pub mod words;
 
 use std::time::Duration;
 
-pub use lifecycle::{Wait, own_alert};
+pub use lifecycle::{WaitReason, dedicated_alert};
 pub use route::{KINDS, NotifyFrom, NotifyRoute, build};
 pub use templates::{AudienceTemplates, Template, Templates};
 
-/// How long one delivery may take, if the caller does not bound it more tightly.
-const DELIVERY: Duration = Duration::from_secs(20);
+/// Timeout of one delivery, unless the caller sets a shorter one.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Why a route cannot be built. `check` finds it before a notice is lost.
+/// An error building a receiver. `check` reports it before a notice can be lost.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BuildError {
-    /// No kind, or more than one.
+    /// The receiver has no kind, or more than one.
     #[error("a route has exactly one of {}", KINDS.join(", "))]
     NotOne,
-    /// Its parameters contradict each other.
+    /// The parameters contradict each other.
     #[error("{0}")]
     Invalid(String),
 }
 
 #[cfg(test)]
 pub(crate) mod sample {
-    //! Notices for tests.
+    //! Sample notices for tests.
 
     use kernel::model::{Importance, Notice, NoticeKind, Severity, WallTime};
 
-    /// Of the incident `INC-1`, loud.
+    /// Returns a paging notice of the incident `INC-1`.
     pub fn page(kind: NoticeKind, severity: &str) -> Notice {
         Notice {
             kind,
@@ -70,7 +70,7 @@ pub(crate) mod sample {
         }
     }
 
-    /// The same, quiet.
+    /// Returns an informational notice of the incident `INC-1`.
     pub fn info(kind: NoticeKind) -> Notice {
         Notice { importance: Importance::Info, ..page(kind, "P0") }
     }

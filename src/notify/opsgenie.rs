@@ -7,9 +7,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::lifecycle::{Level, Turn, kind, level, pager_key, turn};
-use super::parameters::{Route, RouteParameters, api, secret};
-use super::post::{Delivery, base, cut};
+use super::lifecycle::{AlertAction, AlertLevel, alert_action, alert_level, kind_name, pager_dedup_key};
+use super::parameters::{NotifierContext, ReceiverParameters, validate_api_url, validate_secret_key};
+use super::post::{Delivery, base_url, truncate};
 use crate::clients::Clients;
 use crate::ports::{AnyNotifier, Notifier};
 use crate::settings::SecretText;
@@ -31,51 +31,50 @@ pub struct NotifyOpsgenie {
     pub url: Option<String>,
 }
 
-impl RouteParameters for NotifyOpsgenie {
+impl ReceiverParameters for NotifyOpsgenie {
     const ABOUT: &'static str = "Opsgenie.";
     const PAGES: bool = true;
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        secret(report, at, "key", Some(&self.key));
-        api(report, at, self.url.as_deref());
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_secret_key(report, path, "key", Some(&self.key));
+        validate_api_url(report, path, self.url.as_deref());
         Some("Opsgenie".to_owned())
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Ok(Box::new(Opsgenie::new(self, route.daemon, route.clients())))
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Opsgenie::new(self, context.daemon, context.clients())))
     }
 }
 
-const API: &str = "https://api.opsgenie.com";
-/// `message` is at most so long, in characters.
-const MESSAGE: usize = 130;
-/// `description` is.
-const DESCRIPTION: usize = 15_000;
+const DEFAULT_API_URL: &str = "https://api.opsgenie.com";
+/// Maximum length of `message`.
+const MAX_MESSAGE_CHARS: usize = 130;
+/// Maximum length of `description`.
+const MAX_DESCRIPTION_CHARS: usize = 15_000;
 
-/// Creates, acknowledges and closes one alert for each incident, by its alias. What comes between is
-/// added as a note: Opsgenie shows nothing of an alert that is created a second time but its count.
-/// <https://docs.opsgenie.com/docs/alert-api>
+/// Creates, acknowledges and closes one alert per incident, identified by its alias. Intermediate notices are added as
+/// notes, because creating an alert again only increments its count. <https://docs.opsgenie.com/docs/alert-api>
 pub struct Opsgenie {
-    /// What its errors begin with.
-    pub(super) what: &'static str,
+    /// The prefix of error messages.
+    pub(super) provider: &'static str,
     params: NotifyOpsgenie,
     daemon: String,
     clients: Arc<Clients>,
 }
 
 impl Opsgenie {
-    /// The route for these parameters.
+    /// Creates the notifier.
     pub fn new(params: NotifyOpsgenie, daemon: &str, clients: Arc<Clients>) -> Self {
-        Self { what: "opsgenie", params, daemon: daemon.to_owned(), clients }
+        Self { provider: "opsgenie", params, daemon: daemon.to_owned(), clients }
     }
 }
 
 fn priority(notice: &Notice) -> &'static str {
-    match level(notice) {
-        Level::Critical => "P1",
-        Level::Error => "P2",
-        Level::Warning => "P3",
-        Level::Info => "P5",
+    match alert_level(notice) {
+        AlertLevel::Critical => "P1",
+        AlertLevel::Error => "P2",
+        AlertLevel::Warning => "P3",
+        AlertLevel::Info => "P5",
     }
 }
 
@@ -85,37 +84,39 @@ impl Notifier for Opsgenie {
     }
 
     async fn warm(&self) {
-        let _told_when_it_counts = self.clients.http(None);
+        let _warmed = self.clients.http(None);
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        let mut delivery = Delivery::new(self.what, &self.clients);
-        let headers = [("authorization", format!("GenieKey {}", delivery.secret(&self.params.key)?))];
-        let alerts = format!("{}/v2/alerts", base(self.params.url.as_deref(), API));
-        let alias = pager_key(&self.daemon, notice);
-        let of_alert = |verb: &str| {
-            format!("{alerts}/{}/{verb}?identifierType=alias", utf8_percent_encode(&alias, NON_ALPHANUMERIC))
+        let mut delivery = Delivery::new(self.provider, &self.clients);
+        let headers = [("authorization", format!("GenieKey {}", delivery.read_secret(&self.params.key)?))];
+        let alerts_url = format!("{}/v2/alerts", base_url(self.params.url.as_deref(), DEFAULT_API_URL));
+        let alias = pager_dedup_key(&self.daemon, notice);
+        let alert_url = |operation: &str| {
+            format!("{alerts_url}/{}/{operation}?identifierType=alias", utf8_percent_encode(&alias, NON_ALPHANUMERIC))
         };
         let note = json!({ "source": self.daemon, "note": notice.subject });
-        match turn(notice) {
-            Turn::Close => return delivery.post(&of_alert("close"), &headers, &note).await.map(drop),
-            Turn::Acknowledge => return delivery.post(&of_alert("acknowledge"), &headers, &note).await.map(drop),
-            Turn::Open => {}
+        match alert_action(notice) {
+            AlertAction::Close => return delivery.post(&alert_url("close"), &headers, &note).await.map(drop),
+            AlertAction::Acknowledge => {
+                return delivery.post(&alert_url("acknowledge"), &headers, &note).await.map(drop);
+            }
+            AlertAction::Open => {}
         }
         let alert = json!({
-            "message": cut(&notice.subject, MESSAGE),
+            "message": truncate(&notice.subject, MAX_MESSAGE_CHARS),
             "alias": alias,
-            "description": cut(&format!("{}\n\n{}", notice.subject, notice.body), DESCRIPTION),
+            "description": truncate(&format!("{}\n\n{}", notice.subject, notice.body), MAX_DESCRIPTION_CHARS),
             "priority": priority(notice),
             "source": self.daemon,
             "entity": notice.scenario,
-            "tags": [kind(notice)],
+            "tags": [kind_name(notice)],
             "responders": self.params.teams.iter().map(|team| json!({ "type": "team", "name": team })).collect::<Vec<_>>(),
             "details": { "incident": notice.incident, "run": notice.run, "severity": notice.severity },
         });
-        delivery.post(&alerts, &headers, &alert).await?;
+        delivery.post(&alerts_url, &headers, &alert).await?;
         if notice.kind != NoticeKind::IncidentOpened && notice.incident.is_some() {
-            delivery.post(&of_alert("notes"), &headers, &note).await?;
+            delivery.post(&alert_url("notes"), &headers, &note).await?;
         }
         Ok(())
     }

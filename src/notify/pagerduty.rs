@@ -6,9 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::lifecycle::{Level, Turn, kind, level, pager_key, turn};
-use super::parameters::{Route, RouteParameters, api, secret};
-use super::post::{Delivery, base, cut};
+use super::lifecycle::{AlertAction, AlertLevel, alert_action, alert_level, kind_name, pager_dedup_key};
+use super::parameters::{NotifierContext, ReceiverParameters, validate_api_url, validate_secret_key};
+use super::post::{Delivery, base_url, truncate};
 use crate::clients::Clients;
 use crate::ports::{AnyNotifier, Notifier};
 use crate::settings::SecretText;
@@ -27,27 +27,27 @@ pub struct NotifyPagerduty {
     pub url: Option<String>,
 }
 
-impl RouteParameters for NotifyPagerduty {
+impl ReceiverParameters for NotifyPagerduty {
     const ABOUT: &'static str = "A PagerDuty service.";
     const PAGES: bool = true;
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        secret(report, at, "routing_key", Some(&self.routing_key));
-        api(report, at, self.url.as_deref());
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_secret_key(report, path, "routing_key", Some(&self.routing_key));
+        validate_api_url(report, path, self.url.as_deref());
         Some("PagerDuty".to_owned())
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Ok(Box::new(Pagerduty::new(self, route.daemon, route.clients())))
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Pagerduty::new(self, context.daemon, context.clients())))
     }
 }
 
-const API: &str = "https://events.pagerduty.com";
-/// `payload.summary` is at most so long, in characters.
-const SUMMARY: usize = 1024;
+const DEFAULT_API_URL: &str = "https://events.pagerduty.com";
+/// Maximum length of `payload.summary`.
+const MAX_SUMMARY_CHARS: usize = 1024;
 
-/// Triggers, acknowledges and resolves one alert for each incident, by its dedup key: a storm of
-/// notices about one incident is one page. What waits for a person has an alert of its own.
+/// Triggers, acknowledges and resolves one alert per incident, identified by its dedup key, so that many notices about
+/// one incident cause one page. Notices that wait for an operator get a dedicated alert.
 /// <https://developer.pagerduty.com/docs/events-api-v2/trigger-events/>
 pub struct Pagerduty {
     params: NotifyPagerduty,
@@ -56,31 +56,31 @@ pub struct Pagerduty {
 }
 
 impl Pagerduty {
-    /// The route for these parameters.
+    /// Creates the notifier.
     pub fn new(params: NotifyPagerduty, daemon: &str, clients: Arc<Clients>) -> Self {
         Self { params, daemon: daemon.to_owned(), clients }
     }
 
-    fn event(&self, key_text: &str, notice: &Notice) -> Value {
-        let action = match turn(notice) {
-            Turn::Open => "trigger",
-            Turn::Acknowledge => "acknowledge",
-            Turn::Close => "resolve",
+    fn event(&self, routing_key: &str, notice: &Notice) -> Value {
+        let action = match alert_action(notice) {
+            AlertAction::Open => "trigger",
+            AlertAction::Acknowledge => "acknowledge",
+            AlertAction::Close => "resolve",
         };
         let mut event = json!({
-            "routing_key": key_text,
+            "routing_key": routing_key,
             "event_action": action,
-            "dedup_key": pager_key(&self.daemon, notice),
+            "dedup_key": pager_dedup_key(&self.daemon, notice),
             "client": "failoverd",
         });
-        if turn(notice) == Turn::Open {
+        if alert_action(notice) == AlertAction::Open {
             event["payload"] = json!({
-                "summary": cut(&notice.subject, SUMMARY),
+                "summary": truncate(&notice.subject, MAX_SUMMARY_CHARS),
                 "source": self.daemon,
                 "severity": severity(notice),
                 "timestamp": notice.at.to_string(),
                 "component": notice.scenario,
-                "class": kind(notice),
+                "class": kind_name(notice),
                 "custom_details": {
                     "incident": notice.incident,
                     "scenario": notice.scenario,
@@ -95,11 +95,11 @@ impl Pagerduty {
 }
 
 fn severity(notice: &Notice) -> &'static str {
-    match level(notice) {
-        Level::Info => "info",
-        Level::Warning => "warning",
-        Level::Error => "error",
-        Level::Critical => "critical",
+    match alert_level(notice) {
+        AlertLevel::Info => "info",
+        AlertLevel::Warning => "warning",
+        AlertLevel::Error => "error",
+        AlertLevel::Critical => "critical",
     }
 }
 
@@ -109,13 +109,13 @@ impl Notifier for Pagerduty {
     }
 
     async fn warm(&self) {
-        let _told_when_it_counts = self.clients.http(None);
+        let _warmed = self.clients.http(None);
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
         let mut delivery = Delivery::new("pagerduty", &self.clients);
-        let key = delivery.secret(&self.params.routing_key)?;
-        let url = format!("{}/v2/enqueue", base(self.params.url.as_deref(), API));
+        let key = delivery.read_secret(&self.params.routing_key)?;
+        let url = format!("{}/v2/enqueue", base_url(self.params.url.as_deref(), DEFAULT_API_URL));
         delivery.post(&url, &[], &self.event(&key, notice)).await.map(drop)
     }
 }

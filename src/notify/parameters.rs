@@ -1,75 +1,75 @@
-//! What the parameters of every kind of route tell, and what the kinds share in their checks.
+//! The trait that every receiver's parameters implement, and their shared validators.
 
 use std::sync::Arc;
 
-use super::words::Words;
+use super::words::Renderer;
 use crate::clients::Clients;
 use crate::ports::AnyNotifier;
-use crate::services::Needs;
+use crate::services::Requirements;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::{SecretText, secrets};
 use kernel::model::Audience;
 
-/// What a route is built for.
-pub struct Route<'a> {
+/// The inputs for building a notifier.
+pub struct NotifierContext<'a> {
     /// The daemon's name.
     pub daemon: &'a str,
-    /// The words of its audience.
-    pub words: &'a Words,
-    /// How providers are reached.
+    /// The renderer for the receiver's audience.
+    pub words: &'a Renderer,
+    /// The API clients.
     pub clients: &'a Arc<Clients>,
 }
 
-impl<'a> Route<'a> {
+impl<'a> NotifierContext<'a> {
     pub(super) fn clients(&self) -> Arc<Clients> {
         Arc::clone(self.clients)
     }
 
-    /// Who reads what everybody may know is not told the daemon's name either.
-    pub(super) fn shown(&self) -> &'a str {
+    /// Returns the daemon's name, or an empty string for a public audience.
+    pub(super) fn display_name(&self) -> &'a str {
         if self.words.audience().is_public() { "" } else { self.daemon }
     }
 }
 
-/// The parameters of a kind of route.
-pub trait RouteParameters: Sized {
-    /// What it is, in one line.
+/// The parameters of one kind of receiver.
+pub trait ReceiverParameters: Sized {
+    /// A one-line description of the kind.
     const ABOUT: &'static str;
-    /// Does it page whoever is on call? Then it is no way to the public.
+    /// True if the receiver pages on-call staff, so that it cannot have a public audience.
     const PAGES: bool = false;
 
-    /// Does it put notices into the words of its audience itself?
+    /// Returns true if the notifier renders notices for its audience itself.
     fn says_itself(&self) -> bool {
         false
     }
 
-    /// What it has to be permitted in order to deliver.
-    fn needs(&self) -> Needs {
-        Needs::default()
+    /// Returns the permissions required for delivery.
+    fn needs(&self) -> Requirements {
+        Requirements::default()
     }
 
-    /// Tells what is wrong with them; `at` is their path. Gives back what a notice goes through, and is lost with;
-    /// `None` where nobody is paged by it.
-    fn check(&self, at: &Path, report: &mut Report<'_>, audience: Audience) -> Option<String>;
+    /// Validates the parameters at `path`. Returns the service that delivery depends on, or `None` if the receiver
+    /// pages no one.
+    fn check(&self, path: &Path, report: &mut Report<'_>, audience: Audience) -> Option<String>;
 
-    /// What delivers. Reads nothing and calls nothing.
+    /// Builds the notifier without performing any I/O.
     ///
     /// # Errors
-    /// Where they contradict each other.
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String>;
+    /// Fails if the parameters contradict each other.
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String>;
 }
 
-/// What is nothing but a secret: by reference, and not for others to write.
-pub(super) fn secret(report: &mut Report<'_>, table: &Path, key: &str, value: Option<&SecretText>) {
+/// Validates that a secret is given by reference and cannot be modified by other users.
+pub(super) fn validate_secret_key(report: &mut Report<'_>, table: &Path, key: &str, value: Option<&SecretText>) {
     if let Some(value) = value {
-        secrets::secret(report, &table.key(key), value);
+        secrets::validate_secret(report, &table.key(key), value);
     }
 }
 
-/// Checks an address that may be secret; tells its host, or where it is written.
-pub(super) fn address(report: &mut Report<'_>, at: &Path, url: &SecretText) -> String {
-    secrets::address(report, at, url, &["https", "http"]);
+/// Validates a URL that may be secret. Returns its host, or the location of the reference.
+pub(super) fn validate_endpoint(report: &mut Report<'_>, path: &Path, url: &SecretText) -> String {
+    secrets::validate_url(report, path, url, &["https", "http"]);
     match url {
         SecretText::Plain(url) => {
             url::Url::parse(url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default()
@@ -78,9 +78,9 @@ pub(super) fn address(report: &mut Report<'_>, at: &Path, url: &SecretText) -> S
     }
 }
 
-/// Where a provider's API is, where that is written.
-pub(super) fn api(report: &mut Report<'_>, table: &Path, url: Option<&str>) {
+/// Validates the override of a provider's API URL, if there is one.
+pub(super) fn validate_api_url(report: &mut Report<'_>, table: &Path, url: Option<&str>) {
     if let Some(url) = url {
-        secrets::address(report, &table.key("url"), &SecretText::Plain(url.to_owned()), &["https", "http"]);
+        secrets::validate_url(report, &table.key("url"), &SecretText::Plain(url.to_owned()), &["https", "http"]);
     }
 }

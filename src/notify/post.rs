@@ -1,4 +1,4 @@
-//! One call with JSON, as most providers take it: bounded, redacted, its refusal told in one line.
+//! JSON requests to notification providers, with bounded size and time and redacted one-line errors.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -7,27 +7,27 @@ use reqwest::Method;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
 
-use super::DELIVERY;
+use super::DELIVERY_TIMEOUT;
 use crate::clients::failure::one_line;
-use crate::clients::http::Answer;
+use crate::clients::http::HttpResponse;
 use crate::clients::{Clients, Redactor, http};
 use crate::settings::SecretText;
 
-/// The longest answer: a page of incidents holds all their updates.
-const ANSWER_BYTES: usize = 8 << 20;
-/// How much of a refusal is told, in characters.
-const TOLD_CHARS: usize = 200;
+/// Maximum size of a response. A page of incidents includes all their updates.
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
+/// Maximum length of an error response in a message.
+const MAX_ERROR_CHARS: usize = 200;
 
-/// One delivery: what it may not tell, and until when it lasts.
+/// One delivery, with its deadline and the secrets to redact from its errors.
 pub(super) struct Delivery<'a> {
-    what: &'static str,
+    provider: &'static str,
     clients: &'a Arc<Clients>,
     redactor: Redactor,
-    until: Instant,
+    deadline: Instant,
 }
 
-/// A call that is put together.
-pub(super) struct Call<'a> {
+/// An HTTP request to a provider.
+pub(super) struct ProviderRequest<'a> {
     pub(super) method: Method,
     pub(super) url: &'a str,
     pub(super) headers: &'a [(&'a str, String)],
@@ -35,13 +35,13 @@ pub(super) struct Call<'a> {
 }
 
 impl<'a> Delivery<'a> {
-    /// To a kind of route, which its errors begin with.
-    pub(super) fn new(what: &'static str, clients: &'a Arc<Clients>) -> Self {
-        Self { what, clients, redactor: Redactor::default(), until: Instant::now() + DELIVERY }
+    /// Starts a delivery. `provider` is the prefix of its errors.
+    pub(super) fn new(provider: &'static str, clients: &'a Arc<Clients>) -> Self {
+        Self { provider, clients, redactor: Redactor::default(), deadline: Instant::now() + DELIVERY_TIMEOUT }
     }
 
-    /// Reads a secret, and keeps it out of every error from here on.
-    pub(super) fn secret(&mut self, text: &SecretText) -> Result<String, String> {
+    /// Reads a secret and redacts it from all later errors.
+    pub(super) fn read_secret(&mut self, text: &SecretText) -> Result<String, String> {
         let value = text.read().map_err(|error| error.to_string())?;
         if matches!(text, SecretText::Reference(_)) {
             self.redactor.hide(&value);
@@ -49,8 +49,8 @@ impl<'a> Delivery<'a> {
         Ok(value)
     }
 
-    /// Reads an address that may hold a secret.
-    pub(super) fn address(&mut self, text: &SecretText) -> Result<String, String> {
+    /// Reads a URL that may hold a secret, and redacts it from all later errors.
+    pub(super) fn read_url(&mut self, text: &SecretText) -> Result<String, String> {
         let value = text.read().map_err(|error| error.to_string())?;
         if matches!(text, SecretText::Reference(_)) {
             self.redactor.hide_url(&value);
@@ -58,62 +58,70 @@ impl<'a> Delivery<'a> {
         Ok(value)
     }
 
-    /// Calls, and gives whatever came back.
+    /// Sends a request and returns the response, whatever its status.
     ///
     /// # Errors
-    /// Where nothing did; without a secret.
-    pub(super) async fn call(&self, call: Call<'_>) -> Result<Answer, String> {
+    /// Returns a redacted reason if there is no response.
+    pub(super) async fn send(&self, call: ProviderRequest<'_>) -> Result<HttpResponse, String> {
         let mut headers = HeaderMap::new();
         if call.body.is_some() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
         for (name, value) in call.headers {
-            let unfit = || format!("the header {name} has characters that it must not have");
-            let mut value = HeaderValue::from_str(value).map_err(|_| unfit())?;
+            let invalid_header = || format!("the header {name} has characters that it must not have");
+            let mut value = HeaderValue::from_str(value).map_err(|_| invalid_header())?;
             value.set_sensitive(true);
-            headers.insert(HeaderName::from_bytes(name.as_bytes()).map_err(|_| unfit())?, value);
+            headers.insert(HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid_header())?, value);
         }
         let client = self.clients.http(None).map_err(|failure| failure.reason)?;
         let request = client.request(call.method, call.url).headers(headers).body(call.body.unwrap_or_default());
-        let sent = http::send_for(self.what, self.until, request, ANSWER_BYTES).await.map(|(answer, _)| answer);
-        sent.map_err(|failure| self.redactor.clean(&failure.reason))
+        let result = http::send_with_limit(self.provider, self.deadline, request, MAX_RESPONSE_BYTES)
+            .await
+            .map(|(response, _)| response);
+        result.map_err(|failure| self.redactor.clean(&failure.reason))
     }
 
-    /// Calls; any answer of 200 to 299 is taken.
+    /// Sends a request and expects a 2xx status.
     ///
     /// # Errors
-    /// The status and what the provider said, in one line.
-    pub(super) async fn take(&self, call: Call<'_>) -> Result<Answer, String> {
-        let answer = self.call(call).await?;
-        if answer.is_success() { Ok(answer) } else { Err(self.refused(&answer)) }
+    /// Returns the status and the provider's message on one line.
+    pub(super) async fn send_ok(&self, call: ProviderRequest<'_>) -> Result<HttpResponse, String> {
+        let response = self.send(call).await?;
+        if response.is_success() { Ok(response) } else { Err(self.format_rejection(&response)) }
     }
 
-    /// POSTs JSON; any answer of 200 to 299 is taken.
+    /// POSTs JSON and expects a 2xx status.
     ///
     /// # Errors
-    /// As [`Delivery::take`].
-    pub(super) async fn post(&self, url: &str, headers: &[(&str, String)], body: &Value) -> Result<Answer, String> {
-        self.take(Call { method: Method::POST, url, headers, body: Some(body.to_string().into_bytes()) }).await
+    /// See [`Delivery::send_ok`].
+    pub(super) async fn post(
+        &self,
+        url: &str,
+        headers: &[(&str, String)],
+        body: &Value,
+    ) -> Result<HttpResponse, String> {
+        self.send_ok(ProviderRequest { method: Method::POST, url, headers, body: Some(body.to_string().into_bytes()) })
+            .await
     }
 
-    /// What a provider said that did not take it.
-    pub(super) fn refused(&self, answer: &Answer) -> String {
-        let told: String = one_line(&self.redactor.clean(&answer.body)).chars().take(TOLD_CHARS).collect();
-        format!("{}: status {}: {told}", self.what, answer.status)
+    /// Formats a provider's error response.
+    pub(super) fn format_rejection(&self, response: &HttpResponse) -> String {
+        let message: String = one_line(&self.redactor.clean(&response.body)).chars().take(MAX_ERROR_CHARS).collect();
+        format!("{}: status {}: {message}", self.provider, response.status)
     }
 }
 
-/// A text of at most so many characters; what is cut off is shown by an ellipsis.
-pub(super) fn cut(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
+/// Truncates `text` to at most `max_chars` characters, ending with an ellipsis if it was cut.
+pub(super) fn truncate(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
         None => text.to_owned(),
-        Some(_) => text.chars().take(most.saturating_sub(1)).chain(['…']).collect(),
+        Some(_) => text.chars().take(max_chars.saturating_sub(1)).chain(['…']).collect(),
     }
 }
 
-/// The base of an API, without the slash that a person may have written.
-pub(super) fn base<'a>(written: Option<&'a str>, usual: &'a str) -> &'a str {
-    written.unwrap_or(usual).trim_end_matches('/')
+/// Returns the configured or default base URL without a trailing slash.
+pub(super) fn base_url<'a>(configured: Option<&'a str>, default_url: &'a str) -> &'a str {
+    configured.unwrap_or(default_url).trim_end_matches('/')
 }
 
 #[cfg(test)]
@@ -121,8 +129,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_cut_between_characters() {
-        assert_eq!(cut("übung", 5), "übung");
-        assert_eq!(cut("übungen", 5), "übun…");
+    fn truncates_at_character_boundary() {
+        assert_eq!(truncate("übung", 5), "übung");
+        assert_eq!(truncate("übungen", 5), "übun…");
     }
 }

@@ -1,22 +1,22 @@
-//! A route as the file has it: one of the kinds in the list below.
+//! The configuration of a receiver, and the list of all receiver kinds.
 
 use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::parameters::{Route, RouteParameters};
-use super::worded::Worded;
-use super::words::Words;
+use super::parameters::{NotifierContext, ReceiverParameters};
+use super::worded::TemplatedNotifier;
+use super::words::Renderer;
 use super::{BuildError, Templates};
 use crate::clients::Clients;
 use crate::ports::AnyNotifier;
-use crate::services::Needs;
+use crate::services::Requirements;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::Audience;
 
-/// Declares a route: what all have, and the parameters of each kind.
+/// Declares the receiver type with its common fields and one optional field per kind.
 macro_rules! route {
     (
         $(#[$about:meta])* pub struct NotifyRoute { $($own:tt)* }
@@ -27,33 +27,33 @@ macro_rules! route {
             $($own)*
             $(
                 #[serde(default)]
-                #[schemars(extend("description" = <super::$kind::$parameters as RouteParameters>::ABOUT))]
+                #[schemars(extend("description" = <super::$kind::$parameters as ReceiverParameters>::ABOUT))]
                 #[allow(missing_docs, reason = "the kind says at its own place what it is")]
                 pub $kind: Option<super::$kind::$parameters>,
             )+
         }
 
-        /// The kinds of routes, as written in the file.
+        /// The receiver kinds, as spelled in the configuration.
         pub const KINDS: &[&str] = &[$( stringify!($kind), )+];
 
         impl NotifyRoute {
-            /// The kinds that are written in it; a right one has one.
+            /// Returns the kinds that are configured. A valid receiver has exactly one.
             pub fn kinds(&self) -> Vec<&'static str> {
                 [$( self.$kind.as_ref().map(|_| stringify!($kind)), )+].into_iter().flatten().collect()
             }
 
-            /// Does it page whoever is on call?
+            /// Returns true if the receiver pages on-call staff.
             pub fn pages(&self) -> bool {
                 $( (self.$kind.is_some() && super::$kind::$parameters::PAGES) )||+
             }
 
-            /// What it has to be permitted in order to deliver.
-            pub fn needs(&self) -> Vec<Needs> {
-                [$( self.$kind.as_ref().map(RouteParameters::needs), )+].into_iter().flatten().collect()
+            /// Returns the permissions required for delivery.
+            pub fn needs(&self) -> Vec<Requirements> {
+                [$( self.$kind.as_ref().map(ReceiverParameters::needs), )+].into_iter().flatten().collect()
             }
 
-            /// Tells what is wrong with its parameters; `at` is its path. Gives back what its notices go through,
-            /// and are lost with; `None` where nobody is paged by it.
+            /// Validates the parameters at `at`. Returns the service that delivery depends on, or `None` if the
+            /// receiver pages no one.
             pub fn check(&self, at: &Path, report: &mut Report<'_>) -> Option<String> {
                 let mut through = None;
                 $(
@@ -61,16 +61,16 @@ macro_rules! route {
                         through = parameters.check(&at.key(stringify!($kind)), report, self.audience());
                     }
                 )+
-                // Who is told only what everybody may know is paged by nothing.
+                // A public audience is never paged.
                 through.filter(|_| !self.audience().is_public())
             }
 
-            /// Does it put notices into the words of its audience itself?
+            /// Returns true if the notifier renders notices for its audience itself.
             fn says_itself(&self) -> bool {
-                [$( self.$kind.as_ref().is_some_and(RouteParameters::says_itself), )+].contains(&true)
+                [$( self.$kind.as_ref().is_some_and(ReceiverParameters::says_itself), )+].contains(&true)
             }
 
-            fn built(&self, route: &Route<'_>) -> Vec<Result<Box<dyn AnyNotifier>, String>> {
+            fn built(&self, route: &NotifierContext<'_>) -> Vec<Result<Box<dyn AnyNotifier>, String>> {
                 [$( self.$kind.clone().map(|parameters| parameters.build(route)), )+].into_iter().flatten().collect()
             }
         }
@@ -126,20 +126,20 @@ s3: NotifyS3,
 }
 
 impl NotifyRoute {
-    /// Whom AWS takes it for; `None`: the daemon.
+    /// Returns the AWS identity of the receiver, or `None` for the daemon's own.
     pub fn role(&self) -> Option<kernel::model::AwsRole> {
-        crate::settings::identity::written([&self.role_arn, &self.external_id, &self.profile])
+        crate::settings::identity::from_keys([&self.role_arn, &self.external_id, &self.profile])
     }
 
-    /// Do people acknowledge its alerts, which then page no more?
-    pub fn is_acknowledged(&self) -> bool {
+    /// Returns true if the provider's alerts can be acknowledged, after which they stop paging.
+    pub fn supports_acknowledgement(&self) -> bool {
         self.pagerduty.is_some() || self.opsgenie.is_some() || self.jsm.is_some()
     }
 
-    /// For whom it is.
+    /// Returns the receiver's audience.
     pub fn audience(&self) -> Audience {
-        let usual = if self.statuspage.is_some() { Audience::StatusPage } else { Audience::Internal };
-        self.audience.unwrap_or(usual)
+        let default_audience = if self.statuspage.is_some() { Audience::StatusPage } else { Audience::Internal };
+        self.audience.unwrap_or(default_audience)
     }
 }
 
@@ -153,22 +153,26 @@ pub enum NotifyFrom {
     Page,
 }
 
-/// Builds a route of the daemon of this name, with the words for its audience. Reads nothing and calls nothing.
+/// Builds the notifier of a receiver, with the templates for its audience. Performs no I/O.
 ///
 /// # Errors
-/// [`BuildError`].
+/// Returns [`BuildError`] if the configuration is invalid.
 pub fn build(
     route: &NotifyRoute,
     daemon: &str,
     templates: &Templates,
     clients: &Arc<Clients>,
 ) -> Result<Box<dyn AnyNotifier>, BuildError> {
-    let words = Words::new(route.audience(), templates);
+    let renderer = Renderer::new(route.audience(), templates);
     let clients = &Arc::new(clients.acting_as(route.role().as_ref()));
-    let mut built = route.built(&Route { daemon, words: &words, clients });
+    let mut built = route.built(&NotifierContext { daemon, words: &renderer, clients });
     match (built.pop(), built.is_empty()) {
-        (Some(one), true) if words.is_plain() || route.says_itself() => one.map_err(BuildError::Invalid),
-        (Some(one), true) => Ok(Box::new(Worded::new(words, daemon, one.map_err(BuildError::Invalid)?))),
+        (Some(notifier), true) if renderer.is_passthrough() || route.says_itself() => {
+            notifier.map_err(BuildError::Invalid)
+        }
+        (Some(notifier), true) => {
+            Ok(Box::new(TemplatedNotifier::new(renderer, daemon, notifier.map_err(BuildError::Invalid)?)))
+        }
         _ => Err(BuildError::NotOne),
     }
 }

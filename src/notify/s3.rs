@@ -1,4 +1,4 @@
-//! A bucket of S3: what is kept where whoever can change this host cannot.
+//! Stores notices in an S3 bucket, out of reach of anyone who can modify this host.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,14 +8,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::DELIVERY;
-use super::parameters::{Route, RouteParameters};
+use super::DELIVERY_TIMEOUT;
+use super::parameters::{NotifierContext, ReceiverParameters};
 use crate::clients::{Clients, aws};
 use crate::ports::{AnyNotifier, Notifier};
-use crate::services::Needs;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::s3::settings::object;
-use crate::settings::common::{aws_region, not_empty};
+use crate::services::Requirements;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::s3::settings::object_arn;
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{Audience, Notice};
@@ -33,46 +33,47 @@ pub struct NotifyS3 {
     pub prefix: Option<String>,
 }
 
-impl Needing for NotifyS3 {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["s3:PutObject"], |bucket| {
-            let below = format!("{}*", bucket.prefix.as_deref().unwrap_or_default());
-            vec![object(&bucket.region, &bucket.bucket, &below)]
+impl RequiredPermissions for NotifyS3 {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["s3:PutObject"], |bucket| {
+            let key_pattern = format!("{}*", bucket.prefix.as_deref().unwrap_or_default());
+            vec![object_arn(&bucket.region, &bucket.bucket, &key_pattern)]
         }),
-        Need::key(&["kms:GenerateDataKey"], "a bucket that has one", "s3", |bucket| Some(bucket.region.clone())),
+        Requirement::kms_key(&["kms:GenerateDataKey"], "a bucket that has one", "s3", |bucket| {
+            Some(bucket.region.clone())
+        }),
     ];
 }
 
-impl RouteParameters for NotifyS3 {
+impl ReceiverParameters for NotifyS3 {
     const ABOUT: &'static str = "An S3 bucket.";
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("bucket"), &self.bucket);
-        // People are not told by it: it is none of the routes that have to be two.
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_aws_region(report, &path.key("region"), &self.region);
+        validate_not_empty(report, &path.key("bucket"), &self.bucket);
+        // A bucket notifies no one, so it does not count towards the two required receivers.
         None
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Ok(Box::new(Bucket::new(self, route.clients())))
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Bucket::new(self, context.clients())))
     }
 }
 
-/// Puts each notice as an object of JSON. Its key begins with the time, so that a listing is in order, and
-/// ends with what it holds: one that is delivered twice is one object. For anchors of the journal give the
-/// bucket a lock, and this host no right but `s3:PutObject`.
-/// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObject.html>
+/// Stores each notice as a JSON object. The key starts with the time, so listings are ordered, and ends with a hash of
+/// the content, so a repeated delivery yields one object. For journal anchors, enable Object Lock and grant this host
+/// only `s3:PutObject`. <https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObject.html>
 pub struct Bucket {
     params: NotifyS3,
     clients: Arc<Clients>,
 }
 
 impl Bucket {
-    /// The route for these parameters.
+    /// Creates the notifier.
     pub fn new(params: NotifyS3, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
@@ -85,7 +86,7 @@ impl Bucket {
 
 impl Notifier for Bucket {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + DELIVERY).await {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + DELIVERY_TIMEOUT).await {
             region.api(aws_sdk_s3::Client::new);
         }
     }
@@ -97,23 +98,23 @@ impl Notifier for Bucket {
 }
 
 impl Bucket {
-    /// Puts an object of this name below the prefix.
+    /// Stores an object called `name` under the prefix.
     ///
     /// # Errors
-    /// One line that says why not.
+    /// Returns a one-line reason.
     pub async fn put(&self, name: &str, content_type: &str, body: Vec<u8>) -> Result<(), String> {
         self.send(format!("{}{name}", self.params.prefix.as_deref().unwrap_or_default()), content_type, body).await
     }
 
     async fn send(&self, key: String, content_type: &str, body: Vec<u8>) -> Result<(), String> {
-        let until = Instant::now() + DELIVERY;
-        let sent = async {
-            let client = self.clients.aws(&self.params.region, until).await?;
+        let deadline = Instant::now() + DELIVERY_TIMEOUT;
+        let upload = async {
+            let client = self.clients.aws(&self.params.region, deadline).await?;
             let request = client.api(aws_sdk_s3::Client::new).put_object().bucket(&self.params.bucket).key(key);
-            aws::call("s3 PutObject", until, request.content_type(content_type).body(ByteStream::from(body)).send())
+            aws::call("s3 PutObject", deadline, request.content_type(content_type).body(ByteStream::from(body)).send())
                 .await
         };
-        sent.await.map(drop).map_err(|failure| failure.reason)
+        upload.await.map(drop).map_err(|failure| failure.reason)
     }
 }
 
@@ -123,13 +124,13 @@ mod tests {
     use kernel::model::NoticeKind;
 
     #[test]
-    fn keys_are_in_order_and_say_what_is_kept() {
+    fn key_has_timestamp_and_content_hash() {
         let params = NotifyS3 { region: "us-west-2".into(), bucket: "b".into(), prefix: Some("audit/".into()) };
         let bucket = Bucket::new(params, Arc::new(Clients::new(&crate::settings::Limits::default())));
         let notice = super::super::sample::page(NoticeKind::Anchor, "P0");
-        let (one, other) = (bucket.key(&notice, b"one"), bucket.key(&notice, b"other"));
-        assert!(one.starts_with("audit/2026-07-30T") && one.ends_with(".json"), "{one}");
-        assert_ne!(one, other);
-        assert_eq!(one, bucket.key(&notice, b"one"));
+        let (first, second) = (bucket.key(&notice, b"one"), bucket.key(&notice, b"other"));
+        assert!(first.starts_with("audit/2026-07-30T") && first.ends_with(".json"), "{first}");
+        assert_ne!(first, second);
+        assert_eq!(first, bucket.key(&notice, b"one"));
     }
 }

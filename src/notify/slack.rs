@@ -1,4 +1,4 @@
-//! Slack: a thread for each incident (a bot's token), or an incoming webhook.
+//! Slack, with one thread per incident (bot token) or single messages (incoming webhook).
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -7,9 +7,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::lifecycle::{Level, Turn, kind, level, turn};
-use super::parameters::{Route, RouteParameters, address, api, secret};
-use super::post::{Delivery, base, cut};
+use super::lifecycle::{AlertAction, AlertLevel, alert_action, alert_level, kind_name};
+use super::parameters::{
+    NotifierContext, ReceiverParameters, validate_api_url, validate_endpoint, validate_secret_key,
+};
+use super::post::{Delivery, base_url, truncate};
 use crate::clients::Clients;
 use crate::outside::markup::slack as escape;
 use crate::ports::{AnyNotifier, Notifier, Threads};
@@ -36,48 +38,47 @@ pub struct NotifySlack {
     pub url: Option<String>,
 }
 
-impl RouteParameters for NotifySlack {
+impl ReceiverParameters for NotifySlack {
     const ABOUT: &'static str = "A Slack channel.";
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        secret(report, at, "token", self.token.as_ref());
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_secret_key(report, path, "token", self.token.as_ref());
         if let Some(webhook) = &self.webhook {
-            address(report, &at.key("webhook"), webhook);
+            validate_endpoint(report, &path.key("webhook"), webhook);
         }
-        api(report, at, self.url.as_deref());
+        validate_api_url(report, path, self.url.as_deref());
         Some("Slack".to_owned())
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Slack::new(self, route.shown(), route.clients()).map(|route| Box::new(route) as _)
+    fn build(self, route: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Slack::new(self, route.display_name(), route.clients()).map(|route| Box::new(route) as _)
     }
 }
 
-const API: &str = "https://slack.com/api";
-/// The text of a block's header is at most so long, in characters.
-const HEADER: usize = 150;
-/// The text of a section is.
-const SECTION: usize = 3000;
-/// The threads of so many incidents are remembered.
-const THREADS: usize = 100;
+const DEFAULT_API_URL: &str = "https://slack.com/api";
+/// Maximum length of a header block's text.
+const MAX_HEADER_CHARS: usize = 150;
+/// Maximum length of a section block's text.
+const MAX_SECTION_CHARS: usize = 3000;
+/// Maximum number of incident threads cached in memory.
+const MAX_CACHED_THREADS: usize = 100;
 
-/// Says each notice in a channel, with Block Kit. With a bot's token, what follows the first notice of an
-/// incident goes into its thread, and the opening, the question and the end are shown in the channel
-/// too. Which thread is whose is remembered beside the outbox, and in memory.
-/// <https://docs.slack.dev/reference/methods/chat.postMessage>
+/// Posts each notice to a channel with Block Kit. With a bot token, later notices of an incident go into the thread of
+/// the first; the opening, approval requests and the resolution also appear in the channel. Thread IDs are stored next
+/// to the outbox and cached in memory. <https://docs.slack.dev/reference/methods/chat.postMessage>
 pub struct Slack {
     params: NotifySlack,
     daemon: String,
     clients: Arc<Clients>,
     threads: Mutex<VecDeque<(IncidentId, String)>>,
-    kept: OnceLock<Arc<dyn Threads>>,
+    thread_store: OnceLock<Arc<dyn Threads>>,
 }
 
 impl Slack {
-    /// The route for these parameters.
+    /// Creates the notifier.
     ///
     /// # Errors
-    /// Where it is neither one way nor the other.
+    /// Fails unless either `webhook`, or `token` and `channel`, are set.
     pub fn new(params: NotifySlack, daemon: &str, clients: Arc<Clients>) -> Result<Self, String> {
         match (&params.webhook, &params.token, &params.channel) {
             (Some(_), None, None) | (None, Some(_), Some(_)) => Ok(Self {
@@ -85,7 +86,7 @@ impl Slack {
                 daemon: daemon.to_owned(),
                 clients,
                 threads: Mutex::default(),
-                kept: OnceLock::new(),
+                thread_store: OnceLock::new(),
             }),
             _ => Err("slack needs either `webhook`, or `token` and `channel`".into()),
         }
@@ -93,19 +94,19 @@ impl Slack {
 
     fn thread(&self, incident: &IncidentId) -> Option<String> {
         let threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
-        let remembered = threads.iter().find(|(known, _)| known == incident).map(|(_, thread)| thread.clone());
-        remembered.or_else(|| self.kept.get()?.thread(incident))
+        let cached = threads.iter().find(|(id, _)| id == incident).map(|(_, thread)| thread.clone());
+        cached.or_else(|| self.thread_store.get()?.thread(incident))
     }
 
-    fn remember(&self, incident: &IncidentId, thread: &str) {
+    fn store_thread(&self, incident: &IncidentId, thread: &str) {
         if self.thread(incident).is_some() {
             return;
         }
-        if let Some(kept) = self.kept.get() {
-            kept.keep(incident, thread);
+        if let Some(store) = self.thread_store.get() {
+            store.keep(incident, thread);
         }
         let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
-        if threads.len() >= THREADS {
+        if threads.len() >= MAX_CACHED_THREADS {
             threads.pop_front();
         }
         threads.push_back((incident.clone(), thread.to_owned()));
@@ -119,45 +120,48 @@ impl Slack {
         add("Scenario", notice.scenario.as_ref().map(ToString::to_string));
         add("Incident", notice.incident.as_ref().map(ToString::to_string));
         add("Run", notice.run.as_ref().map(ToString::to_string));
-        let title = cut(&format!("{} {}", sign(notice), heading(notice)), HEADER);
+        let title = truncate(&format!("{} {}", status_emoji(notice), heading(notice)), MAX_HEADER_CHARS);
         let mut blocks = vec![
             json!({ "type": "header", "text": { "type": "plain_text", "text": title } }),
-            json!({ "type": "section", "text": { "type": "mrkdwn", "text": cut(&escape(&notice.subject), SECTION) } }),
+            json!({ "type": "section", "text": { "type": "mrkdwn", "text": truncate(&escape(&notice.subject), MAX_SECTION_CHARS) } }),
         ];
-        // Slack refuses a section without any.
+        // Slack rejects a section without fields.
         if !fields.is_empty() {
             blocks.push(json!({ "type": "section", "fields": fields }));
         }
         if !notice.body.is_empty() {
-            let quoted =
-                cut(&format!("```{}```", cut(&escape(&notice.body).replace("```", "'''"), SECTION - 10)), SECTION);
+            let quoted = truncate(
+                &format!("```{}```", truncate(&escape(&notice.body).replace("```", "'''"), MAX_SECTION_CHARS - 10)),
+                MAX_SECTION_CHARS,
+            );
             blocks.push(json!({ "type": "section", "text": { "type": "mrkdwn", "text": quoted } }));
         }
         blocks.push(json!({ "type": "context", "elements": [{ "type": "mrkdwn", "text": notice.at.to_string() }] }));
-        // What notifications and screen readers show.
+        // `text` is the fallback for push notifications and screen readers.
         json!({ "text": escape(&notice.subject), "blocks": blocks })
     }
 
-    async fn by_token(&self, delivery: &mut Delivery<'_>, notice: &Notice) -> Result<(), String> {
-        let token = delivery.secret(self.params.token.as_ref().ok_or("slack has no token")?)?;
+    async fn post_with_token(&self, delivery: &mut Delivery<'_>, notice: &Notice) -> Result<(), String> {
+        let token = delivery.read_secret(self.params.token.as_ref().ok_or("slack has no token")?)?;
         let mut message = self.message(notice);
         message["channel"] = json!(self.params.channel);
         if let Some(thread) = notice.incident.as_ref().and_then(|incident| self.thread(incident)) {
             message["thread_ts"] = json!(thread);
             message["reply_broadcast"] = json!(
-                matches!(notice.kind, NoticeKind::ApprovalAsked | NoticeKind::RunParked) || turn(notice) == Turn::Close
+                matches!(notice.kind, NoticeKind::ApprovalAsked | NoticeKind::RunParked)
+                    || alert_action(notice) == AlertAction::Close
             );
         }
-        let url = format!("{}/chat.postMessage", base(self.params.url.as_deref(), API));
+        let url = format!("{}/chat.postMessage", base_url(self.params.url.as_deref(), DEFAULT_API_URL));
         let headers = [("authorization", format!("Bearer {token}"))];
-        let answer = delivery.post(&url, &headers, &message).await?;
-        // Slack refuses with 200.
-        let said: Value = serde_json::from_str(&answer.body).map_err(|_| delivery.refused(&answer))?;
-        if said["ok"] != json!(true) {
-            return Err(delivery.refused(&answer));
+        let response = delivery.post(&url, &headers, &message).await?;
+        // Slack reports errors with status 200.
+        let reply: Value = serde_json::from_str(&response.body).map_err(|_| delivery.format_rejection(&response))?;
+        if reply["ok"] != json!(true) {
+            return Err(delivery.format_rejection(&response));
         }
-        if let (Some(incident), Some(thread)) = (&notice.incident, said["ts"].as_str()) {
-            self.remember(incident, thread);
+        if let (Some(incident), Some(thread)) = (&notice.incident, reply["ts"].as_str()) {
+            self.store_thread(incident, thread);
         }
         Ok(())
     }
@@ -167,21 +171,21 @@ fn field(name: &str, value: &str) -> Value {
     json!({ "type": "mrkdwn", "text": format!("*{name}*\n{}", escape(value)) })
 }
 
-fn sign(notice: &Notice) -> &'static str {
-    match (turn(notice), level(notice)) {
-        (Turn::Close, _) => "✅",
-        (Turn::Acknowledge, _) => "👀",
-        (Turn::Open, Level::Critical | Level::Error) => "🔴",
-        (Turn::Open, Level::Warning) => "🟠",
-        (Turn::Open, Level::Info) => "🔵",
+fn status_emoji(notice: &Notice) -> &'static str {
+    match (alert_action(notice), alert_level(notice)) {
+        (AlertAction::Close, _) => "✅",
+        (AlertAction::Acknowledge, _) => "👀",
+        (AlertAction::Open, AlertLevel::Critical | AlertLevel::Error) => "🔴",
+        (AlertAction::Open, AlertLevel::Warning) => "🟠",
+        (AlertAction::Open, AlertLevel::Info) => "🔵",
     }
 }
 
-/// `incident_opened` as a person would say it.
+/// Turns a kind such as `incident_opened` into "Incident opened".
 fn heading(notice: &Notice) -> String {
-    let text = kind(notice).replace('_', " ");
-    let mut letters = text.chars();
-    letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
+    let text = kind_name(notice).replace('_', " ");
+    let mut chars = text.chars();
+    chars.next().map(|first| first.to_uppercase().chain(chars).collect()).unwrap_or_default()
 }
 
 impl Notifier for Slack {
@@ -190,21 +194,21 @@ impl Notifier for Slack {
     }
 
     fn keep_threads(&self, threads: Arc<dyn Threads>) {
-        let _once = self.kept.set(threads);
+        let _already_set = self.thread_store.set(threads);
     }
 
     async fn warm(&self) {
-        let _told_when_it_counts = self.clients.http(None);
+        let _warmed = self.clients.http(None);
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
         let mut delivery = Delivery::new("slack", &self.clients);
         match &self.params.webhook {
             Some(webhook) => {
-                let url = delivery.address(webhook)?;
+                let url = delivery.read_url(webhook)?;
                 delivery.post(&url, &[], &self.message(notice)).await.map(drop)
             }
-            None => self.by_token(&mut delivery, notice).await,
+            None => self.post_with_token(&mut delivery, notice).await,
         }
     }
 }
@@ -216,7 +220,7 @@ mod tests {
     use crate::settings::Limits;
 
     #[test]
-    fn a_message_keeps_to_slacks_limits_and_calls_nobody() {
+    fn message_respects_limits_and_escapes_mentions() {
         let params = NotifySlack {
             webhook: Some(crate::settings::SecretText::Plain("http://h/".into())),
             ..NotifySlack::default()
@@ -229,25 +233,25 @@ mod tests {
         assert!(message["text"].as_str().unwrap().starts_with("&lt;!channel&gt; &amp; "));
         for block in message["blocks"].as_array().unwrap() {
             let text = block["text"]["text"].as_str().unwrap_or_default();
-            assert!(text.chars().count() <= SECTION, "{}", text.len());
+            assert!(text.chars().count() <= MAX_SECTION_CHARS, "{}", text.len());
             assert!(block["fields"].as_array().is_none_or(|fields| fields.len() <= 10));
         }
     }
 
     #[test]
-    fn the_threads_that_are_remembered_are_bounded() {
+    fn thread_cache_is_bounded() {
         let params = NotifySlack {
             token: Some(crate::settings::SecretText::Plain("t".into())),
             channel: Some("C1".into()),
             ..NotifySlack::default()
         };
         let slack = Slack::new(params, "shop", Arc::new(Clients::new(&Limits::default()))).unwrap();
-        for number in 0..THREADS + 10 {
-            slack.remember(&IncidentId::new(format!("INC-{number}")), &number.to_string());
+        for number in 0..MAX_CACHED_THREADS + 10 {
+            slack.store_thread(&IncidentId::new(format!("INC-{number}")), &number.to_string());
         }
         assert_eq!(slack.thread(&IncidentId::new("INC-3")), None);
         assert_eq!(slack.thread(&IncidentId::new("INC-109")).as_deref(), Some("109"));
-        slack.remember(&IncidentId::new("INC-109"), "later");
+        slack.store_thread(&IncidentId::new("INC-109"), "later");
         assert_eq!(
             slack.thread(&IncidentId::new("INC-109")).as_deref(),
             Some("109"),

@@ -6,14 +6,14 @@ use std::time::Instant;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::DELIVERY;
-use super::parameters::{Route, RouteParameters};
+use super::DELIVERY_TIMEOUT;
+use super::parameters::{NotifierContext, ReceiverParameters};
 use crate::clients::sns::Message;
 use crate::clients::{Clients, aws, sns};
-use crate::notify::sns::sns::{topic, topic_region};
+use crate::notify::sns::sns::{topic_region, validate_topic};
 use crate::ports::{AnyNotifier, Notifier};
-use crate::services::Needs;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::Requirements;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::arn::Arn;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
@@ -30,35 +30,34 @@ pub struct NotifySns {
     pub topic: String,
 }
 
-impl Needing for NotifySns {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["sns:Publish"], |route| Arn::parse(&route.topic).into_iter().collect()),
-        Need::key(&["kms:Decrypt", "kms:GenerateDataKey"], "an encrypted topic", "sns", |route| {
+impl RequiredPermissions for NotifySns {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["sns:Publish"], |route| Arn::parse(&route.topic).into_iter().collect()),
+        Requirement::kms_key(&["kms:Decrypt", "kms:GenerateDataKey"], "an encrypted topic", "sns", |route| {
             Some(Arn::parse(&route.topic)?.region().to_owned())
         }),
     ];
 }
 
-impl RouteParameters for NotifySns {
+impl ReceiverParameters for NotifySns {
     const ABOUT: &'static str = "An Amazon SNS topic.";
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        topic(report, at, &self.topic, self.region.as_deref());
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_topic(report, path, &self.topic, self.region.as_deref());
         Some(format!("SNS in {}", self.region.as_deref().or(topic_region(&self.topic)).unwrap_or_default()))
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+    fn build(self, route: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
         Topic::new(self, route.clients()).map(|route| Box::new(route) as _)
     }
 }
 
-/// Publishes each notice: its subject as the subject (ASCII, at most 100 characters), subject and
-/// body as the text.
-/// <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
+/// Publishes each notice. Its subject becomes the SNS subject (ASCII, at most 100 characters), and subject and body
+/// together become the message. <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
 pub struct Topic {
     topic: String,
     region: String,
@@ -66,32 +65,32 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// The route for these parameters.
+    /// Creates the notifier.
     ///
     /// # Errors
-    /// Where the region is neither given nor in the topic's ARN.
+    /// Fails if the region is neither configured nor in the topic's ARN.
     pub fn new(params: NotifySns, clients: Arc<Clients>) -> Result<Self, String> {
-        let region = sns::region(params.region.as_deref(), &params.topic)?;
+        let region = sns::resolve_region(params.region.as_deref(), &params.topic)?;
         Ok(Self { topic: params.topic, region, clients })
     }
 }
 
 impl Notifier for Topic {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.region, Instant::now() + DELIVERY).await {
+        if let Ok(region) = self.clients.aws(&self.region, Instant::now() + DELIVERY_TIMEOUT).await {
             region.api(aws_sdk_sns::Client::new);
         }
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        let until = Instant::now() + DELIVERY;
-        // A text message shows the body only, and the subject may have lost letters.
+        let deadline = Instant::now() + DELIVERY_TIMEOUT;
+        // Repeat the subject: SMS shows only the body, and the SNS subject may have lost characters.
         let body = format!("{}\n\n{}", notice.subject, notice.body);
         let message = Message { topic: &self.topic, subject: Some(&notice.subject), body: body.trim_end() };
-        let sent = async {
-            let request = sns::prepare(&self.clients, &self.region, &message, until).await?;
-            aws::call(sns::WHAT, until, request.send()).await
+        let publish = async {
+            let request = sns::prepare(&self.clients, &self.region, &message, deadline).await?;
+            aws::call(sns::OPERATION, deadline, request.send()).await
         };
-        sent.await.map(drop).map_err(|failure| failure.reason)
+        publish.await.map(drop).map_err(|failure| failure.reason)
     }
 }

@@ -7,14 +7,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::lifecycle::{Level, key, level};
-use super::parameters::{Route, RouteParameters, api, secret};
-use super::post::{Call, Delivery, base};
-use super::words::{Words, stage};
+use super::lifecycle::{AlertLevel, alert_level, dedup_key};
+use super::parameters::{NotifierContext, ReceiverParameters, validate_api_url, validate_secret_key};
+use super::post::{Delivery, ProviderRequest, base_url};
+use super::words::{Renderer, stage};
 use crate::clients::Clients;
 use crate::ports::{AnyNotifier, Notifier};
 use crate::settings::SecretText;
-use crate::settings::common::not_empty;
+use crate::settings::common::validate_not_empty;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{Audience, Notice, NoticeKind, Stage};
@@ -50,102 +50,104 @@ pub struct NotifyStatuspage {
     pub url: Option<String>,
 }
 
-impl RouteParameters for NotifyStatuspage {
+impl ReceiverParameters for NotifyStatuspage {
     const ABOUT: &'static str = "A public status page.";
 
     fn says_itself(&self) -> bool {
         true
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        secret(report, at, "key", Some(&self.key));
-        api(report, at, self.url.as_deref());
-        not_empty(report, &at.key("page"), &self.page);
-        not_empty(report, &at.key("title"), &self.title);
-        // Customers read it, and nobody is paged by it: it is no second route.
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_secret_key(report, path, "key", Some(&self.key));
+        validate_api_url(report, path, self.url.as_deref());
+        validate_not_empty(report, &path.key("page"), &self.page);
+        validate_not_empty(report, &path.key("title"), &self.title);
+        // A status page pages no one, so it does not count towards the two required receivers.
         None
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Ok(Box::new(Statuspage::new(self, route.daemon, route.words.clone(), route.clients())))
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Statuspage::new(self, context.daemon, context.words.clone(), context.clients())))
     }
 }
 
-const API: &str = "https://api.statuspage.io";
+const DEFAULT_API_URL: &str = "https://api.statuspage.io";
 /// The default of `per_page`.
 const PER_PAGE: usize = 100;
-const PAGES: usize = 20;
+const MAX_PAGES: usize = 20;
 
-/// Creates, updates and resolves one incident of the page for each incident of ours. Customers read it:
-/// it says what the file or its templates say, and nothing of hosts, plans and people. Which incident of the page is
-/// whose is written into its metadata and looked up before each change, so that a notice that is
-/// delivered twice makes no second one.
+/// Creates, updates and resolves one Statuspage incident per failoverd incident. Customers read it, so it shows only
+/// the configured texts and templates, never hosts, plans or operators. The incident's key is stored in its metadata
+/// and looked up before each change, so a repeated delivery creates no duplicate.
 /// <https://developer.statuspage.io/#tag/incidents>
 pub struct Statuspage {
     params: NotifyStatuspage,
     daemon: String,
-    words: Words,
+    renderer: Renderer,
     clients: Arc<Clients>,
 }
 
 impl Statuspage {
-    /// The route for these parameters.
-    pub fn new(params: NotifyStatuspage, daemon: &str, words: Words, clients: Arc<Clients>) -> Self {
-        Self { params, daemon: daemon.to_owned(), words, clients }
+    /// Creates the notifier.
+    pub fn new(params: NotifyStatuspage, daemon: &str, renderer: Renderer, clients: Arc<Clients>) -> Self {
+        Self { params, daemon: daemon.to_owned(), renderer, clients }
     }
 
-    /// What customers are told; `None` where it is none of theirs.
-    fn said(&self, notice: &Notice) -> Option<(&'static str, String)> {
+    /// Returns the status and text to publish, or `None` if the notice is not for customers.
+    fn render_update(&self, notice: &Notice) -> Option<(&'static str, String)> {
         notice.incident.as_ref()?;
-        if !Audience::StatusPage.hears_of(notice.kind) {
+        if !Audience::StatusPage.receives(notice.kind) {
             return None;
         }
         let texts = &self.params;
         let stage = stage(notice);
-        let own = match stage {
+        let custom_text = match stage {
             Stage::Investigating => &texts.investigating,
             Stage::Identified => &texts.identified,
             Stage::Monitoring => &texts.monitoring,
             Stage::Resolved => &texts.resolved,
         };
-        // The text of the route is said once; what is repeated comes with the time of the next one.
-        let own = own.clone().filter(|_| notice.kind != NoticeKind::StatusUpdate);
-        Some((stage.name(), own.unwrap_or_else(|| self.words.say(notice, &self.daemon).body)))
+        // The configured text is published once. Periodic updates use the template, which includes the time of the next
+        // update.
+        let custom_text = custom_text.clone().filter(|_| notice.kind != NoticeKind::StatusUpdate);
+        Some((stage.name(), custom_text.unwrap_or_else(|| self.renderer.render(notice, &self.daemon).body)))
     }
 
-    /// The id of the page's incident that is ours.
-    async fn find(
+    /// Returns the ID of the unresolved incident whose metadata has `incident_key`.
+    async fn find_incident(
         &self,
         delivery: &Delivery<'_>,
-        incidents: &str,
+        incidents_url: &str,
         headers: &[(&str, String)],
-        ours: &str,
+        incident_key: &str,
     ) -> Result<Option<String>, String> {
-        for page in 1..=PAGES {
+        for page in 1..=MAX_PAGES {
             let url = if page == 1 {
-                format!("{incidents}/unresolved")
+                format!("{incidents_url}/unresolved")
             } else {
-                format!("{incidents}/unresolved?page={page}")
+                format!("{incidents_url}/unresolved?page={page}")
             };
-            let answer = delivery.take(Call { method: Method::GET, url: &url, headers, body: None }).await?;
-            if !answer.whole {
+            let response =
+                delivery.send_ok(ProviderRequest { method: Method::GET, url: &url, headers, body: None }).await?;
+            if !response.whole {
                 return Err("statuspage: the list of open incidents broke off, or is longer than 8 MiB".into());
             }
-            let known: Vec<Value> = serde_json::from_str(&answer.body).map_err(|_| delivery.refused(&answer))?;
-            let found = known.iter().find(|incident| incident["metadata"]["failoverd"]["key"] == ours);
-            if found.is_some() || known.len() < PER_PAGE {
-                return Ok(found.and_then(|incident| incident["id"].as_str().map(str::to_owned)));
+            let unresolved: Vec<Value> =
+                serde_json::from_str(&response.body).map_err(|_| delivery.format_rejection(&response))?;
+            let matching = unresolved.iter().find(|incident| incident["metadata"]["failoverd"]["key"] == incident_key);
+            if matching.is_some() || unresolved.len() < PER_PAGE {
+                return Ok(matching.and_then(|incident| incident["id"].as_str().map(str::to_owned)));
             }
         }
-        Err(format!("statuspage: {} or more incidents are open; resolve some", PAGES * PER_PAGE))
+        Err(format!("statuspage: {} or more incidents are open; resolve some", MAX_PAGES * PER_PAGE))
     }
 }
 
 fn impact(notice: &Notice) -> &'static str {
-    match level(notice) {
-        Level::Critical => "critical",
-        Level::Error => "major",
-        Level::Warning | Level::Info => "minor",
+    match alert_level(notice) {
+        AlertLevel::Critical => "critical",
+        AlertLevel::Error => "major",
+        AlertLevel::Warning | AlertLevel::Info => "minor",
     }
 }
 
@@ -155,30 +157,34 @@ impl Notifier for Statuspage {
     }
 
     async fn warm(&self) {
-        let _told_when_it_counts = self.clients.http(None);
+        let _warmed = self.clients.http(None);
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        let Some((status, body)) = self.said(notice) else { return Ok(()) };
+        let Some((status, body)) = self.render_update(notice) else { return Ok(()) };
         let mut delivery = Delivery::new("statuspage", &self.clients);
-        let headers = [("authorization", format!("OAuth {}", delivery.secret(&self.params.key)?))];
-        let incidents = format!("{}/v1/pages/{}/incidents", base(self.params.url.as_deref(), API), self.params.page);
-        let ours = key(&self.daemon, notice);
-        let known = self.find(&delivery, &incidents, &headers, &ours).await?;
-        let (method, url) = match (&known, status) {
-            (Some(id), _) => (Method::PATCH, format!("{incidents}/{id}")),
-            // Nothing is open that could be resolved.
+        let headers = [("authorization", format!("OAuth {}", delivery.read_secret(&self.params.key)?))];
+        let incidents_url = format!(
+            "{}/v1/pages/{}/incidents",
+            base_url(self.params.url.as_deref(), DEFAULT_API_URL),
+            self.params.page
+        );
+        let incident_key = dedup_key(&self.daemon, notice);
+        let existing_id = self.find_incident(&delivery, &incidents_url, &headers, &incident_key).await?;
+        let (method, url) = match (&existing_id, status) {
+            (Some(id), _) => (Method::PATCH, format!("{incidents_url}/{id}")),
+            // There is no open incident to resolve.
             (None, "resolved") => return Ok(()),
-            (None, _) => (Method::POST, incidents.clone()),
+            (None, _) => (Method::POST, incidents_url.clone()),
         };
         let mut incident = json!({ "status": status, "body": body });
-        if known.is_none() {
+        if existing_id.is_none() {
             incident["name"] = json!(self.params.title);
             incident["impact_override"] = json!(impact(notice));
-            incident["metadata"] = json!({ "failoverd": { "key": ours } });
+            incident["metadata"] = json!({ "failoverd": { "key": incident_key } });
             incident["component_ids"] = json!(self.params.components);
         }
         let body = Some(json!({ "incident": incident }).to_string().into_bytes());
-        delivery.take(Call { method, url: &url, headers: &headers, body }).await.map(drop)
+        delivery.send_ok(ProviderRequest { method, url: &url, headers: &headers, body }).await.map(drop)
     }
 }

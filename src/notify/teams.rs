@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::parameters::{Route, RouteParameters, address};
-use super::post::{Delivery, cut};
+use super::parameters::{NotifierContext, ReceiverParameters, validate_endpoint};
+use super::post::{Delivery, truncate};
 use crate::clients::Clients;
 use crate::ports::{AnyNotifier, Notifier};
 use crate::settings::SecretText;
@@ -16,9 +16,9 @@ use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{Audience, Importance, Notice};
 
-/// Teams drops a message of more than 28 KB, counted in UTF-16, after the webhook has taken it.
-const CARD_BYTES: usize = 12_000;
-const LINE_CHARS: usize = 1500;
+/// Teams accepts but then drops messages above 28 KB, measured in UTF-16.
+const MAX_CARD_BYTES: usize = 12_000;
+const MAX_LINE_CHARS: usize = 1500;
 
 /// A channel or chat of Microsoft Teams.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -28,16 +28,16 @@ pub struct NotifyTeams {
     pub url: SecretText,
 }
 
-impl RouteParameters for NotifyTeams {
+impl ReceiverParameters for NotifyTeams {
     const ABOUT: &'static str = "Microsoft Teams.";
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
-        address(report, &at.key("url"), &self.url);
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_endpoint(report, &path.key("url"), &self.url);
         Some("Microsoft Teams".to_owned())
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Ok(Box::new(Teams { url: self.url, clients: route.clients() }))
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Teams { url: self.url, clients: context.clients() }))
     }
 }
 
@@ -46,11 +46,11 @@ struct Teams {
     clients: Arc<Clients>,
 }
 
-/// A `TextRun` is never read as Markdown, so that a link can only lead where it says.
-fn line(text: &str) -> Value {
-    let mut run = json!({ "type": "TextRun", "text": cut(text, LINE_CHARS) });
+/// Builds one line of the card. A `TextRun` is never parsed as Markdown, so a link cannot hide its destination.
+fn text_block(text: &str) -> Value {
+    let mut run = json!({ "type": "TextRun", "text": truncate(text, MAX_LINE_CHARS) });
     if let Some(url) =
-        text.split_whitespace().find(|word| word.starts_with("https://")).filter(|_| text.len() <= LINE_CHARS)
+        text.split_whitespace().find(|word| word.starts_with("https://")).filter(|_| text.len() <= MAX_LINE_CHARS)
     {
         run["selectAction"] = json!({ "type": "Action.OpenUrl", "url": url });
     }
@@ -59,19 +59,19 @@ fn line(text: &str) -> Value {
 
 impl Notifier for Teams {
     async fn warm(&self) {
-        let _told_when_it_counts = self.clients.http(None);
+        let _warmed = self.clients.http(None);
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        let mut title = line(&notice.subject);
+        let mut title = text_block(&notice.subject);
         title["inlines"][0]["weight"] = json!("Bolder");
         title["inlines"][0]["color"] =
             json!(if notice.importance == Importance::Page { "Attention" } else { "Default" });
         let (mut bytes, mut body) = (title.to_string().len(), vec![title]);
-        for block in notice.body.lines().filter(|text| !text.trim().is_empty()).map(line) {
+        for block in notice.body.lines().filter(|text| !text.trim().is_empty()).map(text_block) {
             bytes += block.to_string().len();
-            if bytes > CARD_BYTES {
-                body.push(line("…"));
+            if bytes > MAX_CARD_BYTES {
+                body.push(text_block("…"));
                 break;
             }
             body.push(block);
@@ -80,7 +80,7 @@ impl Notifier for Teams {
         let attachment =
             json!({ "contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card });
         let mut delivery = Delivery::new("teams", &self.clients);
-        let url = delivery.address(&self.url)?;
+        let url = delivery.read_url(&self.url)?;
         delivery.post(&url, &[], &json!({ "type": "message", "attachments": [attachment] })).await.map(drop)
     }
 }

@@ -1,4 +1,4 @@
-//! `[templates]`: the owner's own words, for each audience.
+//! `[templates]`: user-defined message templates for each audience.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +26,8 @@ pub struct Templates {
 }
 
 impl Templates {
-    /// Those of an audience.
-    pub fn of(&self, audience: Audience) -> Option<&AudienceTemplates> {
+    /// Returns the templates of an audience.
+    pub fn for_audience(&self, audience: Audience) -> Option<&AudienceTemplates> {
         match audience {
             Audience::Internal => self.internal.as_ref(),
             Audience::Executives => self.executives.as_ref(),

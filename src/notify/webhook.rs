@@ -1,4 +1,4 @@
-//! A webhook that takes JSON.
+//! A webhook that accepts JSON.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use reqwest::header::HeaderName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::parameters::{Route, RouteParameters, address, secret};
-use super::post::{Call, Delivery};
-use super::words::{Words, wrong_json};
+use super::parameters::{NotifierContext, ReceiverParameters, validate_endpoint, validate_secret_key};
+use super::post::{Delivery, ProviderRequest};
+use super::words::{Renderer, validate_json_template};
 use crate::clients::Clients;
 use crate::ports::{AnyNotifier, Notifier};
 use crate::settings::path::Path;
@@ -40,55 +40,55 @@ pub struct NotifyWebhook {
     pub cloudevents: bool,
 }
 
-impl RouteParameters for NotifyWebhook {
+impl ReceiverParameters for NotifyWebhook {
     const ABOUT: &'static str = "A webhook that accepts JSON.";
 
     fn says_itself(&self) -> bool {
         self.json.is_some()
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, audience: Audience) -> Option<String> {
-        secret(report, at, "secret", self.secret.as_ref());
-        secrets::headers(report, &at.key("headers"), &self.headers);
-        if let Some(wrong) = self.json.as_ref().and_then(|json| wrong_json(json, audience)) {
+    fn check(&self, path: &Path, report: &mut Report<'_>, audience: Audience) -> Option<String> {
+        validate_secret_key(report, path, "secret", self.secret.as_ref());
+        secrets::validate_headers(report, &path.key("headers"), &self.headers);
+        if let Some(error) = self.json.as_ref().and_then(|json| validate_json_template(json, audience)) {
             let fix = "see `Audiences and message templates` in docs/people.md";
-            report.error("bad_template", &at.key("json"), wrong, fix);
+            report.error("bad_template", &path.key("json"), error, fix);
         }
-        Some(address(report, &at.key("url"), &self.url))
+        Some(validate_endpoint(report, &path.key("url"), &self.url))
     }
 
-    fn build(self, route: &Route<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+    fn build(self, route: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
         Webhook::new(self, route.daemon, route.words.clone(), route.clients()).map(|route| Box::new(route) as _)
     }
 }
 
-/// Where the signature is.
-const SIGNATURE: &str = "x-failoverd-signature";
+/// The header that carries the signature.
+const SIGNATURE_HEADER: &str = "x-failoverd-signature";
 
-/// POSTs each notice as JSON: the fields of [`Notice`], or the body of the configuration. Any answer of 200 to 299 counts
-/// as taken. With a `secret` each delivery is signed; the time in the signature is the delivery's, so that a receiver can
-/// refuse what is old.
+/// POSTs each notice as JSON: the fields of [`Notice`], or the configured body. Any 2xx status counts as delivered.
+/// With a `secret`, each delivery is signed together with the time of delivery, so that the receiver can reject
+/// replays.
 pub struct Webhook {
     params: NotifyWebhook,
     daemon: String,
-    words: Words,
+    renderer: Renderer,
     clients: Arc<Clients>,
 }
 
 impl Webhook {
-    /// The route for these parameters.
+    /// Creates the notifier.
     ///
     /// # Errors
-    /// Where the name of a header is none.
-    pub fn new(params: NotifyWebhook, daemon: &str, words: Words, clients: Arc<Clients>) -> Result<Self, String> {
+    /// Fails if a header name is invalid.
+    pub fn new(params: NotifyWebhook, daemon: &str, renderer: Renderer, clients: Arc<Clients>) -> Result<Self, String> {
         match params.headers.keys().find(|name| HeaderName::from_bytes(name.as_bytes()).is_err()) {
             Some(name) => Err(format!("`{name}` is not the name of a header")),
-            None => Ok(Self { params, daemon: daemon.to_owned(), words, clients }),
+            None => Ok(Self { params, daemon: daemon.to_owned(), renderer, clients }),
         }
     }
 }
 
-/// A notice that is delivered again has the same `id`, by which a receiver knows it.
+/// Wraps `data` in a CloudEvent. A redelivered notice has the same `id`, so the receiver can deduplicate it.
 /// <https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md#required-attributes>
 fn cloud_event(notice: &Notice, daemon: &str, data: &[u8]) -> serde_json::Result<Vec<u8>> {
     let hash = <sha2::Sha256 as sha2::Digest>::digest(serde_json::to_vec(notice)?);
@@ -107,7 +107,7 @@ fn cloud_event(notice: &Notice, daemon: &str, data: &[u8]) -> serde_json::Result
     serde_json::to_vec(&event)
 }
 
-/// `t=SECONDS,v1=HEX`: the HMAC-SHA-256 of `SECONDS.BODY`.
+/// Returns `t=SECONDS,v1=HEX`, the HMAC-SHA-256 of `SECONDS.BODY`.
 fn signature(secret: &str, seconds: i64, body: &[u8]) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     let mut context = hmac::Context::with_key(&key);
@@ -119,14 +119,14 @@ fn signature(secret: &str, seconds: i64, body: &[u8]) -> String {
 
 impl Notifier for Webhook {
     async fn warm(&self) {
-        let _told_when_it_counts = self.clients.http(None);
+        let _warmed = self.clients.http(None);
     }
 
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
         let mut delivery = Delivery::new("webhook", &self.clients);
-        let url = delivery.address(&self.params.url)?;
+        let url = delivery.read_url(&self.params.url)?;
         let body = match &self.params.json {
-            Some(template) => self.words.say_json(template, notice, &self.daemon)?.to_string().into_bytes(),
+            Some(template) => self.renderer.render_json(template, notice, &self.daemon)?.to_string().into_bytes(),
             None => serde_json::to_vec(notice).map_err(|error| error.to_string())?,
         };
         let mut headers = Vec::with_capacity(self.params.headers.len() + 1);
@@ -137,15 +137,15 @@ impl Notifier for Webhook {
             body
         };
         for (name, value) in &self.params.headers {
-            headers.push((name.as_str(), delivery.secret(value)?));
+            headers.push((name.as_str(), delivery.read_secret(value)?));
         }
         if let Some(secret) = &self.params.secret {
-            let secret = delivery.secret(secret)?;
+            let secret = delivery.read_secret(secret)?;
             let now = jiff::Timestamp::now().as_second();
-            headers.push((SIGNATURE, signature(&secret, now, &body)));
+            headers.push((SIGNATURE_HEADER, signature(&secret, now, &body)));
         }
-        let call = Call { method: Method::POST, url: &url, headers: &headers, body: Some(body) };
-        delivery.take(call).await.map(drop)
+        let request = ProviderRequest { method: Method::POST, url: &url, headers: &headers, body: Some(body) };
+        delivery.send_ok(request).await.map(drop)
     }
 }
 
@@ -153,9 +153,9 @@ impl Notifier for Webhook {
 mod tests {
     use super::*;
 
-    /// As `printf '1700000000.{"a":1}' | openssl dgst -sha256 -hmac hunter2` says.
+    /// The expected value is from `printf '1700000000.{"a":1}' | openssl dgst -sha256 -hmac hunter2`.
     #[test]
-    fn the_signature_is_what_others_compute() {
+    fn signature_matches_openssl() {
         assert_eq!(
             signature("hunter2", 1_700_000_000, br#"{"a":1}"#),
             "t=1700000000,v1=56b25cbf563812b38800e5f4dd1febfde087d36841155e70b3aa285517e1570a"

@@ -1,56 +1,56 @@
-//! A route whose audience is told in words of its own.
+//! A notifier wrapper that applies an audience's templates.
 
 use std::sync::Arc;
 
-use super::words::Words;
+use super::words::Renderer;
 use crate::ports::{AnyNotifier, Notifier, Threads};
 use kernel::model::{Notice, NoticeKind};
 
-/// Says each notice in the words of an audience, and leaves out what is none of theirs.
-pub struct Worded {
-    words: Words,
+/// Renders each notice for an audience and removes the fields that the audience must not see.
+pub struct TemplatedNotifier {
+    renderer: Renderer,
     daemon: String,
-    route: Box<dyn AnyNotifier>,
+    inner: Box<dyn AnyNotifier>,
 }
 
-impl Worded {
-    /// This route, in these words.
-    pub fn new(words: Words, daemon: &str, route: Box<dyn AnyNotifier>) -> Self {
-        Self { words, daemon: daemon.to_owned(), route }
+impl TemplatedNotifier {
+    /// Wraps `inner` with `renderer`.
+    pub fn new(renderer: Renderer, daemon: &str, inner: Box<dyn AnyNotifier>) -> Self {
+        Self { renderer, daemon: daemon.to_owned(), inner }
     }
 }
 
-/// A notice in the words of an audience; to the public nothing but these words is left of it.
-pub(super) fn worded(words: &Words, daemon: &str, notice: &Notice) -> Notice {
-    let said = words.say(notice, daemon);
-    let mut told = Notice { subject: said.subject, body: said.body, routes: None, ..notice.clone() };
-    if words.audience().is_public() {
-        told.scenario = None;
-        told.severity = None;
-        told.run = None;
-        told.situation = None;
+/// Renders a notice for an audience. For a public audience, internal fields are cleared.
+pub(super) fn render_notice(renderer: &Renderer, daemon: &str, notice: &Notice) -> Notice {
+    let message = renderer.render(notice, daemon);
+    let mut rendered = Notice { subject: message.subject, body: message.body, routes: None, ..notice.clone() };
+    if renderer.audience().is_public() {
+        rendered.scenario = None;
+        rendered.severity = None;
+        rendered.run = None;
+        rendered.situation = None;
     }
-    told
+    rendered
 }
 
-impl Notifier for Worded {
+impl Notifier for TemplatedNotifier {
     async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        // Several in one have been put into words already.
-        if notice.kind == NoticeKind::Digest && !self.words.audience().is_public() {
-            return self.route.deliver(notice).await;
+        // The notices in a digest are already rendered.
+        if notice.kind == NoticeKind::Digest && !self.renderer.audience().is_public() {
+            return self.inner.deliver(notice).await;
         }
-        self.route.deliver(&worded(&self.words, &self.daemon, notice)).await
+        self.inner.deliver(&render_notice(&self.renderer, &self.daemon, notice)).await
     }
 
     fn follows_incidents(&self) -> bool {
-        self.route.follows_incidents()
+        self.inner.follows_incidents()
     }
 
     fn keep_threads(&self, threads: Arc<dyn Threads>) {
-        self.route.keep_threads(threads);
+        self.inner.keep_threads(threads);
     }
 
     async fn warm(&self) {
-        self.route.warm().await;
+        self.inner.warm().await;
     }
 }

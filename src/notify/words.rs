@@ -1,7 +1,7 @@
-//! In which words each audience is told: the owner's templates, else those that are built in.
+//! Renders notices for each audience, with user-defined or built-in templates.
 //!
-//! What is told to the public knows no name of ours: a template of `customers` or `status-page` that
-//! names a scenario, a plan or a host is refused when the configuration is loaded.
+//! Public messages contain no internal names: a `customers` or `status-page` template that refers to a scenario, a plan
+//! or a host is rejected when the configuration is loaded.
 
 use std::collections::BTreeSet;
 
@@ -10,15 +10,16 @@ use serde_json::{Value, json};
 
 use crate::notify::{AudienceTemplates, Templates};
 use kernel::model::{Audience, HumanDuration, Notice, NoticeKind, Stage, WallTime};
-use kernel::run::values::fill;
+use kernel::run::values::render_template;
 
-/// What every template can name.
-const PUBLIC: [&str; 8] = ["kind", "stage", "incident", "at", "outage_start", "opened", "next_update", "duration"];
-/// What only those can name that the public does not read.
-const INTERNAL: [&str; 10] =
+/// The variables available to every template.
+const PUBLIC_VARIABLES: [&str; 8] =
+    ["kind", "stage", "incident", "at", "outage_start", "opened", "next_update", "duration"];
+/// The variables available only to non-public audiences.
+const INTERNAL_VARIABLES: [&str; 10] =
     ["daemon", "importance", "scenario", "severity", "run", "subject", "body", "known", "doing", "answered_by"];
 
-/// What customers and a status page are told, where the owner says nothing else.
+/// The default body for customers and status pages.
 const PUBLIC_BODY: &str = "{% if stage == \"investigating\" %}We are looking into it.\
     {% elif stage == \"identified\" %}We know what it is, and are moving to our second site.\
     {% elif stage == \"monitoring\" %}It should work again. We are watching it.\
@@ -29,81 +30,85 @@ const EXECUTIVES_BODY: &str = "{{ subject }}\n\nSince:         {{ outage_start }
     Answered by:   {{ answered_by or \"nobody yet\" }}\n\
     {% if next_update %}Next update:   {{ next_update }}\n{% endif %}";
 
-/// The words for one audience.
+/// Renders notices for one audience.
 #[derive(Clone, Debug, Default)]
-pub struct Words {
+pub struct Renderer {
     audience: Audience,
     templates: AudienceTemplates,
 }
 
-/// A notice in the words of an audience.
+/// A notice rendered for an audience.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
-    /// The line above.
+pub struct RenderedMessage {
+    /// The subject line.
     pub subject: String,
-    /// The text.
+    /// The body.
     pub body: String,
 }
 
-impl Words {
-    /// Those of the file for an audience.
+impl Renderer {
+    /// Creates a renderer with the configured templates of `audience`.
     pub fn new(audience: Audience, templates: &Templates) -> Self {
-        Self { audience, templates: templates.of(audience).cloned().unwrap_or_default() }
+        Self { audience, templates: templates.for_audience(audience).cloned().unwrap_or_default() }
     }
 
-    /// For whom they are.
+    /// Returns the audience.
     pub fn audience(&self) -> Audience {
         self.audience
     }
 
-    /// Does it say everything as the brain says it?
-    pub fn is_plain(&self) -> bool {
+    /// Returns true if notices pass through exactly as the engine wrote them.
+    pub fn is_passthrough(&self) -> bool {
         self.audience == Audience::Internal && self.templates == AudienceTemplates::default()
     }
 
-    /// Is the line above the owner's?
+    /// Returns true if a user-defined subject template applies to `kind`.
     pub fn has_subject(&self, kind: NoticeKind) -> bool {
-        let of_kind = self.templates.kinds.get(&kind).and_then(|template| template.subject.as_ref());
-        of_kind.or(self.templates.subject.as_ref()).is_some()
+        let kind_template = self.templates.kinds.get(&kind).and_then(|template| template.subject.as_ref());
+        kind_template.or(self.templates.subject.as_ref()).is_some()
     }
 
-    /// A notice in these words. A template that fails all the same is told, and the built-in words are said.
-    pub fn say(&self, notice: &Notice, daemon: &str) -> Said {
-        let values = values(notice, daemon, self.audience);
+    /// Renders a notice. If a template fails despite validation, the error is logged and the built-in template is used.
+    pub fn render(&self, notice: &Notice, daemon: &str) -> RenderedMessage {
+        let values = template_values(notice, daemon, self.audience);
         let (subject, body) = self.templates_for(notice.kind);
-        let (usual_subject, usual_body) = built_in(self.audience);
-        let say = |template: &str, usual: &str| {
-            fill(template, &values).unwrap_or_else(|error| {
+        let (default_subject, default_body) = builtin_templates(self.audience);
+        let render_or = |template: &str, fallback: &str| {
+            render_template(template, &values).unwrap_or_else(|error| {
                 tracing::error!(audience = self.audience.name(), %error, "a template failed; the usual words are said");
-                fill(usual, &values).unwrap_or_default()
+                render_template(fallback, &values).unwrap_or_default()
             })
         };
-        let subject = say(subject, usual_subject).replace(['\r', '\n'], " ");
-        Said { subject: subject.trim().to_owned(), body: say(body, usual_body).trim_end().to_owned() }
+        let subject = render_or(subject, default_subject).replace(['\r', '\n'], " ");
+        RenderedMessage {
+            subject: subject.trim().to_owned(),
+            body: render_or(body, default_body).trim_end().to_owned(),
+        }
     }
 
-    /// The same as the body of a request.
+    /// Renders a JSON request body for a notice.
     ///
     /// # Errors
-    /// What is wrong with one of its texts.
-    pub fn say_json(&self, template: &Value, notice: &Notice, daemon: &str) -> Result<Value, String> {
-        let said = self.say(notice, daemon);
-        let mut values = values(notice, daemon, self.audience);
-        values["subject"] = said.subject.into();
-        values["body"] = said.body.into();
-        filled(template, &values)
+    /// Returns the error of the first string that fails to render.
+    pub fn render_json(&self, template: &Value, notice: &Notice, daemon: &str) -> Result<Value, String> {
+        let message = self.render(notice, daemon);
+        let mut values = template_values(notice, daemon, self.audience);
+        values["subject"] = message.subject.into();
+        values["body"] = message.body.into();
+        fill_json(template, &values)
     }
 
     fn templates_for(&self, kind: NoticeKind) -> (&str, &str) {
-        let (usual_subject, usual_body) = built_in(self.audience);
-        let of_kind = self.templates.kinds.get(&kind);
-        let subject = of_kind.and_then(|template| template.subject.as_deref()).or(self.templates.subject.as_deref());
-        let body = of_kind.and_then(|template| template.body.as_deref()).or(self.templates.body.as_deref());
-        (subject.unwrap_or(usual_subject), body.unwrap_or(usual_body))
+        let (default_subject, default_body) = builtin_templates(self.audience);
+        let kind_template = self.templates.kinds.get(&kind);
+        let subject =
+            kind_template.and_then(|template| template.subject.as_deref()).or(self.templates.subject.as_deref());
+        let body = kind_template.and_then(|template| template.body.as_deref()).or(self.templates.body.as_deref());
+        (subject.unwrap_or(default_subject), body.unwrap_or(default_body))
     }
 }
 
-fn built_in(audience: Audience) -> (&'static str, &'static str) {
+fn builtin_templates(audience: Audience) -> (&'static str, &'static str) {
     match audience {
         Audience::Internal => ("{{ subject }}", "{{ body }}"),
         Audience::Executives => ("{{ severity }} {{ scenario }}", EXECUTIVES_BODY),
@@ -111,41 +116,43 @@ fn built_in(audience: Audience) -> (&'static str, &'static str) {
     }
 }
 
-/// What the templates of an audience can name.
-pub fn names(audience: Audience) -> Vec<&'static str> {
-    let internal = if audience.is_public() { &[][..] } else { &INTERNAL[..] };
-    PUBLIC.iter().chain(internal).copied().collect()
+/// Returns the variables available to the templates of an audience.
+pub fn variable_names(audience: Audience) -> Vec<&'static str> {
+    let internal = if audience.is_public() { &[][..] } else { &INTERNAL_VARIABLES[..] };
+    PUBLIC_VARIABLES.iter().chain(internal).copied().collect()
 }
 
-/// A value with each of its texts filled in.
-fn filled(template: &Value, values: &Value) -> Result<Value, String> {
+/// Renders every string in a JSON value.
+fn fill_json(template: &Value, values: &Value) -> Result<Value, String> {
     Ok(match template {
-        Value::String(text) => fill(text, values)?.into(),
-        Value::Array(of) => of.iter().map(|part| filled(part, values)).collect::<Result<Vec<_>, _>>()?.into(),
+        Value::String(text) => render_template(text, values)?.into(),
+        Value::Array(items) => items.iter().map(|part| fill_json(part, values)).collect::<Result<Vec<_>, _>>()?.into(),
         Value::Object(table) => {
-            let part = |(key, part): (&String, &Value)| Ok((key.clone(), filled(part, values)?));
+            let part = |(key, part): (&String, &Value)| Ok((key.clone(), fill_json(part, values)?));
             Value::Object(table.iter().map(part).collect::<Result<_, String>>()?)
         }
         other => other.clone(),
     })
 }
 
-/// What is wrong with the body of a request to an audience, where anything is.
-pub fn wrong_json(template: &Value, audience: Audience) -> Option<String> {
+/// Validates a JSON body template for an audience and returns the first error, if any.
+pub fn validate_json_template(template: &Value, audience: Audience) -> Option<String> {
     match template {
-        Value::String(text) => wrong_of(text, audience, &[&names(audience)[..], &["subject", "body"]].concat()),
-        Value::Array(of) => of.iter().find_map(|part| wrong_json(part, audience)),
-        Value::Object(table) => table.values().find_map(|part| wrong_json(part, audience)),
+        Value::String(text) => {
+            validate_with_variables(text, audience, &[&variable_names(audience)[..], &["subject", "body"]].concat())
+        }
+        Value::Array(items) => items.iter().find_map(|part| validate_json_template(part, audience)),
+        Value::Object(table) => table.values().find_map(|part| validate_json_template(part, audience)),
         _ => None,
     }
 }
 
-/// What is wrong with a template of an audience, where anything is.
-pub fn wrong(template: &str, audience: Audience) -> Option<String> {
-    wrong_of(template, audience, &names(audience))
+/// Validates a template for an audience and returns the error, if any.
+pub fn validate_template(template: &str, audience: Audience) -> Option<String> {
+    validate_with_variables(template, audience, &variable_names(audience))
 }
 
-fn wrong_of(template: &str, audience: Audience, known: &[&str]) -> Option<String> {
+fn validate_with_variables(template: &str, audience: Audience, allowed: &[&str]) -> Option<String> {
     let environment = Environment::new();
     let parsed = match environment.template_from_str(template) {
         Ok(parsed) => parsed,
@@ -155,27 +162,27 @@ fn wrong_of(template: &str, audience: Audience, known: &[&str]) -> Option<String
         }
     };
     let unknown: BTreeSet<String> = parsed.undeclared_variables(false).into_iter().collect();
-    let unknown = unknown.into_iter().find(|name| !known.contains(&name.as_str()));
+    let unknown = unknown.into_iter().find(|name| !allowed.contains(&name.as_str()));
     if let Some(name) = unknown {
-        let why = if audience.is_public() && INTERNAL.contains(&name.as_str()) {
+        let reason = if audience.is_public() && INTERNAL_VARIABLES.contains(&name.as_str()) {
             format!("`{name}` is ours, and {} must not read it", audience.name())
         } else {
             format!("there is no `{name}`")
         };
-        return Some(format!("{why}; it can name {}", known.join(", ")));
+        return Some(format!("{reason}; it can name {}", allowed.join(", ")));
     }
-    // As it would be said at each stage.
+    // Test-render the template for each stage.
     let stages = [Stage::Investigating, Stage::Identified, Stage::Monitoring, Stage::Resolved];
     stages.into_iter().find_map(|stage| {
-        let mut values = values(&sample(), "failoverd", audience);
+        let mut values = template_values(&sample_notice(), "failoverd", audience);
         values["stage"] = stage.name().into();
         values["subject"] = "subject".into();
         values["body"] = "body".into();
-        fill(template, &values).err()
+        render_template(template, &values).err()
     })
 }
 
-fn sample() -> Notice {
+fn sample_notice() -> Notice {
     Notice {
         kind: NoticeKind::IncidentOpened,
         importance: kernel::model::Importance::Page,
@@ -192,7 +199,7 @@ fn sample() -> Notice {
     }
 }
 
-/// The stage that a notice tells of, where it does not say how its incident stands.
+/// Returns the incident stage of a notice, from its kind or else from its situation.
 pub fn stage(notice: &Notice) -> Stage {
     match (&notice.situation, notice.kind) {
         (_, NoticeKind::IncidentClosed) => Stage::Resolved,
@@ -203,21 +210,21 @@ pub fn stage(notice: &Notice) -> Stage {
     }
 }
 
-fn values(notice: &Notice, daemon: &str, audience: Audience) -> Value {
+fn template_values(notice: &Notice, daemon: &str, audience: Audience) -> Value {
     let situation = notice.situation.as_deref();
     let since = situation.map_or(notice.at, |situation| situation.outage_start);
-    let until = situation.and_then(|situation| situation.back).unwrap_or(notice.at);
+    let recovered_at = situation.and_then(|situation| situation.back).unwrap_or(notice.at);
     let text = |value: Option<String>| value.unwrap_or_default();
     let mut values = json!({
         "kind": notice.kind,
         "stage": stage(notice).name(),
         "incident": text(notice.incident.as_ref().map(ToString::to_string)),
-        "at": minute(notice.at),
-        "outage_start": minute(since),
-        "opened": minute(situation.map_or(notice.at, |situation| situation.opened)),
-        "next_update": text(situation.and_then(|situation| situation.next_update).map(minute)),
-        // Of the disruption: what is watched after it is no part of it.
-        "duration": HumanDuration::secs(until.since(since).as_secs()).to_string(),
+        "at": format_minute(notice.at),
+        "outage_start": format_minute(since),
+        "opened": format_minute(situation.map_or(notice.at, |situation| situation.opened)),
+        "next_update": text(situation.and_then(|situation| situation.next_update).map(format_minute)),
+        // The duration of the disruption, excluding the monitoring period after it.
+        "duration": HumanDuration::secs(recovered_at.since(since).as_secs()).to_string(),
     });
     if audience.is_public() {
         return values;
@@ -235,9 +242,9 @@ fn values(notice: &Notice, daemon: &str, audience: Audience) -> Value {
     values
 }
 
-/// `2026-11-28 18:05 UTC`.
-fn minute(at: WallTime) -> String {
-    let text = at.to_string();
+/// Formats a time as `2026-11-28 18:05 UTC`.
+fn format_minute(time: WallTime) -> String {
+    let text = time.to_string();
     format!("{} UTC", text.get(..16).unwrap_or(&text).replace('T', " "))
 }
 
@@ -271,59 +278,62 @@ mod tests {
                 is_for_public: false,
                 back: None,
             })),
-            ..sample()
+            ..sample_notice()
         }
     }
 
     #[test]
-    fn the_public_is_told_the_stage_and_no_name_of_ours() {
+    fn public_message_has_stage_but_no_internal_names() {
         for audience in [Audience::Customers, Audience::StatusPage] {
-            let said = Words::new(audience, &Templates::default()).say(&notice(NoticeKind::StatusUpdate), "shop");
-            assert_eq!(said.subject, "Service disruption");
+            let message =
+                Renderer::new(audience, &Templates::default()).render(&notice(NoticeKind::StatusUpdate), "shop");
+            assert_eq!(message.subject, "Service disruption");
             assert!(
-                said.body.starts_with("We know what it is") && said.body.contains("Next update: 2026-"),
-                "{said:?}"
+                message.body.starts_with("We know what it is") && message.body.contains("Next update: 2026-"),
+                "{message:?}"
             );
-            assert!(!format!("{said:?}").contains("internal"), "{said:?}");
+            assert!(!format!("{message:?}").contains("internal"), "{message:?}");
         }
-        let said = Words::new(Audience::Executives, &Templates::default()).say(&notice(NoticeKind::StatusUpdate), "x");
+        let message =
+            Renderer::new(Audience::Executives, &Templates::default()).render(&notice(NoticeKind::StatusUpdate), "x");
         assert!(
-            said.body.contains("Known:         db.internal is down") && said.body.contains("nobody yet"),
-            "{said:?}"
+            message.body.contains("Known:         db.internal is down") && message.body.contains("nobody yet"),
+            "{message:?}"
         );
     }
 
     #[test]
-    fn the_body_of_a_request_has_the_words_of_its_audience() {
+    fn json_body_is_rendered_for_its_audience() {
         let template = json!({ "name": "Shop", "status": "{{ stage }}", "parts": ["{{ body }}", 1] });
-        assert_eq!(wrong_json(&template, Audience::StatusPage), None);
-        let words = Words::new(Audience::StatusPage, &Templates::default());
-        let told = words.say_json(&template, &notice(NoticeKind::RunStarted), "shop").unwrap();
-        assert_eq!((&told["status"], &told["parts"][1]), (&json!("identified"), &json!(1)));
-        assert!(told["parts"][0].as_str().unwrap().starts_with("We know what it is"), "{told}");
-        let wrong = wrong_json(&json!({ "host": "{{ known }}" }), Audience::Customers).unwrap();
-        assert!(wrong.contains("must not read it"), "{wrong}");
+        assert_eq!(validate_json_template(&template, Audience::StatusPage), None);
+        let renderer = Renderer::new(Audience::StatusPage, &Templates::default());
+        let rendered = renderer.render_json(&template, &notice(NoticeKind::RunStarted), "shop").unwrap();
+        assert_eq!((&rendered["status"], &rendered["parts"][1]), (&json!("identified"), &json!(1)));
+        assert!(rendered["parts"][0].as_str().unwrap().starts_with("We know what it is"), "{rendered}");
+        let error = validate_json_template(&json!({ "host": "{{ known }}" }), Audience::Customers).unwrap();
+        assert!(error.contains("must not read it"), "{error}");
     }
 
     #[test]
-    fn a_kind_has_its_own_words_and_the_rest_the_audiences() {
+    fn kind_template_overrides_audience_template() {
         let text = "body = \"{{ stage }}\"\n[kinds.incident_closed]\nbody = \"Over after {{ duration }}.\"";
         let customers = Some(toml::from_str(text).unwrap());
-        let words = Words::new(Audience::Customers, &Templates { customers, ..Templates::default() });
-        assert_eq!(words.say(&notice(NoticeKind::RunStarted), "x").body, "identified");
-        assert_eq!(words.say(&notice(NoticeKind::IncidentClosed), "x").body, "Over after 10m.");
+        let renderer = Renderer::new(Audience::Customers, &Templates { customers, ..Templates::default() });
+        assert_eq!(renderer.render(&notice(NoticeKind::RunStarted), "x").body, "identified");
+        assert_eq!(renderer.render(&notice(NoticeKind::IncidentClosed), "x").body, "Over after 10m.");
     }
 
     #[test]
-    fn a_template_that_says_too_much_is_refused_before_anybody_reads_it() {
-        let told = |text: &str, audience| wrong(text, audience).unwrap_or_default();
-        assert_eq!(told("{{ stage }} {{ next_update }}", Audience::Customers), "");
+    fn validation_rejects_invalid_or_leaking_templates() {
+        let error_of = |text: &str, audience| validate_template(text, audience).unwrap_or_default();
+        assert_eq!(error_of("{{ stage }} {{ next_update }}", Audience::Customers), "");
         assert!(
-            told("{% if stage == 'resolved' %}{{ known }}{% endif %}", Audience::Customers).contains("must not read")
+            error_of("{% if stage == 'resolved' %}{{ known }}{% endif %}", Audience::Customers)
+                .contains("must not read")
         );
-        assert_eq!(told("{{ known }}", Audience::Executives), "");
-        assert!(told("{{ knwon }}", Audience::Internal).contains("no `knwon`"));
-        assert!(told("{{ stage", Audience::Customers).contains("no template"));
-        assert!(told("{{ stage.x.y }}", Audience::Customers).contains("undefined"));
+        assert_eq!(error_of("{{ known }}", Audience::Executives), "");
+        assert!(error_of("{{ knwon }}", Audience::Internal).contains("no `knwon`"));
+        assert!(error_of("{{ stage", Audience::Customers).contains("no template"));
+        assert!(error_of("{{ stage.x.y }}", Audience::Customers).contains("undefined"));
     }
 }

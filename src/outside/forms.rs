@@ -1,64 +1,65 @@
-//! The forms in which a secret travels, and how a text is read to find them.
+//! The encodings in which a secret can appear, and the unescaping needed to find it.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 
-/// What a part of Base64 has to have, to be told from chance.
-const SHORTEST_PART: usize = 4;
-/// A text that was escaped more often is not taken apart further.
-const ROUNDS: usize = 3;
+/// Minimum length of a Base64 fragment. Shorter fragments match by chance.
+const MIN_FRAGMENT_LEN: usize = 4;
+/// Maximum number of nested escape levels that are decoded.
+const MAX_UNESCAPE_ROUNDS: usize = 3;
 
-/// What gives a secret away: the bytes, and whether more of the same kind around them belongs to it.
-pub(super) fn forms(secret: &str) -> Vec<(Vec<u8>, bool)> {
+/// Returns the byte patterns that reveal `secret`. The flag is true if a match extends over adjacent bytes of the same
+/// encoding.
+pub(super) fn encodings(secret: &str) -> Vec<(Vec<u8>, bool)> {
     let bytes = secret.as_bytes();
-    let mut forms = vec![(bytes.to_vec(), false)];
-    forms.push((View::of(secret).last().map_or_else(|| bytes.to_vec(), |view| view.bytes.clone()), false));
-    forms.push((secret.split_whitespace().collect::<Vec<_>>().join(" ").into_bytes(), false));
-    forms.push((secret.replace(' ', "+").into_bytes(), false));
-    for before in 0..3 {
-        forms.extend(within_base64(bytes, before).map(|part| (part, true)));
+    let mut patterns = vec![(bytes.to_vec(), false)];
+    patterns.push((Unescaped::levels(secret).last().map_or_else(|| bytes.to_vec(), |view| view.bytes.clone()), false));
+    patterns.push((secret.split_whitespace().collect::<Vec<_>>().join(" ").into_bytes(), false));
+    patterns.push((secret.replace(' ', "+").into_bytes(), false));
+    for offset in 0..3 {
+        patterns.extend(base64_fragments(bytes, offset).map(|fragment| (fragment, true)));
     }
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    forms.push((hex.to_uppercase().into_bytes(), true));
-    forms.push((hex.into_bytes(), true));
-    forms.sort();
-    forms.dedup_by(|one, other| one.0 == other.0);
-    forms
+    patterns.push((hex.to_uppercase().into_bytes(), true));
+    patterns.push((hex.into_bytes(), true));
+    patterns.sort();
+    patterns.dedup_by(|a, b| a.0 == b.0);
+    patterns
 }
 
-/// What is always the same in the Base64 of a text that holds the secret, wherever it stands: three bytes are
-/// four characters, so that its place counts modulo three. Whoever was logged in need not be known for it.
-fn within_base64(secret: &[u8], before: usize) -> impl Iterator<Item = Vec<u8>> {
-    let whole: Vec<u8> = std::iter::repeat_n(0, before).chain(secret.iter().copied()).collect();
-    let (from, to) = ((before * 8).div_ceil(6), whole.len() * 8 / 6);
-    [STANDARD_NO_PAD.encode(&whole), URL_SAFE_NO_PAD.encode(&whole)]
+/// Returns the fragments that appear in the Base64 of any string containing `secret` at this offset. Base64 maps three
+/// bytes to four characters, so only the offset modulo three matters, and a preceding user name need not be known.
+fn base64_fragments(secret: &[u8], offset: usize) -> impl Iterator<Item = Vec<u8>> {
+    let padded: Vec<u8> = std::iter::repeat_n(0, offset).chain(secret.iter().copied()).collect();
+    let (from, to) = ((offset * 8).div_ceil(6), padded.len() * 8 / 6);
+    [STANDARD_NO_PAD.encode(&padded), URL_SAFE_NO_PAD.encode(&padded)]
         .into_iter()
         .filter_map(move |text| text.as_bytes().get(from..to).map(<[u8]>::to_vec))
-        .filter(|part| part.len() >= SHORTEST_PART)
+        .filter(|fragment| fragment.len() >= MIN_FRAGMENT_LEN)
 }
 
-/// Does a byte belong to the same Base64 (of either alphabet) or hexadecimal text?
+/// Returns true if `byte` can be part of a Base64 (either alphabet) or hexadecimal string.
 pub(super) fn is_encoded(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"+/-_=".contains(&byte)
 }
 
-/// A text with its escapes resolved, and where each of its bytes was.
-pub(super) struct View {
+/// An unescaped string with the original offset of each byte.
+pub(super) struct Unescaped {
     pub(super) bytes: Vec<u8>,
-    /// The place in the original text of each byte, and of the end.
-    places: Vec<usize>,
+    /// The offset in the original string of each byte, followed by that of the end.
+    offsets: Vec<usize>,
 }
 
-impl View {
-    /// The text without its escapes, and again where they were escaped themselves; nothing where it has none.
-    pub(super) fn of(text: &str) -> Vec<Self> {
+impl Unescaped {
+    /// Returns one unescaped string per level of escaping, or none if `text` has no escapes.
+    pub(super) fn levels(text: &str) -> Vec<Self> {
         let mut views: Vec<Self> = Vec::new();
-        for _ in 0..ROUNDS {
-            let resolved = match views.last() {
-                None => resolve(text.as_bytes(), |place| place),
-                Some(view) => resolve(&view.bytes, |place| view.places[place]),
+        for _ in 0..MAX_UNESCAPE_ROUNDS {
+            let unescaped = match views.last() {
+                None => unescape(text.as_bytes(), |offset| offset),
+                Some(view) => unescape(&view.bytes, |offset| view.offsets[offset]),
             };
-            match resolved {
+            match unescaped {
                 Some(view) => views.push(view),
                 None => break,
             }
@@ -66,88 +67,88 @@ impl View {
         views
     }
 
-    /// Where a part of it was in the original text.
-    pub(super) fn original(&self, part: &std::ops::Range<usize>) -> std::ops::Range<usize> {
-        self.places[part.start]..self.places[part.end]
+    /// Maps a range of `bytes` to the range in the original string.
+    pub(super) fn original_range(&self, range: &std::ops::Range<usize>) -> std::ops::Range<usize> {
+        self.offsets[range.start]..self.offsets[range.end]
     }
 }
 
-fn resolve(text: &[u8], place: impl Fn(usize) -> usize) -> Option<View> {
+fn unescape(text: &[u8], original_offset: impl Fn(usize) -> usize) -> Option<Unescaped> {
     let is_escape = |byte: &u8| matches!(byte, b'%' | b'\\' | b'&');
     if !text.iter().any(is_escape) {
         return None;
     }
-    let (mut bytes, mut places) = (Vec::with_capacity(text.len()), Vec::with_capacity(text.len() + 1));
-    let (mut at, mut found) = (0, false);
-    while at < text.len() {
-        let rest = &text[at..];
-        let (meant, length) = match rest[0] {
-            b'%' => percent(rest),
-            b'\\' => backslash(rest),
-            b'&' => entity(rest),
+    let (mut bytes, mut offsets) = (Vec::with_capacity(text.len()), Vec::with_capacity(text.len() + 1));
+    let (mut pos, mut has_escape) = (0, false);
+    while pos < text.len() {
+        let rest = &text[pos..];
+        let (decoded, length) = match rest[0] {
+            b'%' => decode_percent(rest),
+            b'\\' => decode_backslash(rest),
+            b'&' => decode_entity(rest),
             _ => None,
         }
-        .inspect(|_| found = true)
+        .inspect(|_| has_escape = true)
         .unwrap_or_else(|| (vec![rest[0]], 1));
-        places.extend(std::iter::repeat_n(place(at), meant.len()));
-        bytes.extend(meant);
-        at += length;
+        offsets.extend(std::iter::repeat_n(original_offset(pos), decoded.len()));
+        bytes.extend(decoded);
+        pos += length;
     }
-    places.push(place(text.len()));
-    found.then_some(View { bytes, places })
+    offsets.push(original_offset(text.len()));
+    has_escape.then_some(Unescaped { bytes, offsets })
 }
 
-type Escape = Option<(Vec<u8>, usize)>;
+type DecodedEscape = Option<(Vec<u8>, usize)>;
 
-fn hex(digits: Option<&[u8]>) -> Option<u32> {
+fn parse_hex(digits: Option<&[u8]>) -> Option<u32> {
     let digits = std::str::from_utf8(digits?).ok()?;
     if digits.starts_with('+') { None } else { u32::from_str_radix(digits, 16).ok() }
 }
 
-fn utf8(code: u32) -> Option<Vec<u8>> {
+fn encode_utf8(code: u32) -> Option<Vec<u8>> {
     char::from_u32(code).map(|c| c.to_string().into_bytes())
 }
 
-/// `%2F` (RFC 3986).
-fn percent(text: &[u8]) -> Escape {
-    Some((vec![u8::try_from(hex(text.get(1..3))?).ok()?], 3))
+/// Decodes a percent escape such as `%2F` (RFC 3986).
+fn decode_percent(text: &[u8]) -> DecodedEscape {
+    Some((vec![u8::try_from(parse_hex(text.get(1..3))?).ok()?], 3))
 }
 
-/// As in JSON, in the strings of most languages, and in Markdown.
-fn backslash(text: &[u8]) -> Escape {
+/// Decodes a backslash escape as used in JSON, Markdown and most string literals.
+fn decode_backslash(text: &[u8]) -> DecodedEscape {
     let simple = |byte: u8| Some((vec![byte], 2));
     match *text.get(1)? {
         b'n' => simple(b'\n'),
         b'r' => simple(b'\r'),
         b't' => simple(b'\t'),
-        b'x' => Some((vec![u8::try_from(hex(text.get(2..4))?).ok()?], 4)),
+        b'x' => Some((vec![u8::try_from(parse_hex(text.get(2..4))?).ok()?], 4)),
         b'u' => {
-            let first = hex(text.get(2..6))?;
+            let first = parse_hex(text.get(2..6))?;
             if !(0xd800..0xdc00).contains(&first) {
-                return Some((utf8(first)?, 6));
+                return Some((encode_utf8(first)?, 6));
             }
-            // Two halves of one character.
-            let second = hex(text.get(8..12).filter(|_| text[6..].starts_with(b"\\u")))?;
+            // A UTF-16 surrogate pair.
+            let second = parse_hex(text.get(8..12).filter(|_| text[6..].starts_with(b"\\u")))?;
             let low = second.checked_sub(0xdc00).filter(|low| *low < 0x400)?;
-            Some((utf8(0x10000 + ((first - 0xd800) << 10) + low)?, 12))
+            Some((encode_utf8(0x10000 + ((first - 0xd800) << 10) + low)?, 12))
         }
         byte if byte.is_ascii_punctuation() => simple(byte),
         _ => None,
     }
 }
 
-/// As in HTML and XML.
-fn entity(text: &[u8]) -> Escape {
+/// Decodes an HTML or XML entity.
+fn decode_entity(text: &[u8]) -> DecodedEscape {
     let end = text.iter().take(10).position(|byte| *byte == b';')?;
-    let meant = match &text[1..end] {
+    let decoded = match &text[1..end] {
         b"amp" => b"&".to_vec(),
         b"lt" => b"<".to_vec(),
         b"gt" => b">".to_vec(),
         b"quot" => b"\"".to_vec(),
         b"apos" => b"'".to_vec(),
-        [b'#', b'x' | b'X', digits @ ..] => utf8(hex(Some(digits))?)?,
-        [b'#', digits @ ..] => utf8(std::str::from_utf8(digits).ok()?.parse().ok()?)?,
+        [b'#', b'x' | b'X', digits @ ..] => encode_utf8(parse_hex(Some(digits))?)?,
+        [b'#', digits @ ..] => encode_utf8(std::str::from_utf8(digits).ok()?.parse().ok()?)?,
         _ => return None,
     };
-    Some((meant, end + 1))
+    Some((decoded, end + 1))
 }

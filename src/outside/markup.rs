@@ -1,58 +1,58 @@
-//! A text as nothing but text, one function for each format that is written.
+//! Escapes untrusted strings, with one function per output format.
 
 use kernel::model::text;
 use minijinja::value::Value;
 use minijinja::{AutoEscape, Error, Output, State, escape_formatter};
 
-/// In HTML, between tags and in attributes.
+/// Escapes `text` for HTML content and attribute values.
 pub fn html(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for c in text::lines(text).chars() {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text::escape_lines(text).chars() {
         match c {
-            '&' => safe.push_str("&amp;"),
-            '<' => safe.push_str("&lt;"),
-            '>' => safe.push_str("&gt;"),
-            '"' => safe.push_str("&quot;"),
-            '\'' => safe.push_str("&#39;"),
-            c => safe.push(c),
+            '&' => escaped.push_str("&amp;"),
+            '<' => escaped.push_str("&lt;"),
+            '>' => escaped.push_str("&gt;"),
+            '"' => escaped.push_str("&quot;"),
+            '\'' => escaped.push_str("&#39;"),
+            c => escaped.push(c),
         }
     }
-    safe
+    escaped
 }
 
-/// In Markdown, also in a cell of a table: on one line.
+/// Escapes `text` as a single line of Markdown, which is also safe in a table cell.
 pub fn markdown(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for c in text::line(text).chars() {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text::escape_line(text).chars() {
         match c {
-            '|' | '`' | '*' | '_' | '[' | ']' | '\\' | '#' | '~' => safe.extend(['\\', c]),
-            '<' => safe.push_str("&lt;"),
-            '>' => safe.push_str("&gt;"),
-            '&' => safe.push_str("&amp;"),
-            c => safe.push(c),
+            '|' | '`' | '*' | '_' | '[' | ']' | '\\' | '#' | '~' => escaped.extend(['\\', c]),
+            '<' => escaped.push_str("&lt;"),
+            '>' => escaped.push_str("&gt;"),
+            '&' => escaped.push_str("&amp;"),
+            c => escaped.push(c),
         }
     }
-    safe
+    escaped
 }
 
-/// In a message to Slack: an alert must not be able to call everybody.
+/// Escapes `text` for a Slack message, so that an alert cannot mention the whole channel.
 /// <https://docs.slack.dev/messaging/formatting-message-text/#escaping>
 pub fn slack(text: &str) -> String {
-    text::lines(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    text::escape_lines(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// For templates of pages: what is not seen in a value is written out, and the format's own escapes follow.
+/// Template formatter that spells out invisible characters and then applies the format's own escaping.
 ///
 /// # Errors
-/// As the usual formatter.
-pub fn value(out: &mut Output<'_>, state: &mut State<'_, '_>, value: &Value) -> Result<(), Error> {
-    let shown = match state.auto_escape() {
-        // There a line break is a blank, or a line of its own where the style says so.
-        AutoEscape::Html => text::line,
-        _ => text::lines,
+/// Returns the errors of the default formatter.
+pub fn format_value(out: &mut Output<'_>, state: &mut State<'_, '_>, value: &Value) -> Result<(), Error> {
+    let sanitize = match state.auto_escape() {
+        // HTML renders a line break as a space, or as a new line if the style says so.
+        AutoEscape::Html => text::escape_line,
+        _ => text::escape_lines,
     };
     match value.as_str().filter(|_| !value.is_safe()) {
-        Some(text) => escape_formatter(out, state, &Value::from(shown(text).into_owned())),
+        Some(text) => escape_formatter(out, state, &Value::from(sanitize(text).into_owned())),
         None => escape_formatter(out, state, value),
     }
 }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_from_outside_is_markup() {
+    fn untrusted_text_is_escaped() {
         let text = "<script>|`x`\n# head \u{202e}&'\"*_";
         assert_eq!(html(text), "&lt;script&gt;|`x`\n# head \\u{202e}&amp;&#39;&quot;*_");
         assert_eq!(markdown(text), "&lt;script&gt;\\|\\`x\\`\\\\n\\# head \\\\u{202e}&amp;'\"\\*\\_");

@@ -1,9 +1,9 @@
-//! Texts from outside: what servers, programs and people wrote, before anybody reads it.
+//! Sanitizes untrusted strings from servers, programs and users before they are displayed.
 //!
-//! - [`secrets`]: every secret that was read is known here, and taken out of all that probes, actions and routes
-//!   hand back. They cannot go around it: `ports::any` is the only way to call one.
-//! - [`markup`]: a text as nothing but text, in each format that is written.
-//! - [`redact`]: what looks like a secret, where nobody read it as one.
+//! - [`secrets`]: registers every secret that is read and removes it from the results of probes, actions and notifiers.
+//!   They cannot bypass this, because `ports::any` is the only way to call them.
+//! - [`markup`]: escapes strings for each output format.
+//! - [`redact`]: masks values that look like secrets but were never registered.
 
 mod forms;
 mod hidden;
@@ -11,4 +11,4 @@ pub mod markup;
 pub mod redact;
 pub mod secrets;
 
-pub use hidden::Hidden;
+pub use hidden::SecretSet;

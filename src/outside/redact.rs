@@ -1,23 +1,24 @@
-//! No secret in any output (S14): faults quote the file, and the file may hold one by mistake.
+//! Masks values that look like secrets (S14). Diagnostics quote the configuration file, which may contain a secret by
+//! mistake.
 
 use std::ops::Range;
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// Keys whose value is secret wherever they stand: headers, parameters of a query, variables.
+/// Keys whose value is always secret, whether in a header, a query parameter or a variable.
 const SECRET_KEYS: &str = "authorization|proxy-authorization|cookie|x-api-key|api[_-]?key|apikey|x-auth-token|access[_-]?token|auth[_-]?token|token|password|passwd|pwd|passphrase|secret|secret[_-]?key|signature|sig|x-[a-z0-9-]*(?:token|secret|key|auth)[a-z0-9-]*|private-token|routing[_-]?key|integration[_-]?key";
 
-/// What follows each of these is a secret; the group is what is hidden.
-static SECRETS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
+/// Patterns that match a secret. The capture group is masked.
+static SECRET_PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
     [
-        // A password in an address; it may contain an `@` that was not escaped.
+        // A password in a URL. It may contain an unescaped `@`.
         r#"[A-Za-z][A-Za-z0-9+.-]*://[^\s"'/@:]*:([^\s"'/]+)@"#.to_owned(),
         // A key that names a secret, with its value.
         format!(r#"(?i)(?:^|[\s{{,."'_-])(?:{SECRET_KEYS})["']?\s*=\s*(?:"""|'''|["'])([^"'\r\n]+)"#),
-        // The same inside of an address or a `key=value` string.
+        // The same inside a URL or a `key=value` string.
         format!(r#"(?i)(?:^|[\s?&"';_-])(?:{SECRET_KEYS})=([^\s&"'{{\[]+)"#),
-        // Slack keeps the secret in the path.
+        // Slack webhook URLs have the secret in the path.
         r#"hooks\.slack\.com/(?:services|workflows|triggers)/([^\s"']+)"#.to_owned(),
     ]
     .iter()
@@ -25,26 +26,27 @@ static SECRETS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
     .collect()
 });
 
-static KEY: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(&format!("(?i)^(?:{SECRET_KEYS})$")).ok());
+static SECRET_KEY_PATTERN: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(&format!("(?i)^(?:{SECRET_KEYS})$")).ok());
 
-/// Does a header, or a parameter of a query, of this name carry a secret?
+/// Returns true if a header or query parameter of this name carries a secret.
 pub fn is_secret_key(name: &str) -> bool {
-    KEY.as_ref().is_some_and(|key| key.is_match(name))
+    SECRET_KEY_PATTERN.as_ref().is_some_and(|key| key.is_match(name))
 }
 
-/// Hides with `*` what looks like a secret, and the given ranges. Every byte keeps its place, so
-/// that spans into the text still fit.
-pub fn redact(text: &str, also: &[Range<usize>]) -> String {
-    let mut hidden: Vec<Range<usize>> = also.to_vec();
-    for pattern in SECRETS.iter() {
-        hidden.extend(pattern.captures_iter(text).filter_map(|found| found.get(1)).map(|secret| secret.range()));
+/// Masks suspected secrets and the given ranges with `*`. Byte offsets are preserved, so spans into the string stay
+/// valid.
+pub fn redact(text: &str, extra_ranges: &[Range<usize>]) -> String {
+    let mut masked: Vec<Range<usize>> = extra_ranges.to_vec();
+    for pattern in SECRET_PATTERNS.iter() {
+        masked.extend(pattern.captures_iter(text).filter_map(|captures| captures.get(1)).map(|secret| secret.range()));
     }
-    if hidden.is_empty() {
+    if masked.is_empty() {
         return text.to_owned();
     }
     let mut result = String::with_capacity(text.len());
-    for (place, character) in text.char_indices() {
-        if hidden.iter().any(|range| range.contains(&place)) && !matches!(character, '\n' | '\r') {
+    for (offset, character) in text.char_indices() {
+        if masked.iter().any(|range| range.contains(&offset)) && !matches!(character, '\n' | '\r') {
             result.extend(std::iter::repeat_n('*', character.len_utf8()));
         } else {
             result.push(character);
@@ -58,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_hidden_and_everything_keeps_its_place() {
+    fn masks_secrets_and_preserves_offsets() {
         for (text, secret) in [
             ("url = \"postgresql://app:hünter2@db/shop\"", "hünter2"),
             ("url = \"postgresql://app:p@ss@db/shop\"", "p@ss"),
@@ -76,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_secret_stays() {
+    fn leaves_non_secrets_unchanged() {
         for text in [
             "url = { env = \"PRIMARY_DB_URL\" }",
             "headers = { authorization = { file = \"/etc/x\" } }",
@@ -89,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_hidden_across_lines() {
+    fn masks_ranges_across_lines() {
         assert_eq!(redact("ab\ncd", std::slice::from_ref(&(1..4))), "a*\n*d");
     }
 }

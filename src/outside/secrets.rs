@@ -1,9 +1,9 @@
-//! Every secret that this process has read, and no text from outside with one in it (S14).
+//! The registry of all secrets that this process has read, used to redact external strings (S14).
 //!
-//! Whatever reads a secret tells it to [`learn`]; what comes back from outside passes [`clean`], also where another
-//! client has sent the secret. What is hidden: the secret itself and each part of it that is one (the password of an
-//! address, a token behind `Bearer`, what stands under a key such as `password`), in plain, escaped (JSON, HTML,
-//! `%2F`), as Base64 of any text around it, and in hexadecimal.
+//! Code that reads a secret registers it with [`register`]. Every external response passes through [`clean`], even if a
+//! different client sent the secret. Redaction covers the secret and its secret parts (the password of a URL, the token
+//! after `Bearer`, the value of a key such as `password`), whether plain, escaped (JSON, HTML, `%2F`), inside a longer
+//! Base64 string, or in hexadecimal.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
@@ -14,60 +14,61 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use url::Url;
 
-use super::hidden::{self, Hidden};
+use super::hidden::{self, SecretSet};
 use super::redact::is_secret_key;
 use kernel::model::{Applied, Cause, Finding, Observation, Observed, Readiness, Verified};
 
-/// So many values of one place are kept: answers to requests with the one before may still come.
-const KEPT: usize = 3;
-/// So many lines of a secret are hidden one by one.
-const MOST_LINES: usize = 64;
-/// A line, or a part of an address, is a secret of its own from here on.
-const LINE: usize = 16;
+/// Number of values retained per source. Responses to requests that used an earlier value may still arrive.
+const MAX_VALUES_PER_SOURCE: usize = 3;
+/// Maximum number of lines of a secret that are redacted individually.
+const MAX_LINES: usize = 64;
+/// Minimum length at which a line or a URL component counts as a secret by itself.
+const MIN_PART_LEN: usize = 16;
 
-static KNOWN: LazyLock<RwLock<Known>> = LazyLock::new(RwLock::default);
+static REGISTRY: LazyLock<RwLock<SecretRegistry>> = LazyLock::new(RwLock::default);
 
 #[derive(Default)]
-struct Known {
-    /// What was read from each place, the newest last.
-    places: HashMap<String, VecDeque<String>>,
-    /// All of it, in sets that grow: one more secret does not prepare the search for all others anew.
-    sets: Vec<Hidden>,
-    /// So many are in the sets and in no place any more.
-    forgotten: usize,
+struct SecretRegistry {
+    /// The values read from each source, newest last.
+    sources: HashMap<String, VecDeque<String>>,
+    /// All secrets, in sets of different sizes, so that adding one does not rebuild the matcher for all others.
+    sets: Vec<SecretSet>,
+    /// Number of secrets that are still in `sets` but were evicted from their source.
+    evicted: usize,
 }
 
-/// A secret was read from this place; from now on no text from outside has it.
-pub fn learn(place: &str, secret: &str) {
-    let is_last =
-        |known: &Known| known.places.get(place).is_some_and(|read| read.back().is_some_and(|last| last == secret));
-    if is_last(&KNOWN.read().unwrap_or_else(PoisonError::into_inner)) {
+/// Registers a secret read from `source`, so that it is redacted from all external strings from now on.
+pub fn register(source: &str, secret: &str) {
+    let is_last = |registry: &SecretRegistry| {
+        registry.sources.get(source).is_some_and(|values| values.back().is_some_and(|last| last == secret))
+    };
+    if is_last(&REGISTRY.read().unwrap_or_else(PoisonError::into_inner)) {
         return;
     }
-    KNOWN.write().unwrap_or_else(PoisonError::into_inner).learn(place, secret);
+    REGISTRY.write().unwrap_or_else(PoisonError::into_inner).register(source, secret);
 }
 
-impl Known {
-    fn learn(&mut self, place: &str, secret: &str) {
-        let read = self.places.entry(place.to_owned()).or_default();
-        read.retain(|known| known != secret);
-        read.push_back(secret.to_owned());
-        if read.len() > KEPT {
-            read.pop_front();
-            self.forgotten += 1;
+impl SecretRegistry {
+    fn register(&mut self, source: &str, secret: &str) {
+        let values = self.sources.entry(source.to_owned()).or_default();
+        values.retain(|value| value != secret);
+        values.push_back(secret.to_owned());
+        if values.len() > MAX_VALUES_PER_SOURCE {
+            values.pop_front();
+            self.evicted += 1;
         }
-        // What is read anew each hour must not be kept for years.
-        if self.forgotten > self.places.len() {
-            self.forgotten = 0;
-            let mut all = Hidden::default();
-            self.places.values().flatten().for_each(|secret| add(&mut all, secret));
-            self.sets = vec![all];
+        // Rebuild the sets so that regularly rotated secrets do not accumulate.
+        if self.evicted > self.sources.len() {
+            self.evicted = 0;
+            let mut rebuilt = SecretSet::default();
+            self.sources.values().flatten().for_each(|secret| add_secret(&mut rebuilt, secret));
+            self.sets = vec![rebuilt];
             return;
         }
-        let mut new = Hidden::default();
-        add(&mut new, secret);
+        let mut new = SecretSet::default();
+        add_secret(&mut new, secret);
         while self.sets.last().is_some_and(|last| last.len() <= new.len() * 2) {
-            new.take(self.sets.pop().unwrap_or_default());
+            new.merge(self.sets.pop().unwrap_or_default());
         }
         if !new.is_empty() {
             self.sets.push(new);
@@ -75,121 +76,119 @@ impl Known {
     }
 }
 
-/// The text without any secret that was read.
+/// Returns `text` with all registered secrets redacted.
 pub fn clean(text: &str) -> Cow<'_, str> {
-    hidden::clean(&KNOWN.read().unwrap_or_else(PoisonError::into_inner).sets, text)
+    hidden::clean(&REGISTRY.read().unwrap_or_else(PoisonError::into_inner).sets, text)
 }
 
-/// Hides with `*` what looks like a secret ([`super::redact`]), each that was read, and the given ranges. Every byte
-/// keeps its place.
-pub fn redact(text: &str, also: &[Range<usize>]) -> String {
-    let known = hidden::find(&KNOWN.read().unwrap_or_else(PoisonError::into_inner).sets, text);
-    super::redact::redact(text, &[also, &known].concat())
+/// Masks suspected secrets ([`super::redact`]), registered secrets and the given ranges with `*`. Byte offsets are
+/// preserved.
+pub fn redact(text: &str, extra_ranges: &[Range<usize>]) -> String {
+    let registered = hidden::find(&REGISTRY.read().unwrap_or_else(PoisonError::into_inner).sets, text);
+    super::redact::redact(text, &[extra_ranges, &registered].concat())
 }
 
-/// Takes the secrets out of a text.
+/// Redacts registered secrets from `text` in place.
 pub fn scrub(text: &mut String) {
     if let Cow::Owned(clean) = clean(text) {
         *text = clean;
     }
 }
 
-/// All in a text that is secret.
-fn add(hidden: &mut Hidden, secret: &str) {
+/// Adds all secret parts of `secret` to the set.
+fn add_secret(set: &mut SecretSet, secret: &str) {
     let secret = secret.trim();
     if secret.lines().nth(1).is_some() {
-        secret.lines().filter(|line| line.trim().len() >= LINE).take(MOST_LINES).for_each(|line| hidden.add(line));
+        secret.lines().filter(|line| line.trim().len() >= MIN_PART_LEN).take(MAX_LINES).for_each(|line| set.add(line));
     }
     if let Ok(value) = serde_json::from_str::<Value>(secret)
         && (value.is_object() || value.is_array())
     {
-        return add_values(hidden, &value);
+        return add_values(set, &value);
     }
     if secret.contains("://")
         && let Ok(url) = Url::parse(secret)
     {
-        return add_url(hidden, &url);
+        return add_url(set, &url);
     }
     let pairs =
         || secret.split(|c: char| c.is_whitespace() || c == ';' || c == '&').filter_map(|pair| pair.split_once('='));
     if pairs().any(|(key, _)| is_secret_key(key)) {
-        pairs()
-            .filter(|(key, _)| is_secret_key(key))
-            .for_each(|(_, value)| hidden.add(value.trim_matches(['"', '\''])));
+        pairs().filter(|(key, _)| is_secret_key(key)).for_each(|(_, value)| set.add(value.trim_matches(['"', '\''])));
         return;
     }
-    hidden.add(secret);
+    set.add(secret);
     // `Bearer TOKEN`, `Basic BASE64`
     if let Some((scheme, rest)) = secret.split_once(' ')
         && scheme.len() <= 16
         && !rest.trim().contains(' ')
     {
-        hidden.add(rest);
-        if let Some((_, password)) = decoded(rest).as_deref().and_then(|pair| pair.split_once(':')) {
-            hidden.add(password);
+        set.add(rest);
+        if let Some((_, password)) = decode_base64(rest).as_deref().and_then(|pair| pair.split_once(':')) {
+            set.add(password);
         }
     }
 }
 
-fn decoded(text: &str) -> Option<String> {
+fn decode_base64(text: &str) -> Option<String> {
     use base64::Engine;
     let bytes = base64::engine::general_purpose::STANDARD_NO_PAD.decode(text.trim().trim_end_matches('=')).ok()?;
     String::from_utf8(bytes).ok()
 }
 
-/// The password of an address, and what in its path and query is no word.
-fn add_url(hidden: &mut Hidden, url: &Url) {
-    let mut both = |text: &str| {
-        hidden.add(text);
-        hidden.add(&percent_decode_str(text).decode_utf8_lossy());
+/// Adds the password of a URL and the random-looking parts of its path and query.
+fn add_url(set: &mut SecretSet, url: &Url) {
+    let mut add_raw_and_decoded = |text: &str| {
+        set.add(text);
+        set.add(&percent_decode_str(text).decode_utf8_lossy());
     };
     match url.password() {
-        Some(password) => both(password),
+        Some(password) => add_raw_and_decoded(password),
         // `https://TOKEN@host`
-        None if is_random(url.username()) => both(url.username()),
+        None if looks_random(url.username()) => add_raw_and_decoded(url.username()),
         None => {}
     }
-    url.path_segments().into_iter().flatten().filter(|part| is_random(part)).for_each(&mut both);
-    let secret = url.query_pairs().filter(|(key, value)| is_secret_key(key) || is_random(value));
-    secret.for_each(|(_, value)| both(&value));
+    url.path_segments().into_iter().flatten().filter(|part| looks_random(part)).for_each(&mut add_raw_and_decoded);
+    let secret_pairs = url.query_pairs().filter(|(key, value)| is_secret_key(key) || looks_random(value));
+    secret_pairs.for_each(|(_, value)| add_raw_and_decoded(&value));
 }
 
-/// What stands under a key that names a secret, and all that is no word.
-fn add_values(hidden: &mut Hidden, value: &Value) {
+/// Adds the values of secret keys and all random-looking strings.
+fn add_values(set: &mut SecretSet, value: &Value) {
     match value {
-        Value::Array(all) => all.iter().for_each(|value| add_values(hidden, value)),
-        Value::Object(all) => all.iter().for_each(|(key, value)| match value {
-            Value::String(text) if is_secret_key(key) || is_random(text) => add(hidden, text),
-            value => add_values(hidden, value),
+        Value::Array(items) => items.iter().for_each(|value| add_values(set, value)),
+        Value::Object(items) => items.iter().for_each(|(key, value)| match value {
+            Value::String(text) if is_secret_key(key) || looks_random(text) => add_secret(set, text),
+            value => add_values(set, value),
         }),
-        Value::String(text) if is_random(text) => hidden.add(text),
+        Value::String(text) if looks_random(text) => set.add(text),
         _ => {}
     }
 }
 
-/// Does a word look as if somebody had rolled dice for it? Names of regions and hosts do not.
-fn is_random(text: &str) -> bool {
+/// Returns true if `text` contains a word that looks randomly generated. Region and host names do not.
+fn looks_random(text: &str) -> bool {
     text.split(['-', '_', '.', ':', '/']).any(|word| {
         let has = |kind: fn(&char) -> bool| word.chars().any(|c| kind(&c));
         let digits = has(char::is_ascii_digit);
         let (upper, lower) = (has(char::is_ascii_uppercase), has(char::is_ascii_lowercase));
-        (word.len() >= 8 && digits && upper && lower) || (word.len() >= LINE && digits && (upper || lower))
+        (word.len() >= 8 && digits && upper && lower) || (word.len() >= MIN_PART_LEN && digits && (upper || lower))
     })
 }
 
-/// What comes from outside, and is rid of secrets in one place.
-pub trait FromOutside {
-    /// Takes the secrets out of all of its texts. What a later step works with stays as it is.
+/// A value from an external system whose strings must be redacted.
+pub trait Scrub {
+    /// Redacts secrets from all strings of the value. Data that later steps use is not altered.
     fn scrub(&mut self);
 }
 
-impl FromOutside for String {
+impl Scrub for String {
     fn scrub(&mut self) {
         scrub(self);
     }
 }
 
-impl<T: FromOutside, E: FromOutside> FromOutside for Result<T, E> {
+impl<T: Scrub, E: Scrub> Scrub for Result<T, E> {
     fn scrub(&mut self) {
         match self {
             Ok(value) => value.scrub(),
@@ -198,23 +197,23 @@ impl<T: FromOutside, E: FromOutside> FromOutside for Result<T, E> {
     }
 }
 
-impl FromOutside for () {
+impl Scrub for () {
     fn scrub(&mut self) {}
 }
 
-impl<T: FromOutside> FromOutside for Vec<T> {
+impl<T: Scrub> Scrub for Vec<T> {
     fn scrub(&mut self) {
         self.iter_mut().for_each(T::scrub);
     }
 }
 
-impl FromOutside for Cause {
+impl Scrub for Cause {
     fn scrub(&mut self) {
         scrub(&mut self.detail);
     }
 }
 
-impl FromOutside for Observation {
+impl Scrub for Observation {
     fn scrub(&mut self) {
         match self {
             Self::Up { degraded: Some(cause), .. } | Self::Down { cause, .. } | Self::Unknown { cause } => {
@@ -226,14 +225,14 @@ impl FromOutside for Observation {
             Self::Up { facts, .. } | Self::Down { facts, .. } => facts.as_mut(),
             Self::Unknown { .. } => None,
         };
-        for figure in facts.into_iter().flat_map(|facts| &mut facts.figures) {
-            scrub(&mut figure.name);
-            scrub(&mut figure.unit);
+        for measurement in facts.into_iter().flat_map(|facts| &mut facts.figures) {
+            scrub(&mut measurement.name);
+            scrub(&mut measurement.unit);
         }
     }
 }
 
-impl FromOutside for Observed {
+impl Scrub for Observed {
     fn scrub(&mut self) {
         match self {
             Self::Done { evidence } | Self::NotDone { evidence, .. } | Self::InProgress { evidence } => scrub(evidence),
@@ -243,7 +242,7 @@ impl FromOutside for Observed {
     }
 }
 
-impl FromOutside for Applied {
+impl Scrub for Applied {
     fn scrub(&mut self) {
         match self {
             Self::Accepted { evidence } => scrub(evidence),
@@ -252,17 +251,18 @@ impl FromOutside for Applied {
     }
 }
 
-impl FromOutside for Verified {
+impl Scrub for Verified {
     fn scrub(&mut self) {
         match self {
             Self::Yes { evidence, outputs } => {
-                // It would stand in the journal. A word that is a bad password may be part of a host's name.
+                // Outputs are written to the journal. Only random-looking values are dropped, because a weak password
+                // may also be part of a host name.
                 outputs.retain(|name, value| {
-                    let secret = is_random(value) && clean(value) != *value;
-                    if secret {
+                    let is_secret = looks_random(value) && clean(value) != *value;
+                    if is_secret {
                         evidence.push_str(&format!("; its output {name} is left out: it holds a secret"));
                     }
-                    !secret
+                    !is_secret
                 });
                 scrub(evidence);
             }
@@ -272,7 +272,7 @@ impl FromOutside for Verified {
     }
 }
 
-impl FromOutside for Finding {
+impl Scrub for Finding {
     fn scrub(&mut self) {
         scrub(&mut self.subject);
         if let Readiness::NotReady { reason } | Readiness::Unknown { reason } = &mut self.verdict {
@@ -291,8 +291,8 @@ mod tests {
 
     use super::*;
 
-    /// As servers and libraries repeat what they were sent.
-    fn travelling(secret: &str, user: &str) -> Vec<String> {
+    /// Returns the encodings in which servers and libraries echo a secret.
+    fn echoed_encodings(secret: &str, user: &str) -> Vec<String> {
         let json = |text: &str| serde_json::json!(text).to_string();
         let percent = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
         let hex = |text: &str| text.bytes().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -315,34 +315,34 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever a server makes of a secret, and wherever a client cuts what it said, nothing of it is left that
-        /// is longer than a few letters.
+        /// At most a few characters of a secret survive, however a server encodes it and wherever a client truncates
+        /// the response.
         #[test]
-        fn no_form_of_a_secret_comes_through(
+        fn every_encoding_of_a_secret_is_redacted(
             secret in "[a-zA-Z0-9%\"&<+/\\\\!ü]{4}Zx7Qcanary[a-z0-9?]{0,12}",
             user in "[a-z]{1,5}",
             before in "[a-z ]{0,20}",
             cut in 0usize..60,
         ) {
-            let mut hidden = Hidden::default();
-            add(&mut hidden, &secret);
-            for form in travelling(&secret, &user) {
-                let said = format!("{before} '{form}' has expired");
-                let clean = hidden.clean(&said);
-                prop_assert!(!clean.contains(&form) && clean.contains("[redacted]"), "{said}: {clean}");
-                prop_assert!(clean.ends_with("' has expired"), "{said}: {clean}");
+            let mut set = SecretSet::default();
+            add_secret(&mut set, &secret);
+            for form in echoed_encodings(&secret, &user) {
+                let response = format!("{before} '{form}' has expired");
+                let clean = set.clean(&response);
+                prop_assert!(!clean.contains(&form) && clean.contains("[redacted]"), "{response}: {clean}");
+                prop_assert!(clean.ends_with("' has expired"), "{response}: {clean}");
                 let cut: String = format!("{before} {secret}").chars().take(cut).chain(['…']).collect();
-                prop_assert!(!hidden.clean(&cut).contains("Zx7Q"), "{cut}");
+                prop_assert!(!set.clean(&cut).contains("Zx7Q"), "{cut}");
             }
         }
     }
 
     #[test]
-    fn the_secret_parts_of_a_value_are_hidden_and_its_words_stay() {
+    fn redacts_only_the_secret_parts_of_a_value() {
         let clean = |secret: &str, text: &str| {
-            let mut hidden = Hidden::default();
-            add(&mut hidden, secret);
-            hidden.clean(text).into_owned()
+            let mut set = SecretSet::default();
+            add_secret(&mut set, secret);
+            set.clean(text).into_owned()
         };
         assert_eq!(clean("postgres://shop:p%40ss-word@db/shop", "shop at db: p@ss-word"), "shop at db: [redacted]");
         assert_eq!(clean("host=db user=shop password=opensesame", "db opensesame"), "db [redacted]");
@@ -359,20 +359,20 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_values_of_a_place_are_hidden_and_old_ones_forgotten() {
-        let mut known = Known::default();
+    fn rotation_evicts_old_values() {
+        let mut registry = SecretRegistry::default();
         for day in 0..1000 {
-            known.learn("a file that is rotated", &format!("canary-of-day-{day:04}"));
+            registry.register("a file that is rotated", &format!("canary-of-day-{day:04}"));
         }
-        let kept: usize = known.sets.iter().map(Hidden::len).sum();
-        assert!(kept <= 2 * KEPT, "{kept}");
-        assert_eq!(hidden::clean(&known.sets, "canary-of-day-0999 canary-of-day-0998"), "[redacted] [redacted]");
+        let retained: usize = registry.sets.iter().map(SecretSet::len).sum();
+        assert!(retained <= 2 * MAX_VALUES_PER_SOURCE, "{retained}");
+        assert_eq!(hidden::clean(&registry.sets, "canary-of-day-0999 canary-of-day-0998"), "[redacted] [redacted]");
     }
 
     #[test]
-    fn an_output_with_a_secret_is_left_out_and_an_address_stays() {
-        learn("a test of outputs", "Zx7Qoutput");
-        learn("another test of outputs", "shop-db");
+    fn drops_secret_outputs_but_keeps_addresses() {
+        register("a test of outputs", "Zx7Qoutput");
+        register("another test of outputs", "shop-db");
         let outputs = [("token", "Zx7Qoutput"), ("endpoint", "shop-db.eu-west-1.rds.example")];
         let outputs = outputs.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let mut verified = Verified::Yes { evidence: "it said Zx7Qoutput".into(), outputs };

@@ -1,10 +1,9 @@
-//! Probes, actions and routes as values of one type (`Arc<dyn AnyAction>`): whatever implements the plain trait has
-//! these. Its futures are put in a box here and nowhere else. A macro that boxes in each implementation gives every
-//! method a clause of its own, under which the compiler proves for all that a client consists of that threads may
-//! share it, again and again: that was half of the time to compile the daemon.
+//! Object-safe versions of the probe, action and notifier traits (`Arc<dyn AnyAction>`), with blanket implementations.
+//! Futures are boxed here and nowhere else. A macro that boxes in each implementation adds a `where` clause to every
+//! method, which makes the compiler prove again and again that each client type is thread-safe; that cost half of the
+//! daemon's compile time.
 //!
-//! It is also the one way by which their texts come in, and here they lose the secrets that somebody may have
-//! repeated ([`FromOutside`]): a new client has no say in that.
+//! All results pass through here and have their secrets redacted ([`Scrub`]), so a new client cannot opt out.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,25 +12,25 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 
 use super::{Action, ActionContext, Denied, Notifier, Probe, ReadyContext, Threads};
-use crate::outside::secrets::FromOutside;
+use crate::outside::secrets::Scrub;
 use kernel::model::{Applied, Finding, Notice, Observation, Observed, Verified};
 
-impl FromOutside for Denied {
+impl Scrub for Denied {
     fn scrub(&mut self) {
-        if let Self::StoreInDoubt(why) = self {
-            why.scrub();
+        if let Self::StoreInDoubt(reason) = self {
+            reason.scrub();
         }
     }
 }
 
-/// What came from outside, without secrets.
-async fn clean<T: FromOutside>(outside: impl Future<Output = T>) -> T {
-    let mut told = outside.await;
-    told.scrub();
-    told
+/// Awaits `future` and redacts secrets from its output.
+async fn scrubbed<T: Scrub>(future: impl Future<Output = T>) -> T {
+    let mut output = future.await;
+    output.scrub();
+    output
 }
 
-/// Any [`Probe`].
+/// Object-safe version of [`Probe`].
 pub trait AnyProbe: Send + Sync {
     /// See [`Probe::attempt`].
     fn attempt(&self) -> BoxFuture<'_, Observation>;
@@ -41,7 +40,7 @@ pub trait AnyProbe: Send + Sync {
 
 impl<P: Probe> AnyProbe for P {
     fn attempt(&self) -> BoxFuture<'_, Observation> {
-        Box::pin(clean(Probe::attempt(self)))
+        Box::pin(scrubbed(Probe::attempt(self)))
     }
 
     fn is_light(&self) -> bool {
@@ -49,7 +48,7 @@ impl<P: Probe> AnyProbe for P {
     }
 }
 
-/// Any [`Action`].
+/// Object-safe version of [`Action`].
 pub trait AnyAction: Send + Sync {
     /// See [`Action::observe`].
     fn observe<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, Observed>;
@@ -57,7 +56,7 @@ pub trait AnyAction: Send + Sync {
     /// See [`Action::apply`].
     ///
     /// # Errors
-    /// [`Denied`] where the permit was refused: nothing was changed.
+    /// Returns [`Denied`] if the permit was refused. Nothing was changed.
     fn apply<'a>(&'a self, context: &'a ActionContext, before: &'a Value) -> BoxFuture<'a, Result<Applied, Denied>>;
 
     /// See [`Action::verify`].
@@ -66,7 +65,7 @@ pub trait AnyAction: Send + Sync {
     /// See [`Action::compensate`].
     ///
     /// # Errors
-    /// [`Denied`] where the permit was refused: nothing was changed.
+    /// Returns [`Denied`] if the permit was refused. Nothing was changed.
     fn compensate<'a>(
         &'a self,
         context: &'a ActionContext,
@@ -74,7 +73,7 @@ pub trait AnyAction: Send + Sync {
     ) -> BoxFuture<'a, Result<Applied, Denied>>;
 
     /// See [`Action::ready`].
-    fn ready<'a>(&'a self, look: &'a ReadyContext) -> BoxFuture<'a, Vec<Finding>>;
+    fn ready<'a>(&'a self, ready_context: &'a ReadyContext) -> BoxFuture<'a, Vec<Finding>>;
 
     /// See [`Action::warm`].
     fn warm(&self) -> BoxFuture<'_, ()>;
@@ -82,7 +81,7 @@ pub trait AnyAction: Send + Sync {
     /// See [`Action::measure`].
     ///
     /// # Errors
-    /// One line that says why not.
+    /// Returns a one-line reason.
     fn measure(&self) -> BoxFuture<'_, Result<(), String>>;
 
     /// See [`Action::verify_interval`].
@@ -94,15 +93,15 @@ pub trait AnyAction: Send + Sync {
 
 impl<A: Action> AnyAction for A {
     fn observe<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, Observed> {
-        Box::pin(clean(Action::observe(self, context)))
+        Box::pin(scrubbed(Action::observe(self, context)))
     }
 
     fn apply<'a>(&'a self, context: &'a ActionContext, before: &'a Value) -> BoxFuture<'a, Result<Applied, Denied>> {
-        Box::pin(clean(Action::apply(self, context, before)))
+        Box::pin(scrubbed(Action::apply(self, context, before)))
     }
 
     fn verify<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, Verified> {
-        Box::pin(clean(Action::verify(self, context)))
+        Box::pin(scrubbed(Action::verify(self, context)))
     }
 
     fn compensate<'a>(
@@ -110,11 +109,11 @@ impl<A: Action> AnyAction for A {
         context: &'a ActionContext,
         before: &'a Value,
     ) -> BoxFuture<'a, Result<Applied, Denied>> {
-        Box::pin(clean(Action::compensate(self, context, before)))
+        Box::pin(scrubbed(Action::compensate(self, context, before)))
     }
 
-    fn ready<'a>(&'a self, look: &'a ReadyContext) -> BoxFuture<'a, Vec<Finding>> {
-        Box::pin(clean(Action::ready(self, look)))
+    fn ready<'a>(&'a self, ready_context: &'a ReadyContext) -> BoxFuture<'a, Vec<Finding>> {
+        Box::pin(scrubbed(Action::ready(self, ready_context)))
     }
 
     fn warm(&self) -> BoxFuture<'_, ()> {
@@ -122,7 +121,7 @@ impl<A: Action> AnyAction for A {
     }
 
     fn measure(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(clean(Action::measure(self)))
+        Box::pin(scrubbed(Action::measure(self)))
     }
 
     fn verify_interval(&self) -> Duration {
@@ -134,12 +133,12 @@ impl<A: Action> AnyAction for A {
     }
 }
 
-/// Any [`Notifier`].
+/// Object-safe version of [`Notifier`].
 pub trait AnyNotifier: Send + Sync {
     /// See [`Notifier::deliver`].
     ///
     /// # Errors
-    /// One line that says why not, without a secret.
+    /// Returns a one-line reason that contains no secret.
     fn deliver<'a>(&'a self, notice: &'a Notice) -> BoxFuture<'a, Result<(), String>>;
 
     /// See [`Notifier::follows_incidents`].
@@ -154,7 +153,7 @@ pub trait AnyNotifier: Send + Sync {
 
 impl<N: Notifier> AnyNotifier for N {
     fn deliver<'a>(&'a self, notice: &'a Notice) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(clean(Notifier::deliver(self, notice)))
+        Box::pin(scrubbed(Notifier::deliver(self, notice)))
     }
 
     fn follows_incidents(&self) -> bool {

@@ -1,7 +1,7 @@
-//! The traits through which effects leave, and through which the outside is seen.
+//! The traits through which the daemon observes and changes external systems.
 //!
-//! Adapters (`probes`, `actions`, `notify`, `state`) implement them; `daemon` wires them; the
-//! tests put doubles in their place.
+//! Adapters (`probes`, `actions`, `notify`, `state`) implement them, `daemon` wires them together, and tests replace
+//! them with doubles.
 
 use std::future::ready;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,121 +19,121 @@ use kernel::model::{
 
 /// A repeated check of one endpoint.
 pub trait Probe: Send + Sync {
-    /// Looks once. The caller bounds it with the probe's timeout and drops the future at the
-    /// deadline; an implementation holds nothing that a drop would leave behind.
+    /// Checks the endpoint once. The caller enforces the probe's timeout by dropping the future, so implementations
+    /// must be cancel-safe.
     fn attempt(&self) -> impl Future<Output = Observation> + Send;
 
-    /// Is an attempt cheap and all its own: bounded bytes, no task or thread beside it? Then it runs on
-    /// the thread that keeps the time, and costs no change of threads. Everything else runs beside it,
-    /// so that it delays nobody.
+    /// Returns true if an attempt is cheap and self-contained: it handles a bounded number of bytes and needs no other
+    /// task or thread. Such attempts run on the scheduler thread, which avoids a thread switch. All others run
+    /// elsewhere so that they cannot delay other probes.
     fn is_light(&self) -> bool {
         false
     }
 }
 
-/// Why an outside call may not be made now.
+/// The reason that an external call is not allowed now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
-    /// A newer run of its service, or another leader, was granted a higher epoch.
+    /// A newer run of the same service, or another leader, was granted a higher epoch.
     #[error("epoch {ours} was overtaken by epoch {highest}")]
     Overtaken {
-        /// Ours.
+        /// The caller's epoch.
         ours: Epoch,
-        /// The highest granted.
+        /// The highest epoch granted.
         highest: Epoch,
     },
-    /// The lease is over, or is too near its end.
+    /// The lease has expired or is too close to expiry.
     #[error("the lease is over or within its margin")]
     LeaseOver,
-    /// The state store does not answer.
+    /// The state store does not respond.
     #[error("the state store is in doubt: {0}")]
     StoreInDoubt(String),
 }
 
-/// Who may call now (S3). Asked immediately before each outside change.
+/// Decides whether an external call is allowed (S3). Consulted immediately before each change.
 pub trait Authority: Send + Sync {
-    /// May a call be made under this epoch now?
+    /// Checks that a call may be made under `epoch` now.
     ///
     /// # Errors
-    /// [`Denied`] where its epoch was overtaken, the lease is over, or nobody knows.
+    /// Returns [`Denied`] if the epoch was overtaken, the lease has expired, or the store is in doubt.
     fn permit(&self, epoch: Epoch) -> Result<(), Denied>;
 }
 
-/// What an action knows of the step that it works for.
+/// The context of the step that an action executes.
 #[derive(Clone)]
 pub struct ActionContext {
     /// The run; `None` in a dry run.
     pub run: Option<RunId>,
     /// The step.
     pub step: StepName,
-    /// The epoch that the call is made under; carried into the target wherever it can hold it.
+    /// The epoch of the call. It is written to the target if the target can store it.
     pub epoch: Epoch,
-    /// From 1.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
-    /// When this phase has to be over.
+    /// The deadline of this phase.
     pub deadline: Instant,
-    /// Asked by [`ActionContext::permit`].
+    /// The authority that [`ActionContext::permit`] consults.
     pub authority: Arc<dyn Authority>,
 }
 
 impl ActionContext {
-    /// To be called immediately before each call that changes anything outside.
+    /// Checks that a change is allowed. Call this immediately before each call that changes an external system.
     ///
     /// # Errors
-    /// [`Denied`], which the action returns as it is.
+    /// Returns [`Denied`], which the action must return unchanged.
     pub fn permit(&self) -> Result<(), Denied> {
         self.authority.permit(self.epoch)
     }
 
-    /// What is left until the deadline.
-    pub fn left(&self) -> Duration {
+    /// Returns the time remaining until the deadline.
+    pub fn remaining(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 }
 
-/// A look at a step without doing it.
+/// The context for checking a step's readiness without executing it.
 #[derive(Clone)]
 pub struct ReadyContext {
-    /// As of a dry run: nothing is permitted in it.
+    /// A dry-run context, which permits no changes.
     pub context: ActionContext,
-    /// What the step touches, in one line.
+    /// A one-line description of the step's target.
     pub subject: String,
-    /// When what was seen counts as ready.
+    /// The thresholds for readiness.
     pub limits: ReadyLimits,
 }
 
-/// When what was seen counts as ready.
+/// The thresholds that a resource must meet to count as ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadyLimits {
-    /// A certificate that ends sooner is not.
+    /// Minimum remaining validity of a certificate.
     pub certificate_left: Duration,
-    /// An older backup is not, where the step itself says nothing.
+    /// Maximum age of a backup, unless the step sets its own.
     pub backup_age: Duration,
-    /// The ports at which the targets of records have to serve; one of them is enough.
+    /// The ports on which the targets of DNS records are expected to serve. One of them is enough.
     pub ports: Vec<u16>,
 }
 
-/// The code that knows how to observe, apply, verify and undo one kind of change.
+/// Observes, applies, verifies and undoes one kind of change.
 ///
-/// Every future may be dropped at its deadline. An error whose effect is not known for sure is
-/// [`Applied::Unknown`], never `Refused`.
+/// Every future may be dropped at its deadline. An error whose effect is uncertain is [`Applied::Unknown`], never
+/// `Refused`.
 pub trait Action: Send + Sync {
-    /// Looks whether it is done already. Changes nothing.
+    /// Checks whether the change is already in place. Read-only.
     fn observe(&self, context: &ActionContext) -> impl Future<Output = Observed> + Send;
 
-    /// Makes the change, after [`ActionContext::permit`].
+    /// Makes the change, after calling [`ActionContext::permit`].
     ///
     /// # Errors
-    /// [`Denied`] where the permit was refused: nothing was changed.
+    /// Returns [`Denied`] if the permit was refused. Nothing was changed.
     fn apply(&self, context: &ActionContext, before: &Value) -> impl Future<Output = Result<Applied, Denied>> + Send;
 
-    /// Looks once whether the change is seen from outside; the executor repeats it.
+    /// Checks once whether the change is externally visible. The executor polls this method.
     fn verify(&self, context: &ActionContext) -> impl Future<Output = Verified> + Send;
 
-    /// Brings back what stood before.
+    /// Restores the previous state.
     ///
     /// # Errors
-    /// [`Denied`] where the permit was refused: nothing was changed.
+    /// Returns [`Denied`] if the permit was refused. Nothing was changed.
     fn compensate(
         &self,
         _context: &ActionContext,
@@ -142,265 +142,264 @@ pub trait Action: Send + Sync {
         ready(Ok(Applied::Refused { reason: "this action cannot be undone".into(), again: false }))
     }
 
-    /// Looks whether it could be done: is everything there, and what the plan thinks? Changes nothing.
-    /// What cannot be looked at is unknown, never ready.
-    fn ready(&self, look: &ReadyContext) -> impl Future<Output = Vec<Finding>> + Send {
-        async { vec![Finding::observed(&look.subject, self.observe(&look.context).await)] }
+    /// Checks that the resources exist and match the plan, so that the step could run. Read-only. Anything that cannot
+    /// be checked is reported as unknown, never as ready.
+    fn ready(&self, ready_context: &ReadyContext) -> impl Future<Output = Vec<Finding>> + Send {
+        async { vec![Finding::from_observed(&ready_context.subject, self.observe(&ready_context.context).await)] }
     }
 
-    /// Readies what the phases need on our own side (certificate authorities, configuration files,
-    /// clients), so that no run pays for it. Called at the start and after a reload. What fails here
-    /// is not told: it fails again, with its reason, where it counts.
+    /// Loads local prerequisites (CA certificates, configuration files, clients) ahead of time, so that a run does not
+    /// wait for them. Called at startup and after a reload. Errors are ignored: they recur, and are reported, on first
+    /// use.
     fn warm(&self) -> impl Future<Output = ()> + Send {
         ready(())
     }
 
-    /// Notes what a run has to know of a region that may be lost by then. The daemon calls it all day.
+    /// Records data that a run will need about a region that may be unreachable by then. The daemon calls this
+    /// periodically.
     ///
     /// # Errors
-    /// One line that says why not.
+    /// Returns a one-line reason.
     fn measure(&self) -> impl Future<Output = Result<(), String>> + Send {
         ready(Ok(()))
     }
 
-    /// The longest that the executor waits between two `verify` calls.
+    /// Returns the maximum interval between two `verify` calls.
     fn verify_interval(&self) -> Duration {
         Duration::from_millis(250)
     }
 
-    /// May what is expected to be over soon be looked at more often than that? Only where each look
-    /// passes a rate limit of ours: others would take it ill, or start a program each time.
+    /// Returns true if the executor may poll faster than that when completion is expected soon. This is safe only if
+    /// each poll passes a client-side rate limit; otherwise it could overload the target or start a process every time.
     fn is_paced(&self) -> bool {
         false
     }
 }
 
-/// Why the journal cannot be used.
+/// An error that makes the journal unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// Another daemon holds it.
+    /// Another daemon holds the journal.
     #[error("{path} is held by {holder}; two daemons on one state would both act, so this one does not start")]
     Held {
-        /// The state.
+        /// The location of the state store.
         path: String,
-        /// Who.
+        /// The holder of the lock.
         holder: String,
     },
-    /// It could not be opened or created.
+    /// The journal could not be opened or created.
     #[error("cannot open {path}: {reason}")]
     Open {
-        /// The state.
+        /// The location of the state store.
         path: String,
-        /// Why, and what to do.
+        /// The cause and its remedy.
         reason: String,
     },
-    /// A record in its middle cannot be read, or does not follow from those before it.
+    /// A record before the tail is unreadable or inconsistent with the preceding records.
     #[error("{path}: record {seq} is corrupt: {reason}")]
     Corrupt {
-        /// The state.
+        /// The location of the state store.
         path: String,
-        /// Which record.
+        /// The sequence number of the record.
         seq: u64,
-        /// How.
+        /// A description of the corruption.
         reason: String,
     },
-    /// It could not be written. Never retried: the caller stops acting and exits.
+    /// A write failed. It is never retried: the caller stops acting and exits.
     #[error("cannot write {path}: {reason}")]
     Write {
-        /// The state.
+        /// The location of the state store.
         path: String,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
 }
 
-/// The append-only durable record. One writer.
+/// A durable, append-only log with a single writer.
 pub trait Journal: Send {
-    /// Could it still be written? Asked between the writes, so that a store that is lost is found in
-    /// peace and not when something has to be written down (S11).
+    /// Checks that the journal is still writable. Called between writes, so that a lost store is detected before an
+    /// incident needs it (S11).
     ///
     /// # Errors
-    /// [`JournalError::Write`], with the reason.
+    /// Returns [`JournalError::Write`] with the reason.
     fn sound(&self) -> Result<(), JournalError>;
 
-    /// The number and the checksum of the newest record; `None` while there is none.
+    /// Returns the sequence number and checksum of the newest record, or `None` if the journal is empty.
     fn newest(&self) -> Option<(u64, String)>;
 
-    /// Writes the records, in order and all or none. When it returns `Ok` they are on disk.
+    /// Appends the records atomically and in order. They are on disk when this returns `Ok`.
     ///
     /// # Errors
-    /// [`JournalError::Write`]; never retried.
+    /// Returns [`JournalError::Write`], which must not be retried.
     fn append(&mut self, records: &[Record]) -> Result<(), JournalError>;
 
-    /// Writes records together with the notices that tell of them: no crash leaves a record that
-    /// nobody is told of. A store that cannot write both at once keeps the notices first, since told
-    /// twice is better than never.
+    /// Appends records and enqueues their notices, so that a crash cannot leave a record without its notice. A store
+    /// that cannot write both atomically writes the notices first: a duplicate notice is better than a lost one.
     ///
     /// # Errors
-    /// [`JournalError::Write`]; never retried.
+    /// Returns [`JournalError::Write`], which must not be retried.
     fn append_and_tell(
         &mut self,
         records: &[Record],
-        notices: &[Addressed],
+        notices: &[AddressedNotice],
         outbox: &Mutex<dyn Outbox>,
     ) -> Result<(), JournalError> {
         let mut outbox = outbox.lock().unwrap_or_else(PoisonError::into_inner);
-        notices.iter().try_for_each(|told| outbox.put(&told.routes, &told.notice))?;
+        notices.iter().try_for_each(|addressed| outbox.put(&addressed.routes, &addressed.notice))?;
         drop(outbox);
         self.append(records)
     }
 
-    /// Keeps records that another daemon wrote to the state that both share. Those that are there already are
-    /// left out.
+    /// Stores records that another daemon wrote to the shared state, skipping those already present.
     ///
     /// # Errors
-    /// [`JournalError::Write`]; never retried.
+    /// Returns [`JournalError::Write`], which must not be retried.
     fn replicate(&mut self, records: &[Record]) -> Result<(), JournalError> {
-        let known = self.newest().map_or(0, |(seq, _)| seq);
-        let from = records.iter().position(|record| record.seq > known).unwrap_or(records.len());
-        self.append(&records[from..])
+        let newest_seq = self.newest().map_or(0, |(seq, _)| seq);
+        let first_new = records.iter().position(|record| record.seq > newest_seq).unwrap_or(records.len());
+        self.append(&records[first_new..])
     }
 
-    /// All records, in order.
+    /// Returns all records in order.
     ///
     /// # Errors
-    /// [`JournalError::Corrupt`] where one in the middle cannot be read.
+    /// Returns [`JournalError::Corrupt`] if a record before the tail is unreadable.
     fn replay(&mut self) -> Result<Vec<Record>, JournalError>;
 }
 
-/// A notice with the routes that it goes to.
+/// A notice and its receivers.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Addressed {
-    /// The routes, as named in `[notify.ROUTE]`.
+pub struct AddressedNotice {
+    /// The receivers, as named in `[notify.ROUTE]`.
     pub routes: Vec<String>,
     /// The notice.
     pub notice: Notice,
 }
 
-/// A notice on its way to one route.
+/// A notice queued for one receiver.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutboxItem {
-    /// Its number in the outbox.
+    /// The ID of the item in the outbox.
     pub id: i64,
-    /// The route, as named in `[notify.ROUTE]`.
+    /// The receiver, as named in `[notify.ROUTE]`.
     pub route: String,
     /// The notice.
     pub notice: Notice,
-    /// How often it was tried.
+    /// The number of delivery attempts so far.
     pub attempts: u32,
 }
 
-/// A notice that has not reached its route.
+/// A notice that has not reached its receiver.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Undelivered {
-    /// The notice on its way.
+    /// The queued notice.
     pub item: OutboxItem,
-    /// It is tried no more.
+    /// True if delivery is no longer retried.
     pub given_up: bool,
-    /// The route's fallback has it too.
+    /// True if the notice was also queued for the receiver's fallback.
     pub handed_over: bool,
-    /// Why it was not taken.
+    /// The reason that delivery failed.
     pub reason: Option<String>,
 }
 
-/// Notices that were decided and not yet delivered. Durable.
+/// A durable queue of notices that await delivery.
 pub trait Outbox: Send {
-    /// Keeps a notice for each of the routes.
+    /// Enqueues a notice for each of the receivers.
     ///
     /// # Errors
-    /// [`JournalError::Write`].
+    /// Returns [`JournalError::Write`] if the write fails.
     fn put(&mut self, routes: &[String], notice: &Notice) -> Result<(), JournalError>;
 
-    /// The routes for which something waits.
+    /// Returns the receivers that have pending notices.
     ///
     /// # Errors
-    /// [`JournalError`] where it cannot be read.
+    /// Returns [`JournalError`] if the outbox cannot be read.
     fn waiting(&mut self) -> Result<Vec<String>, JournalError>;
 
-    /// What waits for one route, at most `limit`: a route that is down must not fill the view of the
-    /// others (L3). The oldest first, but what was tried several times in vain comes last: it may be
-    /// that notice alone which the route does not take.
+    /// Returns at most `limit` pending notices of one receiver, so that a receiver that is down cannot crowd out the
+    /// others (L3). The oldest come first, except that notices that failed repeatedly come last, since the receiver may
+    /// be rejecting only those.
     ///
     /// # Errors
-    /// [`JournalError`] where it cannot be read.
+    /// Returns [`JournalError`] if the outbox cannot be read.
     fn pending(&mut self, route: &str, limit: u32) -> Result<Vec<OutboxItem>, JournalError>;
 
-    /// It was delivered (`Ok`), tried in vain (`Err(reason)`, tried again later), or given up.
+    /// Records the result of a delivery attempt: delivered, failed (retried later) or given up.
     ///
     /// # Errors
-    /// [`JournalError::Write`].
+    /// Returns [`JournalError::Write`] if the write fails.
     fn settle(&mut self, id: i64, result: Delivery) -> Result<(), JournalError>;
 
-    /// Puts a notice into the outbox of another route too, because its own does not take it; once only.
-    /// Says whether it did.
+    /// Also enqueues a notice for the receiver `to`, because delivery to its own receiver fails. This happens at most
+    /// once per item. Returns true if the notice was enqueued.
     ///
     /// # Errors
-    /// [`JournalError::Write`].
+    /// Returns [`JournalError::Write`] if the write fails.
     fn hand_over(&mut self, item: &OutboxItem, to: &str, notice: &Notice) -> Result<bool, JournalError>;
 
-    /// What has not reached its route, what was given up among it; the newest first, at most `limit`.
+    /// Returns at most `limit` undelivered notices, newest first, including those that were given up.
     ///
     /// # Errors
-    /// [`JournalError`] where it cannot be read.
+    /// Returns [`JournalError`] if the outbox cannot be read.
     fn undelivered(&mut self, limit: u32) -> Result<Vec<Undelivered>, JournalError>;
 
-    /// How many were given up, for each route; at most those that are kept.
+    /// Returns, per receiver, the number of retained notices that were given up.
     ///
     /// # Errors
-    /// [`JournalError`] where it cannot be read.
+    /// Returns [`JournalError`] if the outbox cannot be read.
     fn given_up(&mut self) -> Result<Vec<(String, u64)>, JournalError>;
 
-    /// The provider's thread of an incident, for a route.
+    /// Returns the provider's thread ID for an incident at a receiver.
     ///
     /// # Errors
-    /// [`JournalError`] where it cannot be read.
+    /// Returns [`JournalError`] if the outbox cannot be read.
     fn thread(&mut self, route: &str, incident: &IncidentId) -> Result<Option<String>, JournalError>;
 
-    /// Keeps it.
+    /// Stores the provider's thread ID for an incident at a receiver.
     ///
     /// # Errors
-    /// [`JournalError::Write`].
+    /// Returns [`JournalError::Write`] if the write fails.
     fn keep_thread(&mut self, route: &str, incident: &IncidentId, thread: &str) -> Result<(), JournalError>;
 
-    /// Gives up what waits for a route that is no more; says how many notices that are.
+    /// Gives up the pending notices of a receiver that was removed, and returns their number.
     ///
     /// # Errors
-    /// [`JournalError::Write`].
+    /// Returns [`JournalError::Write`] if the write fails.
     fn abandon(&mut self, route: &str, reason: &str) -> Result<usize, JournalError>;
 }
 
-/// What came of one attempt to deliver.
+/// The result of one delivery attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// The route took it.
+    /// The receiver accepted the notice.
     Delivered,
-    /// Not this time.
+    /// The attempt failed and will be retried.
     Failed {
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
-    /// It is named as undelivered and not tried again.
+    /// The notice is listed as undelivered and is not retried.
     GivenUp {
-        /// Why.
+        /// The reason for giving up.
         reason: String,
     },
 }
 
-/// A route to people.
+/// Delivers notices to one receiver.
 pub trait Notifier: Send + Sync {
-    /// Delivers one notice; the caller bounds it in time.
+    /// Delivers one notice. The caller enforces the timeout.
     ///
     /// # Errors
-    /// One line that says why not, without a secret.
+    /// Returns a one-line reason that contains no secret.
     fn deliver(&self, notice: &Notice) -> impl Future<Output = Result<(), String>> + Send;
 
-    /// Does it keep an incident of its own for each of ours? Then it has to hear that one is
-    /// acknowledged or over, however quiet that is.
+    /// Returns true if the provider tracks its own incident for each of ours. It must then receive acknowledgements and
+    /// resolutions, whatever their severity.
     fn follows_incidents(&self) -> bool {
         false
     }
 
-    /// Where it keeps which thread of the provider's is whose, if it has any.
+    /// Provides the store that maps incidents to the provider's threads, if the provider has threads.
     fn keep_threads(&self, _threads: Arc<dyn Threads>) {}
 
     /// See [`Action::warm`].
@@ -409,12 +408,11 @@ pub trait Notifier: Send + Sync {
     }
 }
 
-/// Which thread of a provider belongs to which incident, for one route. Durable as far as it can be: one
-/// that is lost begins anew.
+/// Maps incidents to a provider's threads for one receiver. Durability is best effort: a lost thread is started again.
 pub trait Threads: Send + Sync {
-    /// The thread of an incident.
+    /// Returns the thread ID of an incident.
     fn thread(&self, incident: &IncidentId) -> Option<String>;
 
-    /// This is the thread of an incident.
+    /// Stores the thread ID of an incident.
     fn keep(&self, incident: &IncidentId, thread: &str);
 }

@@ -1,9 +1,9 @@
-//! One region of AWS, as the probes of its services ask it.
+//! Calls AWS in one region on behalf of a probe.
 //!
-//! AWS is only asked about the target. Where it does not answer, denies or throttles us, nothing is known
-//! of the target: Unknown. Down is said only of what AWS said in so many words, and of what it says is not
-//! there. Clients, limits and the meaning of errors are those of the actions ([`crate::clients::aws`]); the
-//! SDK repeats nothing by itself, and a call that is dropped at the deadline leaves nothing behind.
+//! AWS is only the source of information about the target. If it does not respond, denies the call or throttles it, the
+//! result is Unknown. Down is reported only if AWS states it explicitly or says that the resource does not exist.
+//! Clients, rate limits and error classification are shared with actions ([`crate::clients::aws`]). The SDK does not
+//! retry, and a call that is dropped at the deadline leaves nothing behind.
 
 use std::error::Error;
 use std::future::Future;
@@ -14,74 +14,75 @@ use aws_sdk_rds::config::http::HttpResponse;
 use aws_sdk_rds::error::{ProvideErrorMetadata, SdkError};
 
 use crate::clients::{Api, Clients, Failure, FailureKind, aws};
-use crate::probing::classify::Fault;
-use crate::probing::stage::{Stage, waiting_for};
-use crate::probing::{ProbeContext, room};
+use crate::probing::classify::ProbeError;
+use crate::probing::stage::{Stage, in_stage};
+use crate::probing::{ProbeContext, wait_for_rate_limit};
 use kernel::model::CauseKind;
 
-/// One region of AWS, as a probe asks it.
-pub struct Account {
+/// A probe's client for one AWS region.
+pub struct AwsProbeClient {
     clients: Arc<Clients>,
     region: String,
     api: Api,
     timeout: Duration,
 }
 
-impl Account {
-    /// Calls nothing. `api`: whose limit its calls keep to.
+impl AwsProbeClient {
+    /// Creates the client without calling AWS. `api` selects the rate limit.
     pub fn new(context: &ProbeContext, region: &str, api: Api) -> Self {
         Self { clients: Arc::clone(&context.clients.apis), region: region.to_owned(), api, timeout: context.timeout }
     }
 
-    /// When an attempt that begins now has to be over.
-    pub fn until(&self) -> Instant {
+    /// Returns the deadline of an attempt that starts now.
+    pub fn deadline(&self) -> Instant {
         Instant::now() + self.timeout
     }
 
-    /// The clients, once the limit has room for one call.
-    pub async fn clients(&self, until: Instant) -> Result<Arc<aws::Region>, Fault> {
-        let clients = waiting_for(Stage::Secret, self.clients.aws(&self.region, until)).await;
-        let clients = clients.map_err(|failure| Fault::ours(CauseKind::LocalCredentials, failure.reason))?;
-        room(&self.clients, self.api, until).await?;
+    /// Returns the region's clients once the rate limit allows one call.
+    pub async fn clients(&self, deadline: Instant) -> Result<Arc<aws::Region>, ProbeError> {
+        let clients = in_stage(Stage::Secret, self.clients.aws(&self.region, deadline)).await;
+        let clients = clients.map_err(|failure| ProbeError::local(CauseKind::LocalCredentials, failure.reason))?;
+        wait_for_rate_limit(&self.clients, self.api, deadline).await?;
         Ok(clients)
     }
 
     /// Makes one call to an API whose SDK is not linked.
-    pub async fn read(&self, request: crate::clients::aws_signed::Request) -> Result<serde_json::Value, Fault> {
-        let until = self.until();
-        let region = self.clients(until).await?;
-        let signed = waiting_for(Stage::Secret, request.sign(&self.clients, &region, until)).await.map_err(fault)?;
-        waiting_for(Stage::ControlPlane, signed.read(until)).await.map(|reply| reply.value).map_err(fault)
+    pub async fn read(&self, request: crate::clients::aws_signed::Request) -> Result<serde_json::Value, ProbeError> {
+        let deadline = self.deadline();
+        let region = self.clients(deadline).await?;
+        let signed =
+            in_stage(Stage::Secret, request.sign(&self.clients, &region, deadline)).await.map_err(to_probe_error)?;
+        in_stage(Stage::ControlPlane, signed.read(deadline)).await.map(|reply| reply.value).map_err(to_probe_error)
     }
 
-    /// Makes one call.
-    pub async fn ask<T, E>(
+    /// Makes one SDK call.
+    pub async fn call<T, E>(
         &self,
-        what: &str,
-        until: Instant,
+        operation: &str,
+        deadline: Instant,
         request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
-    ) -> Result<T, Fault>
+    ) -> Result<T, ProbeError>
     where
         E: ProvideErrorMetadata + Error + Send + Sync + 'static,
     {
-        waiting_for(Stage::ControlPlane, aws::call(what, until, request)).await.map_err(fault)
+        in_stage(Stage::ControlPlane, aws::call(operation, deadline, request)).await.map_err(to_probe_error)
     }
 }
 
-/// What a failed question says: of the target only that it is not there.
-fn fault(failure: Failure) -> Fault {
+/// Converts a failed call to a probe error. Only "not found" is attributed to the target.
+fn to_probe_error(failure: Failure) -> ProbeError {
     let code = failure.code.as_deref().unwrap_or_default();
     let kind = match failure.kind {
-        FailureKind::Missing => return Fault::theirs(CauseKind::NotFound, failure.reason),
+        FailureKind::Missing => return ProbeError::target(CauseKind::NotFound, failure.reason),
         _ if code == aws::NO_CREDENTIALS => CauseKind::LocalCredentials,
         FailureKind::Denied => CauseKind::LocalPermission,
-        FailureKind::Again if aws::throttled(code) => CauseKind::LocalThrottled,
+        FailureKind::Again if aws::is_throttling(code) => CauseKind::LocalThrottled,
         FailureKind::Refused => CauseKind::QueryFailed,
-        // S3 answers so where the bucket is in another region than the one that was asked.
+        // S3 responds this way if the bucket is in a different region.
         FailureKind::Unknown if matches!(code, "PermanentRedirect" | "Moved") => CauseKind::QueryFailed,
         FailureKind::Again | FailureKind::Unknown => CauseKind::ControlPlane,
     };
-    Fault::ours(kind, failure.reason)
+    ProbeError::local(kind, failure.reason)
 }
 
 #[cfg(test)]
@@ -90,7 +91,7 @@ mod tests {
     use kernel::model::{Health, Observation};
 
     #[test]
-    fn only_what_aws_says_is_not_there_is_down() {
+    fn only_not_found_is_down() {
         for (status, code, health, kind) in [
             (404, Some("DBInstanceNotFoundFault"), Health::Down, CauseKind::NotFound),
             (404, Some("NoSuchBucket"), Health::Down, CauseKind::NotFound),
@@ -106,9 +107,9 @@ mod tests {
             (502, None, Health::Unknown, CauseKind::ControlPlane),
             (404, None, Health::Unknown, CauseKind::ControlPlane),
         ] {
-            let seen = Observation::from(fault(aws::answer("aws", status, code, "why")));
-            let cause = seen.cause().map(|cause| cause.kind);
-            assert_eq!((seen.health(), cause), (health, Some(kind)), "{status} {code:?}");
+            let observation = Observation::from(to_probe_error(aws::classify_response("aws", status, code, "why")));
+            let cause = observation.cause().map(|cause| cause.kind);
+            assert_eq!((observation.health(), cause), (health, Some(kind)), "{status} {code:?}");
         }
     }
 }

@@ -1,14 +1,14 @@
-//! Whose fault is it? From an error to a cause.
+//! Attributes an error to the target or to the local host, and maps it to a cause.
 //!
-//! One rule: `Down` only where the target, its name or the way to it failed; `Unknown` where we
-//! could not look. The errno values are those of connect(2), socket(7) and ip(7).
+//! The result is `Down` only if the target, its name or the path to it failed, and `Unknown` if the probe could not
+//! check. The errno values are those of connect(2), socket(7) and ip(7).
 //!
-//! Two of them need a word:
-//! - `EHOSTUNREACH` is Down: ARP to a neighbour failed, or a router said (ICMP) that the host is
-//!   unreachable. Where our own gateway is gone every target says so, and the anchors tell.
-//! - `ENETUNREACH` and `ENETDOWN` are Unknown: mostly our own routing table has no route. A router
-//!   far away can say so too; `dial` asks our routing table which of the two it was, and makes it
-//!   Down where we do have a route.
+//! Two special cases:
+//! - `EHOSTUNREACH` is Down: ARP to a neighbour failed, or a router reported (ICMP) that the host is
+//!   unreachable. If the local gateway is lost, every target fails this way and the anchors detect it.
+//! - `ENETUNREACH` and `ENETDOWN` are Unknown: usually the local routing table has no route. A remote
+//!   router can cause them too, so `dial` consults the routing table and reports Down if there is
+//!   a local route.
 
 use std::error::Error;
 use std::io;
@@ -18,65 +18,65 @@ use rustix::io::Errno;
 
 use kernel::model::{CauseKind, Observation};
 
-/// Why an attempt did not see Up, and on whose side.
+/// The reason that an attempt was not Up, and the side that it is attributed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
-    /// On our side: we could not look.
+pub struct ProbeError {
+    /// True if the failure is local, so that the target could not be checked.
     pub ours: bool,
-    /// The kind.
+    /// The kind of cause.
     pub kind: CauseKind,
-    /// For people; never a secret, so never a URL.
+    /// A human-readable detail. It never contains a secret, and therefore never a URL.
     pub detail: String,
 }
 
-impl Fault {
-    /// The target's.
-    pub fn theirs(kind: CauseKind, detail: impl Into<String>) -> Self {
+impl ProbeError {
+    /// Creates an error attributed to the target.
+    pub fn target(kind: CauseKind, detail: impl Into<String>) -> Self {
         Self { ours: false, kind, detail: detail.into() }
     }
 
-    /// Our own.
-    pub fn ours(kind: CauseKind, detail: impl Into<String>) -> Self {
+    /// Creates an error attributed to the local side.
+    pub fn local(kind: CauseKind, detail: impl Into<String>) -> Self {
         Self { ours: true, kind, detail: detail.into() }
     }
 
-    /// True where a connection that stood was cut: on a kept connection this says nothing yet
-    /// about the server, which may have restarted since.
-    pub fn is_cut(&self) -> bool {
+    /// Returns true if an established connection was closed. On a cached connection this says nothing about the server
+    /// yet, which may have restarted since.
+    pub fn is_connection_reset(&self) -> bool {
         self.kind == CauseKind::ConnectionReset
     }
 
-    /// True where the network said that there is no way.
-    pub fn is_no_network(&self) -> bool {
+    /// Returns true if the network was reported as unreachable.
+    pub fn is_network_unreachable(&self) -> bool {
         self.ours && self.kind == CauseKind::Unreachable
     }
 }
 
-impl From<Fault> for Observation {
-    fn from(fault: Fault) -> Self {
-        if fault.ours {
-            // `Unreachable` is a cause of Down only; on our side it is a lack of a route.
-            let kind = if fault.is_no_network() { CauseKind::LocalResource } else { fault.kind };
-            Self::unknown(kind, fault.detail)
+impl From<ProbeError> for Observation {
+    fn from(probe_error: ProbeError) -> Self {
+        if probe_error.ours {
+            // `Unreachable` is a cause of Down only. Locally it means a missing route.
+            let kind = if probe_error.is_network_unreachable() { CauseKind::LocalResource } else { probe_error.kind };
+            Self::unknown(kind, probe_error.detail)
         } else {
-            Self::down(fault.kind, fault.detail)
+            Self::down(probe_error.kind, probe_error.detail)
         }
     }
 }
 
-impl std::fmt::Display for Fault {
+impl std::fmt::Display for ProbeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}: {}", self.kind, self.detail)
     }
 }
 
-/// What an operating-system error means.
-pub fn io_fault(error: &io::Error) -> Fault {
-    // A custom error carries the real one inside (rustls does so).
+/// Classifies an operating system error.
+pub fn classify_io(error: &io::Error) -> ProbeError {
+    // A custom I/O error wraps the real one, as with rustls.
     if let Some(inner) = error.get_ref()
-        && let Some(fault) = find(inner)
+        && let Some(probe_error) = classify_chain(inner)
     {
-        return fault;
+        return probe_error;
     }
     let detail = || error.to_string();
     if let Some(errno) = Errno::from_io_error(error) {
@@ -90,58 +90,60 @@ pub fn io_fault(error: &io::Error) -> Fault {
             | Errno::ACCESS
             | Errno::PERM
             | Errno::AFNOSUPPORT
-            | Errno::AGAIN => return Fault::ours(CauseKind::LocalResource, detail()),
-            // Marked as ours and unreachable, so that `dial` can look whose network it is.
-            Errno::NETUNREACH | Errno::NETDOWN => return Fault::ours(CauseKind::Unreachable, detail()),
-            Errno::HOSTUNREACH | Errno::HOSTDOWN => return Fault::theirs(CauseKind::Unreachable, detail()),
+            | Errno::AGAIN => return ProbeError::local(CauseKind::LocalResource, detail()),
+            // Marked as local and unreachable, so that `dial` can check which network is at fault.
+            Errno::NETUNREACH | Errno::NETDOWN => return ProbeError::local(CauseKind::Unreachable, detail()),
+            Errno::HOSTUNREACH | Errno::HOSTDOWN => return ProbeError::target(CauseKind::Unreachable, detail()),
             _ => {}
         }
     }
     match error.kind() {
-        // NotFound: a Unix socket that nobody made.
+        // `NotFound` means that a Unix socket does not exist.
         io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => {
-            Fault::theirs(CauseKind::ConnectionRefused, detail())
+            ProbeError::target(CauseKind::ConnectionRefused, detail())
         }
         io::ErrorKind::ConnectionReset
         | io::ErrorKind::ConnectionAborted
         | io::ErrorKind::BrokenPipe
         | io::ErrorKind::NotConnected
-        | io::ErrorKind::UnexpectedEof => Fault::theirs(CauseKind::ConnectionReset, detail()),
-        io::ErrorKind::TimedOut => Fault::theirs(CauseKind::Timeout, detail()),
-        io::ErrorKind::HostUnreachable => Fault::theirs(CauseKind::Unreachable, detail()),
-        io::ErrorKind::NetworkUnreachable | io::ErrorKind::NetworkDown => Fault::ours(CauseKind::Unreachable, detail()),
+        | io::ErrorKind::UnexpectedEof => ProbeError::target(CauseKind::ConnectionReset, detail()),
+        io::ErrorKind::TimedOut => ProbeError::target(CauseKind::Timeout, detail()),
+        io::ErrorKind::HostUnreachable => ProbeError::target(CauseKind::Unreachable, detail()),
+        io::ErrorKind::NetworkUnreachable | io::ErrorKind::NetworkDown => {
+            ProbeError::local(CauseKind::Unreachable, detail())
+        }
         io::ErrorKind::PermissionDenied
         | io::ErrorKind::AddrNotAvailable
         | io::ErrorKind::AddrInUse
-        | io::ErrorKind::OutOfMemory => Fault::ours(CauseKind::LocalResource, detail()),
-        _ => Fault::theirs(CauseKind::Protocol, detail()),
+        | io::ErrorKind::OutOfMemory => ProbeError::local(CauseKind::LocalResource, detail()),
+        _ => ProbeError::target(CauseKind::Protocol, detail()),
     }
 }
 
-/// The fault of a failed TLS handshake: the certificate, the protocol, or the connection below it.
-pub fn tls_fault(error: &rustls::Error) -> Fault {
-    Fault::theirs(CauseKind::Tls, error.to_string())
+/// Classifies a failed TLS handshake: a certificate, protocol or transport error.
+pub fn classify_tls(error: &rustls::Error) -> ProbeError {
+    ProbeError::target(CauseKind::Tls, error.to_string())
 }
 
-/// Walks an error and its sources down to one that tells whose fault it is.
-pub fn find(error: &(dyn Error + 'static)) -> Option<Fault> {
+/// Classifies the first recognized error in the chain of sources.
+pub fn classify_chain(error: &(dyn Error + 'static)) -> Option<ProbeError> {
     let mut next = Some(error);
-    // A chain of errors is short; a loop in a foreign `source()` must not hold us.
+    // Real error chains are short. The limit guards against a cycle in a third-party `source()`.
     for _ in 0..16 {
         let error = next?;
         if let Some(error) = error.downcast_ref::<rustls::Error>() {
-            return Some(tls_fault(error));
+            return Some(classify_tls(error));
         }
         if let Some(error) = error.downcast_ref::<io::Error>() {
-            return Some(io_fault(error));
+            return Some(classify_io(error));
         }
         if let Some(error) = error.downcast_ref::<h2::Error>() {
-            return Some(h2_fault(error));
+            return Some(classify_h2(error));
         }
         if let Some(error) = error.downcast_ref::<hyper::Error>() {
-            // Above an I/O error hyper only says where it happened; alone it says what.
-            if error.source().and_then(find).is_none() {
-                return Some(hyper_fault(error));
+            // If hyper wraps an I/O error, that error is the cause. Otherwise hyper's own error is.
+            if error.source().and_then(classify_chain).is_none() {
+                return Some(classify_hyper(error));
             }
         }
         next = error.source();
@@ -149,7 +151,7 @@ pub fn find(error: &(dyn Error + 'static)) -> Option<Fault> {
     None
 }
 
-fn hyper_fault(error: &hyper::Error) -> Fault {
+fn classify_hyper(error: &hyper::Error) -> ProbeError {
     let kind = if error.is_parse() {
         CauseKind::Protocol
     } else if error.is_incomplete_message() || error.is_closed() || error.is_canceled() {
@@ -159,37 +161,37 @@ fn hyper_fault(error: &hyper::Error) -> Fault {
     } else {
         CauseKind::Protocol
     };
-    Fault::theirs(kind, error.to_string())
+    ProbeError::target(kind, error.to_string())
 }
 
-fn h2_fault(error: &h2::Error) -> Fault {
+fn classify_h2(error: &h2::Error) -> ProbeError {
     if let Some(error) = error.get_io() {
-        return io_fault(error);
+        return classify_io(error);
     }
-    // What a server says that goes away, or has no room now, and not what it says of a broken peer.
-    let gone = [Reason::NO_ERROR, Reason::CANCEL, Reason::REFUSED_STREAM];
+    // These reasons mean that the server is shutting down or overloaded, not that the peer is broken.
+    let graceful_reasons = [Reason::NO_ERROR, Reason::CANCEL, Reason::REFUSED_STREAM];
     let kind = match error.reason() {
-        Some(reason) if error.is_remote() && gone.contains(&reason) => CauseKind::ConnectionReset,
+        Some(reason) if error.is_remote() && graceful_reasons.contains(&reason) => CauseKind::ConnectionReset,
         _ => CauseKind::Protocol,
     };
-    Fault::theirs(kind, error.to_string())
+    ProbeError::target(kind, error.to_string())
 }
 
-/// [`find`], or a protocol fault with the given words where nothing in the chain is known.
-pub fn find_or(error: &(dyn Error + 'static), detail: impl Into<String>) -> Fault {
-    find(error).unwrap_or_else(|| Fault::theirs(CauseKind::Protocol, detail))
+/// Like [`classify_chain`], but falls back to a protocol error with `detail` if no error in the chain is recognized.
+pub fn classify_chain_or(error: &(dyn Error + 'static), detail: impl Into<String>) -> ProbeError {
+    classify_chain(error).unwrap_or_else(|| ProbeError::target(CauseKind::Protocol, detail))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn os(errno: Errno) -> Observation {
-        io_fault(&io::Error::from_raw_os_error(errno.raw_os_error())).into()
+    fn observe_errno(errno: Errno) -> Observation {
+        classify_io(&io::Error::from_raw_os_error(errno.raw_os_error())).into()
     }
 
     #[test]
-    fn errors_of_the_target_are_down() {
+    fn target_errors_are_down() {
         for (errno, kind) in [
             (Errno::CONNREFUSED, CauseKind::ConnectionRefused),
             (Errno::CONNRESET, CauseKind::ConnectionReset),
@@ -197,12 +199,12 @@ mod tests {
             (Errno::HOSTUNREACH, CauseKind::Unreachable),
             (Errno::TIMEDOUT, CauseKind::Timeout),
         ] {
-            assert!(matches!(os(errno), Observation::Down { cause, .. } if cause.kind == kind), "{errno:?}");
+            assert!(matches!(observe_errno(errno), Observation::Down { cause, .. } if cause.kind == kind), "{errno:?}");
         }
     }
 
     #[test]
-    fn our_own_lack_is_unknown() {
+    fn local_errors_are_unknown() {
         for errno in [
             Errno::MFILE,
             Errno::NFILE,
@@ -215,18 +217,18 @@ mod tests {
             Errno::NETDOWN,
         ] {
             assert!(
-                matches!(os(errno), Observation::Unknown { cause } if cause.kind == CauseKind::LocalResource),
+                matches!(observe_errno(errno), Observation::Unknown { cause } if cause.kind == CauseKind::LocalResource),
                 "{errno:?}"
             );
         }
     }
 
     #[test]
-    fn the_chain_is_walked_through_wrapped_errors() {
+    fn classifies_wrapped_errors() {
         let tls = io::Error::new(io::ErrorKind::InvalidData, rustls::Error::DecryptError);
-        assert_eq!(io_fault(&tls).kind, CauseKind::Tls);
+        assert_eq!(classify_io(&tls).kind, CauseKind::Tls);
         let outer = io::Error::other(io::Error::other(rustls::Error::DecryptError));
-        assert_eq!(find(&outer).map(|fault| fault.kind), Some(CauseKind::Tls));
-        assert_eq!(find(&std::fmt::Error), None);
+        assert_eq!(classify_chain(&outer).map(|probe_error| probe_error.kind), Some(CauseKind::Tls));
+        assert_eq!(classify_chain(&std::fmt::Error), None);
     }
 }

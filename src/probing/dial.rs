@@ -1,58 +1,58 @@
-//! TCP connections of probes: whose fault is it where none is made?
+//! Opens TCP connections for probes and attributes connection failures.
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
 use tokio::net::TcpStream;
 
-use super::classify::{Fault, io_fault};
-use super::names::Names;
-use super::stage::{Stage, waiting_for};
+use super::classify::{ProbeError, classify_io};
+use super::names::NameResolver;
+use super::stage::{Stage, in_stage};
 use crate::clients::dial::race;
 use kernel::model::CauseKind;
 
-/// Connects to `host:port`; the first of its addresses that accepts wins.
+/// Connects to the first address of `host:port` that accepts.
 ///
 /// # Errors
-/// The target's fault where at least one address answered with one, else ours.
-pub async fn dial(names: &Names, host: &str, port: u16) -> Result<TcpStream, Fault> {
+/// Returns a target error if at least one address produced one, otherwise a local error.
+pub async fn dial(names: &NameResolver, host: &str, port: u16) -> Result<TcpStream, ProbeError> {
     let addresses = names.lookup_port(host, port).await?;
-    waiting_for(Stage::Connect, dial_any(&addresses)).await
+    in_stage(Stage::Connect, dial_any(&addresses)).await
 }
 
-/// As [`dial`], where the addresses are known.
+/// Like [`dial`], for addresses that are already resolved.
 ///
 /// # Errors
-/// As there.
-pub(crate) async fn dial_any(addresses: &[SocketAddr]) -> Result<TcpStream, Fault> {
+/// See `dial`.
+pub(crate) async fn dial_any(addresses: &[SocketAddr]) -> Result<TcpStream, ProbeError> {
     race(addresses).await.map_err(|errors| {
-        let faults = errors.iter().map(|(address, error)| connect_fault(*address, error));
-        faults.reduce(graver).unwrap_or_else(no_address)
+        let probe_errors = errors.iter().map(|(address, error)| classify_connect(*address, error));
+        probe_errors.reduce(prefer_target_error).unwrap_or_else(no_address)
     })
 }
 
-fn no_address() -> Fault {
-    Fault::theirs(CauseKind::NameNotFound, "the name has no address")
+fn no_address() -> ProbeError {
+    ProbeError::target(CauseKind::NameNotFound, "the name has no address")
 }
 
-/// One address that answered wrongly says more than another that we have no route to.
-fn graver(one: Fault, other: Fault) -> Fault {
-    if one.ours && !other.ours { other } else { one }
+/// Prefers a target error: it says more than a missing local route to another address.
+fn prefer_target_error(a: ProbeError, b: ProbeError) -> ProbeError {
+    if a.ours && !b.ours { b } else { a }
 }
 
-/// What a failed connection to this address means.
-pub fn connect_fault(address: SocketAddr, error: &io::Error) -> Fault {
-    let mut fault = io_fault(error);
-    if fault.is_no_network() && has_route(address) {
-        fault = Fault::theirs(CauseKind::Unreachable, fault.detail);
+/// Classifies a failed connection to `address`.
+pub fn classify_connect(address: SocketAddr, error: &io::Error) -> ProbeError {
+    let mut probe_error = classify_io(error);
+    if probe_error.is_network_unreachable() && has_route(address) {
+        probe_error = ProbeError::target(CauseKind::Unreachable, probe_error.detail);
     }
-    fault.detail = format!("{address}: {}", fault.detail);
-    fault
+    probe_error.detail = format!("{address}: {}", probe_error.detail);
+    probe_error
 }
 
-/// Does our own routing table know a way? Connecting a datagram socket looks the route up and
-/// sends nothing, so that "network unreachable" from here differs from a router's ICMP.
+/// Returns true if the local routing table has a route to `address`. Connecting a UDP socket looks up the route without
+/// sending anything, which distinguishes a local "network unreachable" from a router's ICMP.
 pub fn has_route(address: SocketAddr) -> bool {
-    let any: SocketAddr = if address.is_ipv4() { ([0; 4], 0).into() } else { ([0u16; 8], 0).into() };
-    UdpSocket::bind(any).and_then(|socket| socket.connect(address)).is_ok()
+    let local_address: SocketAddr = if address.is_ipv4() { ([0; 4], 0).into() } else { ([0u16; 8], 0).into() };
+    UdpSocket::bind(local_address).and_then(|socket| socket.connect(address)).is_ok()
 }

@@ -1,5 +1,5 @@
-//! Every address of a name, each asked by itself: a name with three addresses of which one is dead
-//! serves two of three clients, and whoever takes the first that answers does not see it.
+//! Probes every address of a name separately. If one of three addresses is dead, a third of the clients fail, which a
+//! probe that uses the first working address would miss.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -7,55 +7,58 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::classify::Fault;
+use super::classify::ProbeError;
 use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
 
-/// What is left of the attempt's timeout for each address, in percent: one that hangs must not keep the
-/// attempt from telling of the others.
-const SHARE: u32 = 90;
+/// The percentage of the attempt's timeout that each address gets, so that a hung address cannot prevent a result for
+/// the others.
+const TIMEOUT_PERCENT: u32 = 90;
 
-/// Asks all at once. Where some answer well and some do not it is up, but not well; where none does it is
-/// what the first of them saw. What is our own lack (no route in one family) says nothing of an
-/// address while another one answers.
-pub(crate) async fn everywhere<F>(
+/// Probes all addresses concurrently. The result is degraded if only some succeed, and the first error if none does.
+/// Local errors, such as no route for one address family, are ignored while another address responds.
+pub(crate) async fn probe_all_addresses<F>(
     addresses: &[SocketAddr],
     timeout: Duration,
-    look: impl Fn(SocketAddr) -> F,
+    check: impl Fn(SocketAddr) -> F,
 ) -> Observation
 where
-    F: Future<Output = Result<Duration, Fault>>,
+    F: Future<Output = Result<Duration, ProbeError>>,
 {
-    let within = timeout * SHARE / 100;
-    let looks = addresses.iter().map(|address| {
-        let look = tokio::time::timeout(within, look(*address));
+    let per_address_timeout = timeout * TIMEOUT_PERCENT / 100;
+    let checks = addresses.iter().map(|address| {
+        let check = tokio::time::timeout(per_address_timeout, check(*address));
         async move {
-            let silent =
-                || Fault::theirs(CauseKind::Timeout, format!("no whole answer within {}", HumanDuration(within)));
-            (*address, look.await.unwrap_or_else(|_| Err(silent())))
+            let timed_out = || {
+                ProbeError::target(
+                    CauseKind::Timeout,
+                    format!("no whole answer within {}", HumanDuration(per_address_timeout)),
+                )
+            };
+            (*address, check.await.unwrap_or_else(|_| Err(timed_out())))
         }
     });
-    let (mut slowest, mut faults) = (None, Vec::new());
-    for (address, seen) in join_all(looks).await {
-        match seen {
+    let (mut slowest, mut errors) = (None, Vec::new());
+    for (address, result) in join_all(checks).await {
+        match result {
             Ok(latency) => slowest = slowest.max(Some(latency)),
-            Err(fault) => faults.push((address, fault)),
+            Err(error) => errors.push((address, error)),
         }
     }
-    // The target's fault says more than ours.
-    faults.sort_by_key(|(_, fault)| fault.ours);
-    let named = |address: SocketAddr, detail: &str| {
-        // Some name the address already.
-        let told = detail.strip_prefix(&format!("{address}: ")).unwrap_or(detail);
-        format!("{address}: {told}")
+    // Prefer target errors to local ones.
+    errors.sort_by_key(|(_, error)| error.ours);
+    let with_address = |address: SocketAddr, detail: &str| {
+        // Some details already start with the address.
+        let message = detail.strip_prefix(&format!("{address}: ")).unwrap_or(detail);
+        format!("{address}: {message}")
     };
-    match (slowest, faults.into_iter().next()) {
-        (Some(latency), Some((address, fault))) if !fault.ours => {
-            let detail = format!("one of {} addresses, {}", addresses.len(), named(address, &fault.detail));
-            Observation::Up { latency, facts: None, degraded: Some(Cause::new(fault.kind, detail)) }
+    match (slowest, errors.into_iter().next()) {
+        (Some(latency), Some((address, error))) if !error.ours => {
+            let detail = format!("one of {} addresses, {}", addresses.len(), with_address(address, &error.detail));
+            Observation::Up { latency, facts: None, degraded: Some(Cause::new(error.kind, detail)) }
         }
         (Some(latency), _) => Observation::up(latency),
-        (None, Some((address, fault))) => Fault { detail: named(address, &fault.detail), ..fault }.into(),
-        (None, None) => Fault::theirs(CauseKind::NameNotFound, "the name has no address").into(),
+        (None, Some((address, error))) => ProbeError { detail: with_address(address, &error.detail), ..error }.into(),
+        (None, None) => ProbeError::target(CauseKind::NameNotFound, "the name has no address").into(),
     }
 }
 
@@ -68,40 +71,46 @@ mod tests {
         [1, 2, 3].map(|last| SocketAddr::from(([127, 0, 0, last], 80)))
     }
 
-    async fn seen(look: impl Fn(u8) -> Result<Duration, Fault>) -> Observation {
-        let look = &look;
-        everywhere(&addresses(), Duration::from_secs(5), |address| async move {
-            let SocketAddr::V4(four) = address else { return Err(Fault::ours(CauseKind::LocalResource, "")) };
-            look(four.ip().octets()[3])
+    async fn observe(check: impl Fn(u8) -> Result<Duration, ProbeError>) -> Observation {
+        let check = &check;
+        probe_all_addresses(&addresses(), Duration::from_secs(5), |address| async move {
+            let SocketAddr::V4(v4) = address else { return Err(ProbeError::local(CauseKind::LocalResource, "")) };
+            check(v4.ip().octets()[3])
         })
         .await
     }
 
     #[tokio::test]
-    async fn some_is_degraded_all_is_down_and_our_own_lack_is_neither() {
-        let good = Ok(Duration::from_millis(7));
-        let refused = || Err(Fault::theirs(CauseKind::ConnectionRefused, "127.0.0.2:80: refused"));
-        assert_eq!(seen(|_| good.clone()).await, Observation::up(Duration::from_millis(7)));
-        let one = seen(|last| if last == 2 { refused() } else { good.clone() }).await;
-        assert_eq!(one.health(), Health::Up);
-        assert_eq!(one.cause().unwrap().to_string(), "connection_refused: one of 3 addresses, 127.0.0.2:80: refused");
-        assert_eq!(seen(|_| refused()).await.health(), Health::Down);
-        let ours = || Err(Fault::ours(CauseKind::LocalResource, "no route"));
-        assert_eq!(seen(|last| if last == 3 { ours() } else { good.clone() }).await.cause(), None);
-        assert_eq!(seen(|last| if last == 3 { refused() } else { ours() }).await.health(), Health::Down);
-        assert_eq!(seen(|_| ours()).await.health(), Health::Unknown);
+    async fn partial_failure_is_degraded_and_total_failure_is_down() {
+        let success = Ok(Duration::from_millis(7));
+        let refused = || Err(ProbeError::target(CauseKind::ConnectionRefused, "127.0.0.2:80: refused"));
+        assert_eq!(observe(|_| success.clone()).await, Observation::up(Duration::from_millis(7)));
+        let degraded = observe(|last| if last == 2 { refused() } else { success.clone() }).await;
+        assert_eq!(degraded.health(), Health::Up);
+        assert_eq!(
+            degraded.cause().unwrap().to_string(),
+            "connection_refused: one of 3 addresses, 127.0.0.2:80: refused"
+        );
+        assert_eq!(observe(|_| refused()).await.health(), Health::Down);
+        let local_error = || Err(ProbeError::local(CauseKind::LocalResource, "no route"));
+        assert_eq!(observe(|last| if last == 3 { local_error() } else { success.clone() }).await.cause(), None);
+        assert_eq!(observe(|last| if last == 3 { refused() } else { local_error() }).await.health(), Health::Down);
+        assert_eq!(observe(|_| local_error()).await.health(), Health::Unknown);
     }
 
     #[tokio::test]
-    async fn one_that_hangs_keeps_nobody_from_telling_of_the_others() {
+    async fn hung_address_does_not_hide_the_others() {
         let timeout = Duration::from_millis(100);
-        let seen = everywhere(&addresses(), timeout, |address| async move {
+        let observation = probe_all_addresses(&addresses(), timeout, |address| async move {
             if address == addresses()[0] {
                 std::future::pending::<()>().await;
             }
             Ok(Duration::ZERO)
         })
         .await;
-        assert_eq!((seen.health(), seen.cause().map(|cause| cause.kind)), (Health::Up, Some(CauseKind::Timeout)));
+        assert_eq!(
+            (observation.health(), observation.cause().map(|cause| cause.kind)),
+            (Health::Up, Some(CauseKind::Timeout))
+        );
     }
 }

@@ -1,10 +1,10 @@
-//! One connection that is kept between the attempts of a probe.
+//! Caches one connection between the attempts of a probe.
 //!
-//! A fresh connection per attempt costs the target a process (PostgreSQL) and a handshake; a kept
-//! one hides a dead listener, a changed address and a changed password. So it is kept, but for a
-//! bounded number of attempts; and when it is cut between two attempts, the runner is nudged to
-//! look at once instead of at the next interval. A web server that closes idle connections costs
-//! one more look in each interval by that, and its death is seen as soon as it cuts.
+//! A fresh connection per attempt costs the target a handshake and, for PostgreSQL, a process. A cached one hides a
+//! dead listener, a changed address or a changed password. A connection is therefore reused for a bounded number of
+//! attempts. If it is closed between attempts, the runner probes immediately instead of at the next interval. For a web
+//! server that closes idle connections this costs one extra attempt per interval, but a crash is detected as soon as
+//! the connection drops.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,67 +12,67 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio_util::task::AbortOnDropHandle;
 
-use super::runner::Nudge;
+use super::runner::RecheckTrigger;
 
-/// A connection serves so many attempts.
+/// Maximum number of attempts that use one connection.
 const ATTEMPTS_PER_CONNECTION: u32 = 5;
 
-/// The place where a probe keeps its connection. Attempts that overlap open their own.
-pub struct Keeper<C> {
-    kept: Mutex<Option<Kept<C>>>,
-    nudge: Option<Nudge>,
+/// Holds a probe's idle connection. Overlapping attempts open their own.
+pub struct ConnectionCache<C> {
+    slot: Mutex<Option<CachedConnection<C>>>,
+    recheck: Option<RecheckTrigger>,
 }
 
-/// A connection, the task that drives it, and its age. Dropping it ends both.
-pub struct Kept<C> {
-    /// The client's half.
+/// A connection with its driver task and use count. Dropping it closes the connection and aborts the task.
+pub struct CachedConnection<C> {
+    /// The client handle.
     pub client: C,
-    used: u32,
-    ended: Arc<AtomicBool>,
+    uses: u32,
+    closed: Arc<AtomicBool>,
     idle: Arc<AtomicBool>,
     _driver: AbortOnDropHandle<()>,
 }
 
-impl<C> Keeper<C> {
-    /// Keeps nothing yet.
-    pub fn new(nudge: Option<Nudge>) -> Self {
-        Self { kept: Mutex::new(None), nudge }
+impl<C> ConnectionCache<C> {
+    /// Creates an empty cache.
+    pub fn new(recheck: Option<RecheckTrigger>) -> Self {
+        Self { slot: Mutex::new(None), recheck }
     }
 
-    /// The kept connection, where there is one that still stands.
-    pub fn take(&self) -> Option<Kept<C>> {
-        let kept = self.lock().take()?;
-        kept.idle.store(false, Ordering::SeqCst);
-        (!kept.ended.load(Ordering::SeqCst)).then_some(kept)
+    /// Takes the cached connection, if there is one and it is still open.
+    pub fn take(&self) -> Option<CachedConnection<C>> {
+        let connection = self.lock().take()?;
+        connection.idle.store(false, Ordering::SeqCst);
+        (!connection.closed.load(Ordering::SeqCst)).then_some(connection)
     }
 
-    /// A new connection: `driver` moves its bytes until it ends.
-    pub fn adopt(&self, client: C, driver: impl Future<Output = ()> + Send + 'static) -> Kept<C> {
-        let (ended, idle) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
-        let (our_ended, our_idle, nudge) = (Arc::clone(&ended), Arc::clone(&idle), self.nudge.clone());
+    /// Wraps a new connection and spawns `driver`, which performs its I/O until it closes.
+    pub fn adopt(&self, client: C, driver: impl Future<Output = ()> + Send + 'static) -> CachedConnection<C> {
+        let (closed, idle) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
+        let (task_closed, task_idle, recheck) = (Arc::clone(&closed), Arc::clone(&idle), self.recheck.clone());
         let driver = tokio::spawn(async move {
             driver.await;
-            our_ended.store(true, Ordering::SeqCst);
-            // During an attempt, the attempt itself sees the cut.
-            if our_idle.load(Ordering::SeqCst)
-                && let Some(nudge) = nudge
+            task_closed.store(true, Ordering::SeqCst);
+            // During an attempt, the attempt itself notices the closed connection.
+            if task_idle.load(Ordering::SeqCst)
+                && let Some(recheck) = recheck
             {
-                nudge.now();
+                recheck.fire();
             }
         });
-        Kept { client, used: 0, ended, idle, _driver: AbortOnDropHandle::new(driver) }
+        CachedConnection { client, uses: 0, closed, idle, _driver: AbortOnDropHandle::new(driver) }
     }
 
-    /// Keeps a connection that has just served an attempt well, unless it is old.
-    pub fn give_back(&self, mut kept: Kept<C>) {
-        kept.used += 1;
-        if kept.used < ATTEMPTS_PER_CONNECTION {
-            kept.idle.store(true, Ordering::SeqCst);
-            *self.lock() = Some(kept);
+    /// Caches a connection after a successful attempt, unless it has reached its use limit.
+    pub fn put_back(&self, mut connection: CachedConnection<C>) {
+        connection.uses += 1;
+        if connection.uses < ATTEMPTS_PER_CONNECTION {
+            connection.idle.store(true, Ordering::SeqCst);
+            *self.lock() = Some(connection);
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<Kept<C>>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, Option<CachedConnection<C>>> {
+        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

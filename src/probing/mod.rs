@@ -1,13 +1,13 @@
-//! The prober: when attempts begin and end, connections to targets, and whose fault a failure is.
+//! The prober: schedules attempts, connects to targets and attributes failures.
 //!
-//! Lives here: what all kinds of probes share. Does not live here: one kind of probe (`services`), and what an
-//! observation means (rise and fall, quorum, incidents: the kernel).
+//! This module has the code that all probe kinds share. Each kind is in `services`; the kernel interprets observations
+//! (rise and fall, quorum, incidents).
 //!
-//! What all kinds keep to:
-//! - Down is said only of the target; where we could not look it is Unknown ([`classify`]).
-//! - A cause's detail never holds a URL, a header or a password (S14).
-//! - Secrets are read again for each new connection, so that a rotated one is found.
-//! - Nothing here is bounded by luck: bodies, headers, rows, addresses and attempts have limits.
+//! Rules for every probe kind:
+//! - Down is a statement about the target. A local failure is Unknown ([`classify`]).
+//! - A cause's detail never contains a URL, a header or a password (S14).
+//! - Secrets are read again for each new connection, so that rotation takes effect.
+//! - Bodies, headers, rows, addresses and attempts all have explicit limits.
 
 pub mod account;
 pub mod classify;
@@ -24,89 +24,89 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use classify::Fault;
+use classify::ProbeError;
 use futures::FutureExt;
 use jiff::Timestamp;
-use names::Names;
-use runner::Nudge;
-use stage::{Stage, StageMark, waiting_for};
+use names::NameResolver;
+use runner::RecheckTrigger;
+use stage::{Stage, StageTracker, in_stage};
 
-use crate::clients::tls::{TlsError, Trust};
+use crate::clients::tls::{TlsError, TrustStore};
 use crate::clients::{Api, Clients};
 use crate::ports::AnyProbe;
 use crate::settings::{Limits, SecretText, ServerName};
 use kernel::model::{Cause, CauseKind, Facts, HumanDuration, Observation, Role};
 
-/// What all probes share: the resolver and the certificates. Cheap to clone.
+/// The resolver, TLS configurations and API clients that all probes share. Cheap to clone.
 #[derive(Clone)]
 pub struct ProbeClients {
-    /// Names to addresses.
-    pub names: Arc<Names>,
+    /// The DNS resolver.
+    pub names: Arc<NameResolver>,
     /// TLS configurations.
-    pub trust: Arc<Trust>,
-    /// The APIs of clouds and clusters, with the limits that the plans' calls keep to.
+    pub trust: Arc<TrustStore>,
+    /// Cloud and cluster API clients, which share their rate limits with plans.
     pub apis: Arc<Clients>,
 }
 
 impl ProbeClients {
-    /// Through the system's resolver, trusting the system's certificates. Reads nothing yet.
+    /// Uses the system's resolver and CA certificates. Performs no I/O yet.
     pub fn system() -> Self {
         Self {
-            names: Arc::new(Names::system()),
-            trust: Arc::new(Trust::default()),
+            names: Arc::new(NameResolver::system()),
+            trust: Arc::new(TrustStore::default()),
             apis: Arc::new(Clients::new(&Limits::default())),
         }
     }
 
-    /// The same under another identity of AWS; without one, as ourselves.
+    /// Returns clients that call AWS as `role`, or as the daemon itself if it is `None`.
     #[must_use]
     pub fn acting_as(&self, role: Option<&kernel::model::AwsRole>) -> Self {
         match role {
-            Some(_) => self.clone().through(Arc::new(self.apis.acting_as(role))),
+            Some(_) => self.clone().with_apis(Arc::new(self.apis.acting_as(role))),
             None => self.clone(),
         }
     }
 
-    /// The same, asking clouds and clusters through the clients of the plans: one limit for both.
+    /// Uses the given API clients, so that probes and plans share one rate limit.
     #[must_use]
-    pub fn through(self, apis: Arc<Clients>) -> Self {
+    pub fn with_apis(self, apis: Arc<Clients>) -> Self {
         Self { apis, ..self }
     }
 }
 
-/// What one probe is built with.
+/// The inputs for building one probe.
 #[derive(Clone)]
 pub struct ProbeContext {
     /// Shared by all probes.
     pub clients: ProbeClients,
-    /// The probe's timeout: it bounds what a query may go on doing on the server after we left.
+    /// The probe's timeout. It also limits how long a query may keep running on the server after the probe disconnects.
     pub timeout: Duration,
-    /// Called when a kept connection is cut between two attempts; `None`: nobody listens.
-    pub nudge: Option<Nudge>,
-    /// Where in its row of kept and fresh attempts it begins, another number for each probe: thousands
-    /// that begin together must not all be fresh at the same time, again and again.
+    /// Triggered when a cached connection is closed between attempts. `None` if nothing listens.
+    pub nudge: Option<RecheckTrigger>,
+    /// The probe's offset in its cycle of reused and fresh connections. It differs per probe, so that thousands of
+    /// probes that start together do not keep reconnecting at the same time.
     pub phase: u32,
 }
 
 impl ProbeContext {
-    /// For a probe of this timeout, without a nudge.
+    /// Creates a context without a recheck trigger.
     pub fn new(clients: ProbeClients, timeout: Duration) -> Self {
         Self { clients, timeout, nudge: None, phase: 0 }
     }
 }
 
-/// Why a probe cannot be built. Never holds a secret.
+/// An error building a probe. It never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {reason}")]
 pub struct ProbeBuildError {
-    /// The parameter of the probe, as in the file (`url`, `headers.x-token`, `ca_file`).
+    /// The offending parameter, as named in the configuration (`url`, `headers.x-token`, `ca_file`).
     pub field: String,
-    /// What is wrong, and what to write instead.
+    /// The problem and its fix.
     pub reason: String,
 }
 
 impl ProbeBuildError {
-    /// For this parameter.
+    /// Creates an error for the parameter `field`.
     pub fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
         Self { field: field.into(), reason: reason.into() }
     }
@@ -118,88 +118,88 @@ impl From<TlsError> for ProbeBuildError {
     }
 }
 
-/// One attempt under its deadline. The deadline means Down (`timeout`), unless we were waiting
-/// for something of our own ([`stage`]); a panic of the probe is Unknown (`local_resource`).
+/// Runs one attempt with a timeout. A timeout is Down (`timeout`), unless the probe was waiting for a local dependency
+/// ([`stage`]). A panic is Unknown (`local_resource`).
 pub async fn attempt(probe: &dyn AnyProbe, timeout: Duration) -> Observation {
-    let mark = StageMark::default();
-    let guarded = AssertUnwindSafe(mark.scope(probe.attempt())).catch_unwind();
+    let tracker = StageTracker::default();
+    let guarded = AssertUnwindSafe(tracker.scope(probe.attempt())).catch_unwind();
     match tokio::time::timeout(timeout, guarded).await {
         Ok(Ok(observation)) => observation,
         Ok(Err(_)) => Observation::unknown(CauseKind::LocalResource, "the probe itself failed (a bug: it panicked)"),
-        Err(_) => mark.timed_out(timeout).into(),
+        Err(_) => tracker.timed_out(timeout).into(),
     }
 }
 
-/// Is it the role that was asked for? What was not asked for, or is not known, is right.
-pub fn check_role(expected: Option<Role>, found: Option<Role>) -> Result<(), Fault> {
+/// Checks that the server has the expected role. Passes if no role is expected or the actual role is unknown.
+pub fn check_role(expected: Option<Role>, actual: Option<Role>) -> Result<(), ProbeError> {
     let name = |role| if role == Role::Primary { "a primary" } else { "a replica" };
-    match (expected, found) {
-        (Some(expected), Some(found)) if found != expected => {
-            Err(Fault::theirs(CauseKind::WrongRole, format!("it is {}, not {}", name(found), name(expected))))
+    match (expected, actual) {
+        (Some(expected), Some(actual)) if actual != expected => {
+            Err(ProbeError::target(CauseKind::WrongRole, format!("it is {}, not {}", name(actual), name(expected))))
         }
         _ => Ok(()),
     }
 }
 
-/// Up or Down by the judgement, with what the target said of itself either way.
-pub fn with_facts(judgement: Result<(), Fault>, facts: Facts, latency: Duration) -> Observation {
+/// Builds an Up or Down observation from `result`, attaching the target's facts in either case.
+pub fn with_facts(result: Result<(), ProbeError>, facts: Facts, latency: Duration) -> Observation {
     let facts = Some(Box::new(facts));
-    match judgement.map_err(Observation::from) {
+    match result.map_err(Observation::from) {
         Ok(()) => Observation::Up { latency, facts, degraded: None },
         Err(Observation::Down { cause, .. }) => Observation::Down { cause, facts },
         Err(other) => other,
     }
 }
 
-/// Up, or up but not well, or what stood in the way.
-pub fn judged(look: Result<Option<Cause>, Fault>, latency: Duration) -> Observation {
-    match look {
+/// Converts the result of a check to an observation: up, degraded, or the error.
+pub fn to_observation(result: Result<Option<Cause>, ProbeError>, latency: Duration) -> Observation {
+    match result {
         Ok(degraded) => Observation::Up { latency, facts: None, degraded },
-        Err(fault) => fault.into(),
+        Err(error) => error.into(),
     }
 }
 
-/// Is the newest of something young enough? A time that is still to come is no age: clocks differ.
-pub fn young_enough(what: &str, made: Timestamp, now: Timestamp, max_age: HumanDuration) -> Result<(), Fault> {
-    let age = Duration::try_from(now.duration_since(made)).unwrap_or_default();
+/// Checks that an item is no older than `max_age`. A timestamp in the future counts as age zero, since clocks differ.
+pub fn check_age(subject: &str, created: Timestamp, now: Timestamp, max_age: HumanDuration) -> Result<(), ProbeError> {
+    let age = Duration::try_from(now.duration_since(created)).unwrap_or_default();
     if age > max_age.get() {
         let age = HumanDuration::secs(age.as_secs());
-        return Err(Fault::theirs(CauseKind::TooOld, format!("{what} is {age} old, more than {max_age}")));
+        return Err(ProbeError::target(CauseKind::TooOld, format!("{subject} is {age} old, more than {max_age}")));
     }
     Ok(())
 }
 
-/// Waits for room in the limit that plans and probes share, and never counts it against the target.
-pub async fn room(clients: &Clients, api: Api, until: Instant) -> Result<(), Fault> {
-    let paced = waiting_for(Stage::Limit, clients.pace(api, until)).await;
-    paced.map_err(|failure| Fault::ours(CauseKind::LocalThrottled, failure.reason))
+/// Waits for the rate limit that plans and probes share. A timeout is never attributed to the target.
+pub async fn wait_for_rate_limit(clients: &Clients, api: Api, deadline: Instant) -> Result<(), ProbeError> {
+    let paced = in_stage(Stage::Limit, clients.pace(api, deadline)).await;
+    paced.map_err(|failure| ProbeError::local(CauseKind::LocalThrottled, failure.reason))
 }
 
-/// Reads a text that may be a secret, off the runtime's threads where it is in a file.
-pub async fn read_secret(text: &SecretText) -> Result<String, Fault> {
+/// Reads a string that may be a secret reference, using a blocking thread for references.
+pub async fn read_secret(text: &SecretText) -> Result<String, ProbeError> {
     match text {
         SecretText::Plain(text) => Ok(text.clone()),
         SecretText::Reference(secret) => {
             let secret = secret.clone();
-            let read = waiting_for(Stage::Secret, tokio::task::spawn_blocking(move || secret.read())).await;
-            match read {
+            let result = in_stage(Stage::Secret, tokio::task::spawn_blocking(move || secret.read())).await;
+            match result {
                 Ok(Ok(text)) => Ok(text),
-                Ok(Err(error)) => Err(Fault::ours(CauseKind::LocalCredentials, error.to_string())),
-                Err(_) => Err(Fault::ours(CauseKind::LocalCredentials, "the secret could not be read")),
+                Ok(Err(error)) => Err(ProbeError::local(CauseKind::LocalCredentials, error.to_string())),
+                Err(_) => Err(ProbeError::local(CauseKind::LocalCredentials, "the secret could not be read")),
             }
         }
     }
 }
 
-/// Reads the name of a server, off the runtime's threads where it is behind an address in a file.
-pub async fn read_name(name: &ServerName) -> Result<String, Fault> {
+/// Reads a server name, using a blocking thread if it comes from a URL file.
+pub async fn read_server_name(name: &ServerName) -> Result<String, ProbeError> {
     if let ServerName::Written(name) = name {
         return Ok(name.clone());
     }
     let name = name.clone();
-    match waiting_for(Stage::Secret, tokio::task::spawn_blocking(move || name.read())).await {
+    match in_stage(Stage::Secret, tokio::task::spawn_blocking(move || name.read())).await {
         Ok(Ok(name)) => Ok(name),
-        Ok(Err(why)) => Err(Fault::ours(CauseKind::LocalCredentials, why)),
-        Err(_) => Err(Fault::ours(CauseKind::LocalCredentials, "the file of the address could not be read")),
+        Ok(Err(reason)) => Err(ProbeError::local(CauseKind::LocalCredentials, reason)),
+        Err(_) => Err(ProbeError::local(CauseKind::LocalCredentials, "the file of the address could not be read")),
     }
 }

@@ -1,28 +1,27 @@
 //! Runs all probes of this process on one scheduler.
 //!
-//! One loop on a thread of its own ([`ProbeRunner::on_own_thread`]), one schedule of next starts; an attempt is a
-//! task only while it runs. Each has one deadline for the whole of it, so that a hanging target
-//! delays no other probe. Attempts that are light ([`AnyProbe::is_light`]) run on that same thread: what a
-//! probe costs is mostly changes of threads and wake-ups. The others run on the daemon's.
+//! One loop on a dedicated thread ([`ProbeRunner::spawn_on_thread`]) keeps the schedule of next starts; an attempt is a
+//! task only while it runs. Each attempt has one overall deadline, so a hung target delays no other probe. Light
+//! attempts ([`AnyProbe::is_light`]) run on the same thread, since thread switches and wake-ups are most of a probe's
+//! cost. The others run on the daemon's runtime.
 //!
-//! - **Overlap.** With a timeout above the interval, attempts of one probe overlap, at most four,
-//!   and a fifth where it was asked for ([`RunnerHandle::probe_now`]): it must not wait for them.
-//!   A start above that is skipped and counted ([`RunnerStats::skipped`]), and reported as
-//!   nothing: it is no observation, and the four that hang will be reported as what they are.
-//! - **Our own lateness.** The loop knows when it meant to wake up. Where it was late by more than
-//!   250 ms and by more than a quarter of an attempt's timeout while that attempt ran (we were
-//!   stopped, starved or suspended), an attempt that did not see Up is Unknown (`stalled`): its
-//!   deadline may have passed while nobody looked at the answer. Lateness above 20 ms is summed
-//!   over the attempt, so that a daemon that is starved in many small portions abstains too, and
-//!   then without a [`RunnerEvent::Stalled`], which tells of single stalls. The price: on a host
-//!   that starves us all the time, a target that hangs is never called Down (one that refuses
-//!   is). A start that was missed is not made up for.
-//! - **Answers of a crowd are taken together.** With eight attempts or more under way the thread rests for
-//!   0.2 ms before it looks for answers; a latency may be told so much too long then.
-//! - **A crowd starts in groups** (see `schedule`), 32 attempts at a time: a latency can include their starts.
-//! - **Good news waits.** A good answer that nobody waits for is told within 10 ms, together with
-//!   others; everything else at once.
-//! - **Nobody reads.** Reports wait in a bounded queue; the oldest give way, and are counted.
+//! - **Overlap.** If the timeout exceeds the interval, up to four attempts of one probe overlap,
+//!   plus a fifth on request ([`RunnerHandle::probe_now`]), which must not wait for them.
+//!   Further starts are skipped and counted ([`RunnerStats::skipped`]) but not reported: a skipped
+//!   start is no observation, and the four hung attempts will report their own results.
+//! - **Local lag.** The loop measures how late it wakes up. If the lag during an attempt exceeds both
+//!   250 ms and a quarter of the attempt's timeout (the process was stopped, starved or suspended),
+//!   a result other than Up becomes Unknown (`stalled`): the deadline may have passed while the
+//!   response was waiting to be read. Delays above 20 ms are summed over the attempt, so a daemon
+//!   that is starved in many small slices also abstains, though without a [`RunnerEvent::Stalled`],
+//!   which reports single stalls. As a consequence, on a permanently starved host a hung target is
+//!   never Down (one that refuses connections is). Missed starts are not made up for.
+//! - **Responses are batched under load.** With eight or more attempts in flight, the thread sleeps
+//!   for 0.2 ms before it polls for responses, so latencies may be overstated by that much.
+//! - **Starts are batched under load** (see `schedule`), 32 at a time. A latency can include those starts.
+//! - **Routine results are batched.** A healthy result that is not urgently needed is delivered
+//!   within 10 ms, together with others. Everything else is delivered immediately.
+//! - **Backpressure.** Reports wait in a bounded queue. The oldest are dropped and counted.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,55 +33,56 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use super::schedule::{Place, Schedule, Slot};
+use super::schedule::{Schedule, Slot, SlotId};
 use crate::ports::AnyProbe;
 use kernel::model::{CauseKind, Health, HumanDuration, Observation, ProbeName};
 
-/// Attempts of one probe that may run at the same time.
-pub const MOST_IN_FLIGHT: usize = 4;
+/// Maximum number of concurrent attempts of one probe.
+pub const MAX_IN_FLIGHT: usize = 4;
 
-/// The loop looks at the clock at least this often, so that it notices its own lateness.
-const BEAT: Duration = Duration::from_millis(50);
+/// Maximum time between wake-ups of the loop, so that it detects its own lag.
+const TICK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Lateness below this is everyday scheduling and not counted.
-const JITTER: Duration = Duration::from_millis(20);
+/// Lag up to this is normal scheduling jitter and is ignored.
+const JITTER_THRESHOLD: Duration = Duration::from_millis(20);
 
-/// Lateness from here on is a stall.
-const STALL: Duration = Duration::from_millis(250);
+/// Lag above this counts as a stall.
+const STALL_THRESHOLD: Duration = Duration::from_millis(250);
 
-/// Where so many attempts are under way, their answers are taken together: each would wake the thread by
-/// itself, and that costs more than to take it.
-const CROWD: usize = 8;
-/// How long the thread rests before it looks for answers then. It is what a latency may be told too long.
-const REST: Duration = Duration::from_micros(200);
+/// Number of in-flight attempts from which responses are batched. Waking the thread for each response costs more than
+/// handling it.
+const BATCH_THRESHOLD: usize = 8;
+/// Time that the thread sleeps before it polls for batched responses. Latencies may be overstated by this much.
+const BATCH_DELAY: Duration = Duration::from_micros(200);
 
-/// So many attempts are begun at one go; then answers are taken, so that no latency holds the starts of all others.
-const BURST: usize = 32;
+/// Maximum number of attempts started before responses are handled, so that a latency does not include the starts of
+/// all other attempts.
+const MAX_STARTS_PER_BATCH: usize = 32;
 
-/// Good news waits for so long at most.
-const GATHER: Duration = Duration::from_millis(10);
+/// Maximum delay of a routine healthy result.
+const MAX_REPORT_DELAY: Duration = Duration::from_millis(10);
 
-/// Reports that nobody has read yet, at least; eight per probe where that is more.
-const BACKLOG: usize = 1024;
+/// Minimum capacity of the queue of unread reports. The capacity is eight per probe if that is more.
+const MIN_BACKLOG_CAPACITY: usize = 1024;
 
 /// A probe and its timing.
 #[derive(Clone)]
 pub struct ProbeSpec {
-    /// Its name.
+    /// The name of the probe.
     pub name: ProbeName,
-    /// The caller's own number for it, handed back in each report.
+    /// The caller's index of the probe, returned in each report.
     pub index: usize,
-    /// From start to start.
+    /// The time between starts.
     pub interval: Duration,
-    /// From start to start at [`Pace::Fast`].
+    /// The time between starts at [`Pace::Fast`].
     pub fast_interval: Duration,
-    /// For a whole attempt.
+    /// The timeout of a whole attempt.
     pub timeout: Duration,
-    /// What is run. Handing the same one to [`RunnerHandle::replace`] keeps its connection.
+    /// The probe. Passing the same instance to [`RunnerHandle::replace`] preserves its connection.
     pub probe: Arc<dyn AnyProbe>,
 }
 
-/// How often a probe starts.
+/// Selects the interval at which a probe starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
     /// Every `interval`.
@@ -91,34 +91,34 @@ pub enum Pace {
     Fast,
 }
 
-/// What one attempt saw, and when.
+/// The result and timing of one attempt.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ProbeReport {
-    /// The probe.
+    /// The name of the probe.
     pub probe: ProbeName,
-    /// The caller's number for it.
+    /// The caller's index of the probe.
     pub index: usize,
-    /// When the attempt began.
+    /// The start time of the attempt.
     pub started: Instant,
-    /// When it ended.
+    /// The end time of the attempt.
     pub finished: Instant,
-    /// What it saw.
+    /// The result of the attempt.
     pub observation: Observation,
 }
 
-/// What the runner tells its caller.
+/// An event that the runner sends to its caller.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RunnerEvent {
-    /// An attempt ended.
+    /// An attempt finished.
     Report(ProbeReport),
-    /// We stood still.
+    /// The process was stalled.
     Stalled {
-        /// For about this long.
+        /// The approximate duration of the stall.
         lasted: Duration,
     },
 }
 
-/// Counters since the start, and the present state.
+/// Cumulative counters and current gauges of the runner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunnerStats {
     /// Probes on the schedule.
@@ -127,35 +127,35 @@ pub struct RunnerStats {
     pub in_flight: usize,
     /// Attempts started.
     pub started: u64,
-    /// Starts skipped since too many attempts of the probe were running.
+    /// Starts skipped because the probe had too many attempts in flight.
     pub skipped: u64,
-    /// Events dropped since nobody read them in time.
+    /// Events dropped because the queue was full.
     pub dropped: u64,
-    /// Stalls noticed.
+    /// Stalls detected.
     pub stalls: u64,
 }
 
-/// What was asked of the runner and not done yet. Requests of one kind for one probe fall into
-/// one, so that nothing here grows and no caller ever waits.
+/// Pending requests to the runner. Requests of the same kind for the same probe are coalesced, so the inbox is bounded
+/// and callers never wait.
 #[derive(Default)]
 struct Inbox {
     replace: Option<Vec<ProbeSpec>>,
     paces: HashMap<ProbeName, Pace>,
-    now: HashSet<ProbeName>,
-    nudged: HashSet<ProbeName>,
+    requested: HashSet<ProbeName>,
+    rechecks: HashSet<ProbeName>,
 }
 
 #[derive(Default)]
 struct Shared {
     inbox: Mutex<Inbox>,
     stats: Mutex<RunnerStats>,
-    /// As in the statistics, for the thread that goes to sleep.
+    /// A copy of the statistic that the thread can read without a lock before it parks.
     in_flight: AtomicUsize,
     wake: Notify,
 }
 
 impl Shared {
-    fn ask(&self, request: impl FnOnce(&mut Inbox)) {
+    fn submit(&self, request: impl FnOnce(&mut Inbox)) {
         request(&mut lock(&self.inbox));
         self.wake.notify_one();
     }
@@ -165,73 +165,73 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Asks things of a runner. Never blocks; cheap to clone.
+/// Sends requests to a runner. Never blocks and is cheap to clone.
 #[derive(Clone)]
 pub struct RunnerHandle(Arc<Shared>);
 
 impl RunnerHandle {
-    /// Changes a probe's pace from its next start on.
+    /// Changes a probe's pace, effective from its next start.
     pub fn set_pace(&self, probe: &ProbeName, pace: Pace) {
-        self.0.ask(|inbox| {
+        self.0.submit(|inbox| {
             inbox.paces.insert(probe.clone(), pace);
         });
     }
 
-    /// Starts an attempt at once, besides the regular ones.
+    /// Starts an extra attempt immediately.
     pub fn probe_now(&self, probe: &ProbeName) {
-        self.0.ask(|inbox| {
-            inbox.now.insert(probe.clone());
+        self.0.submit(|inbox| {
+            inbox.requested.insert(probe.clone());
         });
     }
 
-    /// Puts these probes in the place of all. What keeps its name and timing keeps its phase and
-    /// pace; attempts of probes that are gone are given up.
+    /// Replaces all probes. A probe with unchanged name and timing keeps its phase and pace. Attempts of removed probes
+    /// are aborted.
     pub fn replace(&self, probes: Vec<ProbeSpec>) {
-        self.0.ask(|inbox| inbox.replace = Some(probes));
+        self.0.submit(|inbox| inbox.replace = Some(probes));
     }
 
-    /// What a probe of this name calls when its kept connection is cut.
-    pub fn nudge(&self, probe: &ProbeName) -> Nudge {
-        Nudge { shared: Arc::clone(&self.0), probe: probe.clone() }
+    /// Returns the trigger that this probe fires when its cached connection is closed.
+    pub fn recheck_trigger(&self, probe: &ProbeName) -> RecheckTrigger {
+        RecheckTrigger { shared: Arc::clone(&self.0), probe: probe.clone() }
     }
 
-    /// Counters.
+    /// Returns the current statistics.
     pub fn stats(&self) -> RunnerStats {
         *lock(&self.0.stats)
     }
 }
 
-/// "Look now: the connection that I kept was cut." Followed at most once per interval of the
-/// probe, so that a server that closes idle connections does not double-click us into a storm.
+/// Requests an immediate attempt after a probe's cached connection was closed. Honoured at most once per probe
+/// interval, so that a server that closes idle connections cannot cause a storm of attempts.
 #[derive(Clone)]
-pub struct Nudge {
+pub struct RecheckTrigger {
     shared: Arc<Shared>,
     probe: ProbeName,
 }
 
-impl Nudge {
-    /// Asks for an attempt.
-    pub fn now(&self) {
-        self.shared.ask(|inbox| {
-            inbox.nudged.insert(self.probe.clone());
+impl RecheckTrigger {
+    /// Requests an attempt.
+    pub fn fire(&self) {
+        self.shared.submit(|inbox| {
+            inbox.rechecks.insert(self.probe.clone());
         });
     }
 }
 
-/// An attempt that runs.
+/// A running attempt.
 struct InFlight {
     name: ProbeName,
-    place: Place,
+    slot_id: SlotId,
     probe: Arc<dyn AnyProbe>,
     timeout: Duration,
-    /// [`ProbeRunner::late`] when it started.
-    late: Duration,
+    /// The value of [`ProbeRunner::total_lag`] when the attempt started.
+    lag_at_start: Duration,
     spawned: Instant,
-    why: Why,
+    reason: StartReason,
     abort: AbortHandle,
 }
 
-type Finished = (Instant, Instant, Observation);
+type AttemptResult = (Instant, Instant, Observation);
 
 /// The scheduler. Run it as one task.
 pub struct ProbeRunner {
@@ -239,38 +239,38 @@ pub struct ProbeRunner {
     events: mpsc::Sender<RunnerEvent>,
     cancel: CancellationToken,
     schedule: Schedule,
-    running: JoinSet<Finished>,
+    running: JoinSet<AttemptResult>,
     in_flight: HashMap<Id, InFlight>,
     backlog: VecDeque<RunnerEvent>,
-    /// Until when what is in the backlog is told; `None` where nothing is in it.
-    tell_at: Option<Instant>,
-    /// Nobody has read what was told.
-    full: bool,
-    /// Where attempts run that are not light; `None`: here.
-    beside: Option<Handle>,
-    /// All lateness so far.
-    late: Duration,
+    /// The deadline for flushing the backlog, or `None` if it is empty.
+    flush_at: Option<Instant>,
+    /// True while the event channel is full.
+    channel_full: bool,
+    /// The runtime for attempts that are not light. `None` means the current one.
+    worker_runtime: Option<Handle>,
+    /// The total lag of the loop so far.
+    total_lag: Duration,
     stats: RunnerStats,
 }
 
-/// Why an attempt starts.
+/// The reason that an attempt starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Why {
-    /// By the schedule, or by a nudge.
-    Due,
-    /// The brain asked for a look, for example the last one before it acts.
-    Asked,
+enum StartReason {
+    /// The schedule or a recheck trigger.
+    Scheduled,
+    /// The engine requested it, for example as the final check before it acts.
+    Requested,
 }
 
-enum Woken {
+enum Wakeup {
     Cancelled,
-    Finished(Result<(Id, Finished), JoinError>),
-    Room,
+    Finished(Result<(Id, AttemptResult), JoinError>),
+    ChannelReady,
     Other,
 }
 
 impl ProbeRunner {
-    /// A runner without probes; [`RunnerHandle::replace`] gives it some.
+    /// Creates a runner without probes. Add them with [`RunnerHandle::replace`].
     pub fn new(events: mpsc::Sender<RunnerEvent>, cancel: CancellationToken) -> (Self, RunnerHandle) {
         let shared = Arc::new(Shared::default());
         let handle = RunnerHandle(Arc::clone(&shared));
@@ -282,65 +282,64 @@ impl ProbeRunner {
             running: JoinSet::new(),
             in_flight: HashMap::new(),
             backlog: VecDeque::new(),
-            tell_at: None,
-            full: false,
-            beside: None,
-            late: Duration::ZERO,
+            flush_at: None,
+            channel_full: false,
+            worker_runtime: None,
+            total_lag: Duration::ZERO,
             stats: RunnerStats::default(),
         };
         (runner, handle)
     }
 
-    /// Runs it on a thread of its own, as [`ProbeRunner::run`] does; attempts that are not light run on
-    /// the runtime that this is called from.
+    /// Runs [`ProbeRunner::run`] on a dedicated thread. Attempts that are not light run on the caller's runtime.
     ///
     /// # Errors
-    /// Where the system gives no thread.
-    pub fn on_own_thread(mut self) -> std::io::Result<()> {
-        self.beside = Some(Handle::current());
+    /// Fails if the thread or its runtime cannot be created.
+    pub fn spawn_on_thread(mut self) -> std::io::Result<()> {
+        self.worker_runtime = Some(Handle::current());
         let shared = Arc::clone(&self.shared);
-        let rest = move || {
-            if shared.in_flight.load(Ordering::Relaxed) >= CROWD {
-                std::thread::sleep(REST);
+        let batch_delay = move || {
+            if shared.in_flight.load(Ordering::Relaxed) >= BATCH_THRESHOLD {
+                std::thread::sleep(BATCH_DELAY);
             }
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().on_thread_park(rest).build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().on_thread_park(batch_delay).build()?;
         let thread = std::thread::Builder::new().name("prober".into());
-        // As a task: what `block_on` runs itself is woken by a system call, once for each answer.
+        // Spawn it as a task: a future run directly by `block_on` is woken by a system call for each response.
         thread.spawn(move || runtime.block_on(runtime.spawn(self.run()))).map(drop)
     }
 
-    /// Runs until it is cancelled or nobody can hear it any more; then gives up all attempts.
+    /// Runs until cancelled or until the event receiver is dropped, then aborts all attempts.
     pub async fn run(mut self) {
         let (mut now, mut is_busy) = (Instant::now(), false);
         loop {
-            let beat = now + BEAT;
-            let tell_at = self.tell_at.filter(|_| !self.full);
-            let wake = self.schedule.next_wake().into_iter().chain(tell_at).fold(beat, Instant::min).max(now);
+            let next_tick = now + TICK_INTERVAL;
+            let flush_at = self.flush_at.filter(|_| !self.channel_full);
+            let wake = self.schedule.next_wake().into_iter().chain(flush_at).fold(next_tick, Instant::min).max(now);
             let wake = if is_busy { now } else { wake };
-            let woken = if is_busy { self.glance().await } else { self.wait(wake).await };
+            let wakeup = if is_busy { self.poll_once().await } else { self.wait(wake).await };
             now = Instant::now();
-            // Before anything that ended is judged.
-            self.note_lateness(now.saturating_duration_since(wake));
-            match woken {
-                Woken::Cancelled => break,
-                Woken::Finished(first) => {
+            // Record the lag before finished attempts are evaluated.
+            self.record_lag(now.saturating_duration_since(wake));
+            match wakeup {
+                Wakeup::Cancelled => break,
+                Wakeup::Finished(first) => {
                     self.finish(first);
                     while let Some(next) = self.running.try_join_next_with_id() {
                         self.finish(next);
                     }
                 }
-                Woken::Room => {
-                    self.full = false;
-                    self.tell_at = Some(now);
+                Wakeup::ChannelReady => {
+                    self.channel_full = false;
+                    self.flush_at = Some(now);
                 }
-                Woken::Other => {}
+                Wakeup::Other => {}
             }
-            self.follow_requests(now);
-            is_busy =
-                (0..BURST).all(|_| self.schedule.pop_due(now).map(|due| self.start(due, Why::Due, now)).is_some());
-            if self.tell_at.is_some_and(|at| at <= now) && !self.full {
-                self.send();
+            self.process_inbox(now);
+            is_busy = (0..MAX_STARTS_PER_BATCH)
+                .all(|_| self.schedule.pop_due(now).map(|due| self.start(due, StartReason::Scheduled, now)).is_some());
+            if self.flush_at.is_some_and(|deadline| deadline <= now) && !self.channel_full {
+                self.flush();
             }
             self.stats.probes = self.schedule.len();
             self.stats.in_flight = self.in_flight.len();
@@ -350,92 +349,93 @@ impl ProbeRunner {
                 break;
             }
         }
-        // Probes hold nudges, and nudges hold this.
+        // Break the reference cycle: probes hold recheck triggers, which hold the shared state.
         *lock(&self.shared.inbox) = Inbox::default();
         self.running.shutdown().await;
     }
 
-    /// Lets what was begun have its turn, and waits for nothing.
-    async fn glance(&mut self) -> Woken {
+    /// Yields to the attempts just started, then polls without waiting.
+    async fn poll_once(&mut self) -> Wakeup {
         tokio::task::yield_now().await;
         if self.cancel.is_cancelled() {
-            return Woken::Cancelled;
+            return Wakeup::Cancelled;
         }
-        if self.full && self.events.capacity() > 0 {
-            return Woken::Room;
+        if self.channel_full && self.events.capacity() > 0 {
+            return Wakeup::ChannelReady;
         }
-        self.running.try_join_next_with_id().map_or(Woken::Other, Woken::Finished)
+        self.running.try_join_next_with_id().map_or(Wakeup::Other, Wakeup::Finished)
     }
 
-    async fn wait(&mut self, wake: Instant) -> Woken {
+    async fn wait(&mut self, wake: Instant) -> Wakeup {
         tokio::select! {
             biased;
-            () = self.cancel.cancelled() => Woken::Cancelled,
-            Some(finished) = self.running.join_next_with_id() => Woken::Finished(finished),
-            () = self.shared.wake.notified() => Woken::Other,
-            // Resolves when there is room again, or nobody left to hear.
-            _ = self.events.reserve(), if self.full => Woken::Room,
-            () = tokio::time::sleep_until(wake.into()) => Woken::Other,
+            () = self.cancel.cancelled() => Wakeup::Cancelled,
+            Some(finished) = self.running.join_next_with_id() => Wakeup::Finished(finished),
+            () = self.shared.wake.notified() => Wakeup::Other,
+            // Resolves when the channel has capacity again or is closed.
+            _ = self.events.reserve(), if self.channel_full => Wakeup::ChannelReady,
+            () = tokio::time::sleep_until(wake.into()) => Wakeup::Other,
         }
     }
 
-    fn note_lateness(&mut self, late: Duration) {
-        if late > JITTER {
-            self.late += late;
+    fn record_lag(&mut self, lag: Duration) {
+        if lag > JITTER_THRESHOLD {
+            self.total_lag += lag;
         }
-        if late > STALL {
+        if lag > STALL_THRESHOLD {
             self.stats.stalls += 1;
-            tracing::warn!(lasted = %HumanDuration(late), "the daemon stood still; probes that were under way abstain");
-            self.push(RunnerEvent::Stalled { lasted: late }, Instant::now());
+            tracing::warn!(lasted = %HumanDuration(lag), "the daemon stood still; probes that were under way abstain");
+            self.push(RunnerEvent::Stalled { lasted: lag }, Instant::now());
         }
     }
 
-    fn follow_requests(&mut self, now: Instant) {
+    fn process_inbox(&mut self, now: Instant) {
         let inbox = std::mem::take(&mut *lock(&self.shared.inbox));
         if let Some(probes) = inbox.replace {
             self.schedule.replace(probes, now);
             let schedule = &mut self.schedule;
             self.in_flight.retain(|_, attempt| {
                 let is_same = |slot: &mut Slot| Arc::ptr_eq(&slot.spec.probe, &attempt.probe);
-                let kept = schedule.place(&attempt.name).filter(|place| schedule.get_mut(*place).is_some_and(is_same));
-                match kept {
-                    Some(place) => attempt.place = place,
+                let retained =
+                    schedule.slot_id(&attempt.name).filter(|slot_id| schedule.get_mut(*slot_id).is_some_and(is_same));
+                match retained {
+                    Some(slot_id) => attempt.slot_id = slot_id,
                     None => attempt.abort.abort(),
                 }
-                kept.is_some()
+                retained.is_some()
             });
         }
         for (name, pace) in inbox.paces {
             self.schedule.set_pace(&name, pace, now);
         }
-        for name in inbox.now {
-            if let Some(place) = self.schedule.place(&name) {
-                self.start(place, Why::Asked, now);
+        for name in inbox.requested {
+            if let Some(slot_id) = self.schedule.slot_id(&name) {
+                self.start(slot_id, StartReason::Requested, now);
             }
         }
-        for name in inbox.nudged {
-            let Some(place) = self.schedule.place(&name) else { continue };
-            let Some(slot) = self.schedule.get_mut(place) else { continue };
-            if slot.nudged.is_none_or(|last| now.saturating_duration_since(last) >= slot.spec.interval) {
-                slot.nudged = Some(now);
-                self.start(place, Why::Due, now);
+        for name in inbox.rechecks {
+            let Some(slot_id) = self.schedule.slot_id(&name) else { continue };
+            let Some(slot) = self.schedule.get_mut(slot_id) else { continue };
+            if slot.last_recheck.is_none_or(|last| now.saturating_duration_since(last) >= slot.spec.interval) {
+                slot.last_recheck = Some(now);
+                self.start(slot_id, StartReason::Scheduled, now);
             }
         }
     }
 
-    fn start(&mut self, place: Place, why: Why, now: Instant) {
-        let Some(slot) = self.schedule.get_mut(place) else { return };
-        let most = match why {
-            Why::Due => MOST_IN_FLIGHT,
-            // All that hang began before the question; the answer has to be of now.
-            Why::Asked => MOST_IN_FLIGHT + 1,
+    fn start(&mut self, slot_id: SlotId, reason: StartReason, now: Instant) {
+        let Some(slot) = self.schedule.get_mut(slot_id) else { return };
+        let limit = match reason {
+            StartReason::Scheduled => MAX_IN_FLIGHT,
+            // The hung attempts started before the request, which needs a fresh result.
+            StartReason::Requested => MAX_IN_FLIGHT + 1,
         };
-        if slot.in_flight >= most {
+        if slot.in_flight >= limit {
             self.stats.skipped += 1;
             return;
         }
         let (name, probe, timeout) = (slot.spec.name.clone(), Arc::clone(&slot.spec.probe), slot.spec.timeout);
-        slot.started(now);
+        slot.record_start(now);
         self.stats.started += 1;
         let attempt = {
             let probe = Arc::clone(&probe);
@@ -445,69 +445,70 @@ impl ProbeRunner {
                 (started, Instant::now(), observation)
             }
         };
-        let abort = match self.beside.as_ref().filter(|_| !probe.is_light()) {
-            Some(beside) => self.running.spawn_on(attempt, beside),
+        let abort = match self.worker_runtime.as_ref().filter(|_| !probe.is_light()) {
+            Some(runtime) => self.running.spawn_on(attempt, runtime),
             None => self.running.spawn(attempt),
         };
-        let attempt = InFlight { name, place, probe, timeout, late: self.late, spawned: now, why, abort };
+        let attempt =
+            InFlight { name, slot_id, probe, timeout, lag_at_start: self.total_lag, spawned: now, reason, abort };
         self.in_flight.insert(attempt.abort.id(), attempt);
     }
 
-    fn finish(&mut self, finished: Result<(Id, Finished), JoinError>) {
+    fn finish(&mut self, finished: Result<(Id, AttemptResult), JoinError>) {
         let id = match &finished {
             Ok((id, _)) => *id,
             Err(error) => error.id(),
         };
-        // Those that were given up at a reload are no longer known.
+        // Attempts aborted by a reload are no longer tracked.
         let Some(attempt) = self.in_flight.remove(&id) else { return };
-        let Some(slot) = self.schedule.get_mut(attempt.place) else { return };
+        let Some(slot) = self.schedule.get_mut(attempt.slot_id) else { return };
         slot.in_flight = slot.in_flight.saturating_sub(1);
-        let (index, calm) = (slot.spec.index, slot.is_calm() && attempt.why == Why::Due);
+        let (index, is_routine) = (slot.spec.index, slot.is_normal_pace() && attempt.reason == StartReason::Scheduled);
         let (started, finished, mut observation) = match finished {
             Ok((_, finished)) => finished,
-            // Panics are caught inside; this is one in a destructor.
+            // The attempt catches its own panics, so this one came from a destructor.
             Err(_) => {
-                let bug =
+                let panicked =
                     Observation::unknown(CauseKind::LocalResource, "the probe itself failed (a bug: it panicked)");
-                (attempt.spawned, Instant::now(), bug)
+                (attempt.spawned, Instant::now(), panicked)
             }
         };
-        let threshold = STALL.max(attempt.timeout / 4);
-        let loop_late = self.late.saturating_sub(attempt.late);
-        // Its own task may have been kept waiting where the loop was not.
-        let own_late = finished.saturating_duration_since(attempt.spawned).saturating_sub(attempt.timeout);
-        let late = loop_late.max(own_late);
-        if late > threshold && observation.health() != Health::Up {
+        let threshold = STALL_THRESHOLD.max(attempt.timeout / 4);
+        let loop_lag = self.total_lag.saturating_sub(attempt.lag_at_start);
+        // The attempt's task may have been delayed even if the loop was not.
+        let task_lag = finished.saturating_duration_since(attempt.spawned).saturating_sub(attempt.timeout);
+        let lag = loop_lag.max(task_lag);
+        if lag > threshold && observation.health() != Health::Up {
             observation = Observation::unknown(
                 CauseKind::Stalled,
-                format!("we stood still for {} while it ran", HumanDuration(late)),
+                format!("we stood still for {} while it ran", HumanDuration(lag)),
             );
         }
-        let good = observation.health() == Health::Up && observation.cause().is_none();
-        let wait = if calm && good { GATHER } else { Duration::ZERO };
+        let is_healthy = observation.health() == Health::Up && observation.cause().is_none();
+        let wait = if is_routine && is_healthy { MAX_REPORT_DELAY } else { Duration::ZERO };
         self.push(
             RunnerEvent::Report(ProbeReport { probe: attempt.name, index, started, finished, observation }),
             finished + wait,
         );
     }
 
-    /// To be told at `at`, at the latest.
-    fn push(&mut self, event: RunnerEvent, at: Instant) {
-        self.tell_at = Some(self.tell_at.map_or(at, |known| known.min(at)));
-        if self.backlog.len() >= BACKLOG.max(8 * self.schedule.len()) {
+    /// Queues an event to be delivered no later than `deadline`.
+    fn push(&mut self, event: RunnerEvent, deadline: Instant) {
+        self.flush_at = Some(self.flush_at.map_or(deadline, |current| current.min(deadline)));
+        if self.backlog.len() >= MIN_BACKLOG_CAPACITY.max(8 * self.schedule.len()) {
             self.backlog.pop_front();
             self.stats.dropped += 1;
         }
         self.backlog.push_back(event);
     }
 
-    fn send(&mut self) {
-        self.tell_at = None;
+    fn flush(&mut self) {
+        self.flush_at = None;
         while let Some(event) = self.backlog.pop_front() {
             if let Err(error) = self.events.try_send(event) {
                 if let mpsc::error::TrySendError::Full(event) = error {
                     self.backlog.push_front(event);
-                    self.full = true;
+                    self.channel_full = true;
                 }
                 return;
             }

@@ -1,4 +1,4 @@
-//! TLS to a target, as all probes that speak it begin it.
+//! The TLS handshake that all probes share.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,25 +9,25 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::classify::{Fault, io_fault};
-use super::stage::{Stage, waiting_for};
+use super::classify::{ProbeError, classify_io};
+use super::stage::{Stage, in_stage};
 
-/// The name that a certificate has to be for: a host name, or an address (IPv6 also in brackets).
+/// Returns the name that the certificate must match: a host name or an IP address (IPv6 optionally in brackets).
 pub(crate) fn server_name(host: &str) -> Option<ServerName<'static>> {
     let literal = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
     match literal.parse::<IpAddr>() {
         Ok(address) => Some(ServerName::from(address)),
-        // The dot of a full name is none of the certificate's.
+        // Certificates do not include the trailing dot of a fully qualified name.
         Err(_) => ServerName::try_from(host.strip_suffix('.').unwrap_or(host).to_owned()).ok(),
     }
 }
 
-/// The handshake. A deadline that passes in it is the target's silence.
-pub(crate) async fn secure(
+/// Performs the TLS handshake. A timeout during it is attributed to the target.
+pub(crate) async fn handshake(
     config: &Arc<ClientConfig>,
     name: ServerName<'static>,
     stream: TcpStream,
-) -> Result<TlsStream<TcpStream>, Fault> {
+) -> Result<TlsStream<TcpStream>, ProbeError> {
     let connector = TlsConnector::from(Arc::clone(config));
-    waiting_for(Stage::Handshake, connector.connect(name, stream)).await.map_err(|error| io_fault(&error))
+    in_stage(Stage::Handshake, connector.connect(name, stream)).await.map_err(|error| classify_io(&error))
 }

@@ -1,61 +1,60 @@
-//! What an attempt is waiting for, so that its deadline can tell the target's silence from ours.
+//! Tracks the current stage of an attempt, so that a timeout is attributed to the right side.
 //!
-//! A deadline that passes while our own resolver is asked says nothing of the target. The runner
-//! only sees that time is up; the attempt leaves a mark here each time it begins to wait for
-//! something else.
+//! A timeout while waiting for the local resolver says nothing about the target. The runner sees only that the deadline
+//! passed, so the attempt records its stage each time it starts waiting for something else.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
 use std::time::Duration;
 
-use super::classify::Fault;
+use super::classify::ProbeError;
 use kernel::model::{CauseKind, HumanDuration};
 
-/// What an attempt waits for.
+/// The operation that an attempt is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Stage {
-    /// For the target, nothing said yet.
+    /// The target's response. This is the default.
     Answer = 0,
-    /// For a secret of ours to be read.
+    /// Reading a local secret.
     Secret = 1,
-    /// For our own name resolution.
+    /// Local name resolution.
     Resolver = 2,
-    /// For the connection to stand.
+    /// Establishing the connection.
     Connect = 3,
-    /// For the TLS handshake or the login.
+    /// The TLS handshake or the login.
     Handshake = 4,
-    /// For room in our own limit of calls.
+    /// The local rate limit.
     Limit = 5,
-    /// For an API that is asked about the target, and is not the target itself.
+    /// An API that reports on the target but is not the target itself.
     ControlPlane = 6,
-    /// For a program that runs here.
+    /// A local program.
     Program = 7,
 }
 
 tokio::task_local! {
-    static STAGE: Arc<Marks>;
+    static STAGE: Arc<StageState>;
 }
 
 #[derive(Debug, Default)]
-struct Marks {
+struct StageState {
     stage: AtomicU8,
-    /// The step and the number of all, a byte each; 0 where there are none.
+    /// The current step and the total number of steps, one byte each. Zero if there are no steps.
     step: AtomicU16,
 }
 
-/// The mark of one attempt.
+/// Tracks the stage of one attempt.
 #[derive(Clone, Debug, Default)]
-pub struct StageMark(Arc<Marks>);
+pub struct StageTracker(Arc<StageState>);
 
-impl StageMark {
-    /// Runs an attempt under this mark.
+impl StageTracker {
+    /// Runs an attempt with this tracker.
     pub async fn scope<F: Future>(&self, attempt: F) -> F::Output {
         STAGE.scope(Arc::clone(&self.0), attempt).await
     }
 
-    /// What is waited for now.
+    /// Returns the current stage.
     pub fn get(&self) -> Stage {
         match self.0.stage.load(Ordering::Relaxed) {
             1 => Stage::Secret,
@@ -69,61 +68,63 @@ impl StageMark {
         }
     }
 
-    /// What it means that the deadline passed now.
-    pub fn timed_out(&self, timeout: Duration) -> Fault {
+    /// Returns the error for a timeout in the current stage.
+    pub fn timed_out(&self, timeout: Duration) -> ProbeError {
         let within = HumanDuration(timeout);
-        let mut fault = self.waited(within);
-        let [step, of] = self.0.step.load(Ordering::Relaxed).to_be_bytes();
-        if of > 0 {
-            fault.detail = format!("{}{}", step_of(step, of), fault.detail);
+        let mut error = self.stage_timeout(within);
+        let [step, total] = self.0.step.load(Ordering::Relaxed).to_be_bytes();
+        if total > 0 {
+            error.detail = format!("{}{}", step_prefix(step, total), error.detail);
         }
-        fault
+        error
     }
 
-    fn waited(&self, within: HumanDuration) -> Fault {
+    fn stage_timeout(&self, within: HumanDuration) -> ProbeError {
         match self.get() {
-            Stage::Secret => Fault::ours(CauseKind::LocalCredentials, format!("a secret was not read within {within}")),
-            Stage::Resolver => {
-                Fault::ours(CauseKind::LocalResolver, format!("our resolver did not answer within {within}"))
+            Stage::Secret => {
+                ProbeError::local(CauseKind::LocalCredentials, format!("a secret was not read within {within}"))
             }
-            Stage::Connect => Fault::theirs(CauseKind::Timeout, format!("no connection within {within}")),
+            Stage::Resolver => {
+                ProbeError::local(CauseKind::LocalResolver, format!("our resolver did not answer within {within}"))
+            }
+            Stage::Connect => ProbeError::target(CauseKind::Timeout, format!("no connection within {within}")),
             Stage::Handshake => {
-                Fault::theirs(CauseKind::Timeout, format!("connected, but no handshake within {within}"))
+                ProbeError::target(CauseKind::Timeout, format!("connected, but no handshake within {within}"))
             }
             Stage::Program => {
-                Fault::ours(CauseKind::PluginUnknown, format!("it did not end within {within} and was killed"))
+                ProbeError::local(CauseKind::PluginUnknown, format!("it did not end within {within} and was killed"))
             }
-            Stage::Answer => Fault::theirs(CauseKind::Timeout, format!("no whole answer within {within}")),
-            Stage::Limit => Fault::ours(
+            Stage::Answer => ProbeError::target(CauseKind::Timeout, format!("no whole answer within {within}")),
+            Stage::Limit => ProbeError::local(
                 CauseKind::LocalThrottled,
                 format!("our own limit of calls (see `limits`) left no room within {within}"),
             ),
-            Stage::ControlPlane => {
-                Fault::ours(CauseKind::ControlPlane, format!("the API that is asked did not answer within {within}"))
-            }
+            Stage::ControlPlane => ProbeError::local(
+                CauseKind::ControlPlane,
+                format!("the API that is asked did not answer within {within}"),
+            ),
         }
     }
 }
 
-/// Awaits `work` under the mark `stage`; the mark before it stands again afterwards. Without a
-/// runner around it this is `work` alone.
-pub async fn waiting_for<F: Future>(stage: Stage, work: F) -> F::Output {
-    let before = STAGE.try_with(|mark| mark.stage.swap(stage as u8, Ordering::Relaxed)).ok();
+/// Awaits `work` in `stage`, then restores the previous stage. Outside a tracker's scope it only awaits `work`.
+pub async fn in_stage<F: Future>(stage: Stage, work: F) -> F::Output {
+    let previous = STAGE.try_with(|tracker| tracker.stage.swap(stage as u8, Ordering::Relaxed)).ok();
     let output = work.await;
-    if let Some(before) = before {
-        let _ = STAGE.try_with(|mark| mark.stage.store(before, Ordering::Relaxed));
+    if let Some(previous) = previous {
+        let _ = STAGE.try_with(|tracker| tracker.stage.store(previous, Ordering::Relaxed));
     }
     output
 }
 
-/// The attempt is at this step of so many (from 1), and a deadline that passes says so.
-pub fn at_step(step: u8, of: u8) {
-    let _ = STAGE.try_with(|mark| mark.step.store(u16::from_be_bytes([step, of]), Ordering::Relaxed));
+/// Records that the attempt is at `step` (from 1) of `total`, which a timeout then reports.
+pub fn set_step(step: u8, total: u8) {
+    let _ = STAGE.try_with(|tracker| tracker.step.store(u16::from_be_bytes([step, total]), Ordering::Relaxed));
 }
 
-/// What comes before the detail of a cause that a step saw.
-pub fn step_of(step: u8, of: u8) -> String {
-    format!("step {step} of {of}: ")
+/// Returns the prefix for the detail of a cause that occurred in a step.
+pub fn step_prefix(step: u8, total: u8) -> String {
+    format!("step {step} of {total}: ")
 }
 
 #[cfg(test)]
@@ -131,8 +132,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_wait_for_the_target_is_held_against_it() {
-        for (stage, ours) in [
+    async fn timeout_is_attributed_by_stage() {
+        for (stage, is_local) in [
             (Stage::Answer, false),
             (Stage::Connect, false),
             (Stage::Handshake, false),
@@ -141,11 +142,11 @@ mod tests {
             (Stage::Limit, true),
             (Stage::ControlPlane, true),
         ] {
-            let mark = StageMark::default();
-            let waiting = mark.scope(waiting_for(stage, std::future::pending::<()>()));
-            let _given_up = tokio::time::timeout(Duration::from_millis(1), waiting).await;
-            assert_eq!(mark.get(), stage);
-            assert_eq!(mark.timed_out(Duration::from_secs(1)).ours, ours, "{stage:?}");
+            let tracker = StageTracker::default();
+            let waiting = tracker.scope(in_stage(stage, std::future::pending::<()>()));
+            let _timed_out = tokio::time::timeout(Duration::from_millis(1), waiting).await;
+            assert_eq!(tracker.get(), stage);
+            assert_eq!(tracker.timed_out(Duration::from_secs(1)).ours, is_local, "{stage:?}");
         }
     }
 }

@@ -1,34 +1,35 @@
-//! Which findings apply now. A plan for a state that does not exist yet is not at fault for that state's absence.
+//! Decides which findings apply now. A plan written for a future state is not faulted because that state does not exist
+//! yet.
 
 use kernel::model::{
-    Aspect, EffectKind, Finding, Health, Looked, Plan, PlanName, ProbeName, Readiness, ScenarioName, ScenarioSettings,
-    Step, StepReadiness,
+    Aspect, EffectKind, Finding, Health, Plan, PlanName, ProbeName, Readiness, ScenarioName, ScenarioSettings, Step,
+    StepCheck, StepReadiness,
 };
 use kernel::report::view::{ScenarioView, StatusView};
 
-use super::Subject;
+use super::ReadinessConfig;
 
-/// What a plan is for.
+/// The role of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum PlanRole {
     /// A scenario's `plan`.
     Failover,
     /// A scenario's `failback`.
     Failback { is_moved: bool },
     /// A scenario's `fence_returned`.
     Fence { is_moved: bool },
-    /// Only people run it.
+    /// A plan that only operators run.
     Manual,
 }
 
-impl Purpose {
-    pub(super) fn of(subject: &Subject, plan: &Plan, status: Option<&StatusView>) -> Self {
+impl PlanRole {
+    pub(super) fn for_plan(subject: &ReadinessConfig, plan: &Plan, status: Option<&StatusView>) -> Self {
         let name = Some(&plan.name);
         let moved = status.map(|status| status.moved.as_slice()).unwrap_or_default();
-        // Of the scenarios that name the plan under this key: whether one is failed over now.
+        // Returns whether any scenario that names the plan under this key is failed over, or `None` if none names it.
         let is_moved = |key: fn(&ScenarioSettings) -> Option<&PlanName>| {
             let naming = subject.scenarios.iter().filter(|scenario| key(scenario) == name);
-            naming.map(|scenario| moved.iter().any(|one| one.scenario == scenario.name)).max()
+            naming.map(|scenario| moved.iter().any(|entry| entry.scenario == scenario.name)).max()
         };
         if subject.scenarios.iter().any(|scenario| scenario.plan.as_ref() == name) {
             Self::Failover
@@ -46,7 +47,7 @@ impl Purpose {
         matches!(self, Self::Failover | Self::Manual)
     }
 
-    /// Leaves to the run what depends on the roles that a failover will have given to the databases.
+    /// Defers to the run the checks that depend on the database roles after a failover.
     pub(super) fn defer(self, plan: &Plan, steps: &mut [StepReadiness]) {
         let depends_on_roles = |step: &Step| {
             let Some(spec) = step.work.action() else { return false };
@@ -59,17 +60,17 @@ impl Purpose {
                 Self::Failback { .. } | Self::Fence { .. } | Self::Manual => rejoins,
             }
         };
-        for step in steps.iter_mut().filter(|looked| plan.step(&looked.step).is_some_and(depends_on_roles)) {
+        for step in steps.iter_mut().filter(|result| plan.step(&result.step).is_some_and(depends_on_roles)) {
             let failed = || step.looked.findings().iter().filter(|finding| finding.verdict != Readiness::Ready);
-            // A missing permission will be missing then too.
+            // A missing permission is not deferred, because it will still be missing then.
             if failed().next().is_some() && failed().all(|finding| finding.aspect != Aspect::Permitted) {
-                step.looked = Looked::Later { why: "it is for a state that the databases are not in now".into() };
+                step.looked = StepCheck::Later { why: "it is for a state that the databases are not in now".into() };
             }
         }
     }
 }
 
-fn view<'s>(status: &'s StatusView, scenario: &ScenarioName) -> Option<&'s ScenarioView> {
+fn find_scenario<'s>(status: &'s StatusView, scenario: &ScenarioName) -> Option<&'s ScenarioView> {
     status.scenarios.iter().find(|view| view.name == *scenario)
 }
 
@@ -77,24 +78,24 @@ fn view<'s>(status: &'s StatusView, scenario: &ScenarioName) -> Option<&'s Scena
 pub(super) fn is_in_outage(status: &StatusView, scenario: &ScenarioSettings) -> bool {
     let is_down =
         |name: &ProbeName| status.probes.iter().any(|probe| probe.name == *name && probe.health == Health::Down);
-    view(status, &scenario.name).is_some_and(|view| view.incident.is_some())
+    find_scenario(status, &scenario.name).is_some_and(|view| view.incident.is_some())
         || scenario.replication.iter().filter_map(|pair| pair.primary.as_ref()).any(is_down)
 }
 
-/// What the scenario's own guards would say to a failover now.
+/// Returns findings for the scenario's guards that would block a failover now.
 pub(super) fn guard_findings(status: &StatusView, scenario: &ScenarioSettings) -> Vec<Finding> {
-    let Some(view) = view(status, &scenario.name) else { return Vec::new() };
+    let Some(view) = find_scenario(status, &scenario.name) else { return Vec::new() };
     let blocked = |name: &str| view.guards.iter().find(|guard| guard.name == name && !guard.passes);
     let subject = format!("scenario {}", scenario.name);
-    let required = scenario.requires.iter().flat_map(|needed| needed.subjects());
+    let required = scenario.requires.iter().flat_map(|requirement| requirement.subjects());
     let is_unknown =
         |name: &ProbeName| status.probes.iter().any(|probe| probe.name == *name && probe.health == Health::Unknown);
-    let is_unknown = required.into_iter().any(|needed| is_unknown(&needed.probe));
+    let is_unknown = required.into_iter().any(|requirement| is_unknown(&requirement.probe));
     let backup = blocked("standby").map(|guard| match is_unknown {
         true => Finding::unknown(&subject, Aspect::Serves, &guard.detail),
         false => Finding::not_ready(&subject, Aspect::Serves, &guard.detail),
     });
-    // A known loss is judged by the history of the lag. In an outage it is part of the approval request.
+    // A known loss is evaluated from the lag history. In an outage it is part of the approval request.
     let is_unmeasured = view.predicted_loss.is_none() && !is_in_outage(status, scenario);
     let loss = blocked("data_loss").filter(|_| is_unmeasured);
     backup.into_iter().chain(loss.map(|guard| Finding::unknown(&subject, Aspect::Fresh, &guard.detail))).collect()

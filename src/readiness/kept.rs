@@ -1,5 +1,6 @@
-//! What is kept from one life to the next: of each plan the last good evaluation, and whether people were
-//! told that it is not ready. A file beside the state; losing it costs a diff, and a notice told twice.
+//! Readiness state persisted across restarts: each plan's last good evaluation, and whether operators were notified
+//! that it is not ready. It is a file next to the state database. Losing it costs a drift report and a duplicate
+//! notice.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,58 +12,60 @@ use serde::{Deserialize, Serialize};
 use crate::clients::private_file::replace;
 use kernel::model::{PlanName, PlanReadiness};
 
-/// A file that is longer is none of ours.
-const LONGEST: u64 = 64 * 1024 * 1024;
+/// Maximum number of bytes read. failoverd never writes a larger file.
+const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Why the file cannot be used.
+/// An error reading or writing the baseline file.
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {reason}")]
-pub struct KeptError {
+pub struct BaselineError {
     path: String,
     reason: String,
 }
 
-/// What is kept.
+/// The persisted readiness state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Kept {
-    /// Of each plan the newest evaluation in which it was ready.
+pub struct Baseline {
+    /// Each plan's newest evaluation in which it was ready.
     #[serde(default)]
     pub good: BTreeMap<PlanName, PlanReadiness>,
-    /// The plans of which people were told that they are not ready.
+    /// The plans that were reported as not ready.
     #[serde(default)]
     pub told: Vec<PlanName>,
 }
 
-/// The file beside a state.
-pub fn kept_path(state: &Path) -> PathBuf {
+/// Returns the path of the baseline file next to a state database.
+pub fn baseline_path(state: &Path) -> PathBuf {
     let mut name = state.as_os_str().to_owned();
     name.push(".readiness");
     name.into()
 }
 
-impl Kept {
-    /// Reads the file; nothing is kept where there is none.
+impl Baseline {
+    /// Reads the file. A missing file yields an empty baseline.
     ///
     /// # Errors
-    /// [`KeptError`], where it cannot be read or is not ours.
-    pub fn read(path: &Path) -> Result<Self, KeptError> {
-        let error = |reason: String| KeptError { path: path.display().to_string(), reason };
+    /// Returns [`BaselineError`] if the file cannot be read or parsed.
+    pub fn read(path: &Path) -> Result<Self, BaselineError> {
+        let to_error = |reason: String| BaselineError { path: path.display().to_string(), reason };
         let mut text = String::new();
         match File::open(path) {
-            Ok(file) => file.take(LONGEST).read_to_string(&mut text).map_err(|why| error(why.to_string()))?,
-            Err(why) if why.kind() == std::io::ErrorKind::NotFound => return Ok(Self::default()),
-            Err(why) => return Err(error(why.to_string())),
+            Ok(file) => {
+                file.take(MAX_FILE_BYTES).read_to_string(&mut text).map_err(|reason| to_error(reason.to_string()))?
+            }
+            Err(reason) if reason.kind() == std::io::ErrorKind::NotFound => return Ok(Self::default()),
+            Err(reason) => return Err(to_error(reason.to_string())),
         };
-        serde_json::from_str(&text).map_err(|why| error(why.to_string()))
+        serde_json::from_str(&text).map_err(|reason| to_error(reason.to_string()))
     }
 
-    /// Writes it whole, or not at all.
+    /// Writes the file atomically.
     ///
     /// # Errors
-    /// [`KeptError`]; then the old one stands.
-    pub fn write(&self, path: &Path) -> Result<(), KeptError> {
-        let written = serde_json::to_vec(self).map_err(Into::into).and_then(|text| replace(path, &text));
-        written.map_err(|why| KeptError { path: path.display().to_string(), reason: why.to_string() })
+    /// Returns [`BaselineError`] on failure, in which case the old file remains.
+    pub fn write(&self, path: &Path) -> Result<(), BaselineError> {
+        let result = serde_json::to_vec(self).map_err(Into::into).and_then(|text| replace(path, &text));
+        result.map_err(|reason| BaselineError { path: path.display().to_string(), reason: reason.to_string() })
     }
 }
 
@@ -71,15 +74,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_is_read_again_and_what_is_not_ours_is_refused() {
+    fn baseline_round_trips_and_rejects_foreign_file() {
         let dir = tempfile::tempdir().expect("a directory");
-        let path = kept_path(&dir.path().join("state.db"));
-        assert_eq!(Kept::read(&path).expect("there is none"), Kept::default());
-        let kept = Kept { told: vec!["failover".into()], ..Kept::default() };
-        kept.write(&path).expect("written");
-        assert_eq!(Kept::read(&path).expect("it is ours"), kept);
+        let path = baseline_path(&dir.path().join("state.db"));
+        assert_eq!(Baseline::read(&path).expect("there is none"), Baseline::default());
+        let baseline = Baseline { told: vec!["failover".into()], ..Baseline::default() };
+        baseline.write(&path).expect("written");
+        assert_eq!(Baseline::read(&path).expect("it is ours"), baseline);
         std::fs::write(&path, "{\"good\": 5}").expect("written");
-        let error = Kept::read(&path).expect_err("somebody else's");
+        let error = Baseline::read(&path).expect_err("somebody else's");
         assert!(error.to_string().contains("state.db.readiness"), "{error}");
     }
 }

@@ -1,70 +1,71 @@
-//! The check before a run that a person starts: what would stop it is found before anything is fenced.
+//! The precheck of a run that an operator starts. It finds obstacles before anything is fenced.
 
 use kernel::Command;
 use kernel::model::{
-    Aspect, EffectKind, Finding, Given, Plan, PlanName, RunKind, ScenarioName, ScenarioSettings, Step,
+    Arguments, Aspect, EffectKind, Finding, Plan, PlanName, RunKind, ScenarioName, ScenarioSettings, Step,
 };
 use kernel::report::view::StatusView;
 
-use super::Subject;
+use super::ReadinessConfig;
 use super::applicable::is_in_outage;
 
 /// A run that is checked before it starts.
 pub(crate) struct PlannedRun {
     pub(crate) plan: PlanName,
-    pub(crate) parameters: Given,
+    pub(crate) parameters: Arguments,
     pub(crate) kind: RunKind,
-    /// Findings of its promotions that the data-loss guard judges instead.
-    left_to_guard: &'static [Aspect],
+    /// Aspects of its promotions that the data-loss guard evaluates instead.
+    guarded_aspects: &'static [Aspect],
 }
 
 impl PlannedRun {
-    /// The run that a command would start. `None` if it starts none, or one that must not wait: a failover in an
-    /// outage, or one that fences nothing.
-    pub(crate) fn of(command: &Command, subject: &Subject, status: &StatusView) -> Option<Self> {
+    /// Returns the run that a command would start. Returns `None` if it starts none, or one that must not wait: a
+    /// failover during an outage, or one that fences nothing.
+    pub(crate) fn from_command(command: &Command, subject: &ReadinessConfig, status: &StatusView) -> Option<Self> {
         let scenario = |name: &ScenarioName| subject.scenarios.iter().find(|scenario| scenario.name == *name);
         let (plan, parameters, kind) = match command {
             Command::Execute { plan, parameters, kind, anyway: false, .. } => (plan, parameters.clone(), *kind),
             Command::Failback { scenario: name, .. } if status.moved.iter().any(|moved| moved.scenario == *name) => {
-                (scenario(name)?.failback.as_ref()?, Given::new(), RunKind::Graceful)
+                (scenario(name)?.failback.as_ref()?, Arguments::new(), RunKind::Graceful)
             }
             Command::Failover { scenario: name, .. } => {
                 let scenario = scenario(name).filter(|scenario| !is_in_outage(status, scenario))?;
                 let plan = subject.plans.iter().find(|plan| Some(&plan.name) == scenario.plan.as_ref())?;
-                (Some(&plan.name).filter(|_| fences(plan))?, Given::new(), RunKind::Ungraceful)
+                (Some(&plan.name).filter(|_| has_fence(plan))?, Arguments::new(), RunKind::Ungraceful)
             }
             _ => return None,
         };
-        let way_back = subject.scenarios.iter().find(|scenario| scenario.failback.as_ref() == Some(plan));
-        let left_to_guard: &[Aspect] = match way_back {
+        let failback_scenario = subject.scenarios.iter().find(|scenario| scenario.failback.as_ref() == Some(plan));
+        let guarded_aspects: &[Aspect] = match failback_scenario {
             Some(scenario) if !scenario.replication.is_empty() => &[Aspect::Fresh, Aspect::Matches],
-            Some(scenario) if is_new_side_down(status, scenario) => &[Aspect::Fresh],
+            Some(scenario) if is_active_side_down(status, scenario) => &[Aspect::Fresh],
             _ => &[],
         };
-        Some(Self { plan: plan.clone(), parameters, kind, left_to_guard })
+        Some(Self { plan: plan.clone(), parameters, kind, guarded_aspects })
     }
 
-    pub(super) fn new(plan: &PlanName, parameters: &Given, kind: RunKind) -> Self {
-        Self { plan: plan.clone(), parameters: parameters.clone(), kind, left_to_guard: &[] }
+    pub(super) fn new(plan: &PlanName, parameters: &Arguments, kind: RunKind) -> Self {
+        Self { plan: plan.clone(), parameters: parameters.clone(), kind, guarded_aspects: &[] }
     }
 
-    /// True if the run goes on in spite of this finding.
+    /// Returns true if the run continues despite this finding.
     pub(super) fn tolerates(&self, step: &Step, finding: &Finding) -> bool {
         match step.work.action().map(|spec| spec.effect) {
-            // A record moves although its target does not serve yet, and pods start although they may not stay.
+            // A DNS record moves even if its target does not serve yet, and pods start even if they may not stay up.
             Some(EffectKind::Route | EffectKind::Scale) => finding.aspect == Aspect::Serves,
-            Some(EffectKind::Promote) => self.left_to_guard.contains(&finding.aspect),
+            Some(EffectKind::Promote) => self.guarded_aspects.contains(&finding.aspect),
             _ => false,
         }
     }
 }
 
-fn fences(plan: &Plan) -> bool {
+fn has_fence(plan: &Plan) -> bool {
     plan.steps.iter().filter_map(|step| step.work.action()).any(|spec| spec.effect == EffectKind::Fence)
 }
 
-/// A replica has no link to a source that is down, and that is the reason to promote it.
-fn is_new_side_down(status: &StatusView, scenario: &ScenarioSettings) -> bool {
-    let watcher = format!("{}@", scenario.name);
-    status.scenarios.iter().any(|view| view.incident.is_some() && view.name.as_str().starts_with(&watcher))
+/// Returns true if the side that was failed over to has an open incident. A replica has no link to a source that is
+/// down, which is the very reason to promote it.
+fn is_active_side_down(status: &StatusView, scenario: &ScenarioSettings) -> bool {
+    let prefix = format!("{}@", scenario.name);
+    status.scenarios.iter().any(|view| view.incident.is_some() && view.name.as_str().starts_with(&prefix))
 }

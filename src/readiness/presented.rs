@@ -1,4 +1,4 @@
-//! The certificates of other vantages, as they show them.
+//! The certificates that other vantages present.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,33 +7,33 @@ use rustls::pki_types::CertificateDer;
 
 use kernel::model::VantageId;
 
-/// The certificate under which each other vantage last answered. Its file is on that vantage's own host: what it
-/// shows is all that is seen of it here, and where it has run out, nothing is seen any more. Clones share one memory.
+/// The certificate that each other vantage last presented. Its file is on that vantage's host, so the presented copy is
+/// all that this daemon can see, and after it expires nothing is seen at all. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub struct Presented(Arc<Mutex<BTreeMap<VantageId, CertificateDer<'static>>>>);
+pub struct PeerCertificates(Arc<Mutex<BTreeMap<VantageId, CertificateDer<'static>>>>);
 
-impl Presented {
-    /// A vantage has answered under this certificate (DER).
-    pub fn note(&self, vantage: &VantageId, certificate: Vec<u8>) {
-        self.change(|all| {
-            // Several times a second, and nearly always the same.
-            if all.get(vantage).is_none_or(|known| **known != *certificate) {
-                all.insert(vantage.clone(), certificate.into());
+impl PeerCertificates {
+    /// Records the certificate (DER) that a vantage presented.
+    pub fn record(&self, vantage: &VantageId, certificate: Vec<u8>) {
+        self.update(|certificates| {
+            // This runs several times a second, nearly always with the same certificate.
+            if certificates.get(vantage).is_none_or(|stored| **stored != *certificate) {
+                certificates.insert(vantage.clone(), certificate.into());
             }
         });
     }
 
-    /// Forgets those that are not asked any more.
-    pub fn retain(&self, is_asked: impl Fn(&VantageId) -> bool) {
-        self.change(|all| all.retain(|vantage, _| is_asked(vantage)));
+    /// Removes the vantages that are no longer polled.
+    pub fn retain(&self, is_polled: impl Fn(&VantageId) -> bool) {
+        self.update(|certificates| certificates.retain(|vantage, _| is_polled(vantage)));
     }
 
-    /// Who has shown what.
-    pub(super) fn all(&self) -> BTreeMap<VantageId, CertificateDer<'static>> {
+    /// Returns the certificate of each vantage.
+    pub(super) fn snapshot(&self) -> BTreeMap<VantageId, CertificateDer<'static>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn change(&self, change: impl FnOnce(&mut BTreeMap<VantageId, CertificateDer<'static>>)) {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+    fn update(&self, apply: impl FnOnce(&mut BTreeMap<VantageId, CertificateDer<'static>>)) {
+        apply(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
     }
 }

@@ -1,4 +1,4 @@
-//! The report on an incident as a document, for the command line and the console.
+//! Renders an incident report as a document, for the command line and the console.
 
 mod chart;
 pub mod page;

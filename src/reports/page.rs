@@ -1,5 +1,4 @@
-//! The report as Markdown, and as one page of HTML that needs nothing else: no script, no other file, no
-//! network.
+//! Renders the report as Markdown, or as a self-contained HTML page without scripts, other files or network access.
 
 use minijinja::value::Serde;
 use minijinja::{AutoEscape, Environment, UndefinedBehavior, context};
@@ -12,34 +11,34 @@ const MARKDOWN: &str = include_str!("report.md.j2");
 const HTML: &str = include_str!("report.html.j2");
 const STYLE: &str = include_str!("report.css");
 
-/// A template of ours is wrong.
+/// An error in a built-in template.
 #[derive(Debug, thiserror::Error)]
 #[error("the template: {0:#}")]
 pub struct TemplateError(minijinja::Error);
 
-/// As Markdown.
+/// Renders the report as Markdown.
 ///
 /// # Errors
-/// [`TemplateError`] where the template is wrong, which a test sees first.
+/// Returns [`TemplateError`] if the built-in template is invalid, which the tests would catch.
 pub fn markdown(report: &Report) -> Result<String, TemplateError> {
-    let drawn = chart::text(&report.chart);
-    render("report.md", MARKDOWN, report, context! { chart => drawn })
+    let rendered_chart = chart::render_text(&report.chart);
+    render("report.md", MARKDOWN, report, context! { chart => rendered_chart })
 }
 
-/// As a page of HTML.
+/// Renders the report as an HTML page.
 ///
 /// # Errors
-/// As [`markdown`].
+/// Same as [`markdown`].
 pub fn html(report: &Report) -> Result<String, TemplateError> {
-    let drawn = chart::drawing(&report.chart);
-    render("report.html", HTML, report, context! { chart => Serde(drawn), style => STYLE })
+    let rendered_chart = chart::layout(&report.chart);
+    render("report.html", HTML, report, context! { chart => Serde(rendered_chart), style => STYLE })
 }
 
-fn render(name: &str, template: &str, report: &Report, more: minijinja::Value) -> Result<String, TemplateError> {
+fn render(name: &str, template: &str, report: &Report, extra: minijinja::Value) -> Result<String, TemplateError> {
     let mut environment = Environment::new();
     environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
-    environment.set_formatter(markup::value);
-    // Of HTML everything is escaped that was not written here; Markdown has a filter for it.
+    environment.set_formatter(markup::format_value);
+    // HTML escapes all values automatically. Markdown templates use the `cell` filter.
     environment.set_auto_escape_callback(|name| match name.rsplit('.').next() {
         Some("html") => AutoEscape::Html,
         _ => AutoEscape::None,
@@ -48,15 +47,15 @@ fn render(name: &str, template: &str, report: &Report, more: minijinja::Value) -
     environment.add_filter("clock", |time: String| time.get(11..23).map_or_else(|| time.clone(), str::to_owned));
     environment.add_filter("day", |time: String| time.get(..10).map_or_else(|| time.clone(), str::to_owned));
     environment.add_filter("short", |hash: String| hash.get(..12).map_or_else(|| hash.clone(), str::to_owned));
-    let template = without_block_lines(template);
+    let template = trim_block_lines(template);
     environment.add_template(name, &template).map_err(TemplateError)?;
     let made_by = env!("CARGO_PKG_VERSION");
-    let values = context! { report => Serde(report), made_by => made_by, ..more };
+    let values = context! { report => Serde(report), made_by => made_by, ..extra };
     environment.get_template(name).and_then(|template| template.render(values)).map_err(TemplateError)
 }
 
-/// A line that is nothing but a block leaves no line behind.
-fn without_block_lines(template: &str) -> String {
+/// Removes the line break after each line that holds only a block tag.
+fn trim_block_lines(template: &str) -> String {
     let is_block = |line: &str| line.starts_with("{%") && line.ends_with("%}");
     template.lines().fold(String::with_capacity(template.len()), |mut text, line| {
         text.push_str(line);
@@ -73,22 +72,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_markdown_is_as_it_was_seen_to_be_good() {
+    fn markdown_matches_snapshot() {
         insta::assert_snapshot!(markdown(&report("the listener answers 500")).expect("rendered"));
     }
 
     #[test]
-    fn the_page_is_as_it_was_seen_to_be_good() {
+    fn html_matches_snapshot() {
         insta::assert_snapshot!(html(&report("the listener answers 500")).expect("rendered"));
     }
 
     #[test]
-    fn the_json_is_as_it_was() {
+    fn json_matches_snapshot() {
         insta::assert_snapshot!(serde_json::to_string_pretty(&report("the listener answers 500")).expect("written"));
     }
 
     #[test]
-    fn what_came_from_outside_is_text() {
+    fn external_input_is_escaped() {
         let report = report("<script src=\"http://evil.example\">|`x`\n# head");
         let page = html(&report).expect("rendered");
         assert!(!page.contains("<script") && page.contains("&lt;script"), "{page}");

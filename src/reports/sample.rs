@@ -1,9 +1,9 @@
-//! A journal of a failover that was approved and met its objectives.
+//! A sample journal of a failover that was approved and met its objectives.
 
 use std::time::Duration;
 
 use kernel::model::*;
-use kernel::report::incident::{Linked, Report};
+use kernel::report::incident::{ChainedRecord, Report};
 
 const T0: i64 = 1_795_143_600_000;
 
@@ -199,21 +199,21 @@ fn entries(cause: &str) -> Vec<(i64, Entry)> {
     ]
 }
 
-/// The report on it; `cause` is why the votes are down.
+/// Returns the report for the sample journal. `cause` is the cause of the down votes.
 pub fn report(cause: &str) -> Report {
-    let record = |(place, (at, entry)): (usize, (i64, Entry))| {
-        let seq = place as u64 + 1;
-        Linked {
+    let record = |(index, (at, entry)): (usize, (i64, Entry))| {
+        let seq = index as u64 + 1;
+        ChainedRecord {
             record: Record { seq, at: WallTime(T0 + at), entry },
             checksum: format!("{:064x}", seq * 0x1234_5678_9abc),
         }
     };
-    let journal: Vec<Linked> = entries(cause).into_iter().enumerate().map(record).collect();
-    Report::of(&journal, &"INC-20261120-001".into()).expect("it follows").expect("it is there")
+    let journal: Vec<ChainedRecord> = entries(cause).into_iter().enumerate().map(record).collect();
+    Report::from_journal(&journal, &"INC-20261120-001".into()).expect("it follows").expect("it is there")
 }
 
 #[test]
-fn the_split_and_the_objectives_are_what_happened() {
+fn time_split_and_objectives_match_journal() {
     let report = report("x");
     let split = report.split.expect("a run");
     assert_eq!((split.detect, split.decide), (HumanDuration::secs(6), HumanDuration::secs(42)));
@@ -225,6 +225,6 @@ fn the_split_and_the_objectives_are_what_happened() {
 }
 
 #[test]
-fn of_another_incident_there_is_no_report() {
-    assert_eq!(Report::of(&[], &"INC-20261120-002".into()), Ok(None));
+fn unknown_incident_has_no_report() {
+    assert_eq!(Report::from_journal(&[], &"INC-20261120-002".into()), Ok(None));
 }

@@ -1,110 +1,122 @@
-//! From what steps, probes and routes need to rights of AWS, each on what it is needed for and no more.
+//! Collects the AWS permissions of steps, probes and receivers, each scoped to the resources it is needed for.
 //!
-//! What an action needs stands beside its parameters (`services`).
+//! Each action declares its required permissions next to its parameters, in `services`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::Rights;
-use crate::services::action::needs::KeyNeed;
-use crate::services::{AwsNeed, Needs};
+use super::Permissions;
+use crate::services::action::needs::KmsPermission;
+use crate::services::{AwsPermission, Requirements};
 use crate::settings::arn::{Arn, Partition};
-use kernel::model::OPEN;
+use kernel::model::UNRESOLVED;
 
-/// One action of AWS on some resources.
+/// One AWS action on a set of resources.
 #[derive(Clone, Debug, PartialEq)]
-pub struct AwsRight {
-    /// The ARN of the role that needs it; `None`: failoverd's own.
+pub struct AwsGrant {
+    /// The ARN of the role that needs the permission. `None` means failoverd's own role.
     pub role: Option<String>,
-    /// The account of the resources, where they name another one than that of failoverd's own credentials.
+    /// The account of the resources, if it differs from that of failoverd's own credentials.
     pub account: Option<String>,
-    /// `rds:PromoteReadReplica`.
+    /// The IAM action, such as `rds:PromoteReadReplica`.
     pub action: String,
-    /// The names of AWS of what it is needed on; sorted.
+    /// The ARNs of the resources, sorted.
     pub on: Vec<String>,
-    /// What else has to hold, as a policy writes it.
+    /// The condition, in IAM policy syntax.
     pub condition: Option<Value>,
-    /// What needs it: `plan regional-failover, step promote`.
+    /// The consumers of the permission, such as `plan regional-failover, step promote`.
     pub needed_by: BTreeSet<String>,
 }
 
-impl AwsRight {
-    /// What rights of one statement share: the resources and the condition.
+impl AwsGrant {
+    /// Returns the key shared by permissions in one statement: the resources and the condition.
     pub fn key(&self) -> String {
         format!("{:?} {}", self.on, self.condition.as_ref().unwrap_or(&Value::Null))
     }
 }
 
-/// What a step needs, in each way that it may come to be, or a probe.
-pub fn needed(rights: &mut Rights, needs: &[Needs], whose: &str) {
-    add(rights, needs.iter().flat_map(|needs| &needs.aws), whose);
-    needs.iter().flat_map(|needs| &needs.keys).for_each(|need| on_keys(rights, need, whose));
+/// Adds the permissions of a probe, or of every possible variant of a step.
+pub fn collect(permissions: &mut Permissions, required: &[Requirements], requester: &str) {
+    add(permissions, required.iter().flat_map(|required| &required.aws), requester);
+    required
+        .iter()
+        .flat_map(|required| &required.keys)
+        .for_each(|need| add_kms_permissions(permissions, need, requester));
 }
 
-/// On the given keys of its region, and only through its service: failoverd itself can decrypt nothing with them.
+/// Grants access to the specified KMS keys in the region, but only through the calling service, so failoverd cannot
+/// decrypt anything directly.
 /// <https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html#conditions-kms-via-service>
-fn on_keys(rights: &mut Rights, need: &KeyNeed, whose: &str) {
-    let is_there =
-        |key: &&Arn| need.region.as_ref().is_none_or(|region| region == key.region() || region.contains(OPEN));
-    let keys: Vec<Arn> = rights.keys.iter().filter(is_there).cloned().collect();
+fn add_kms_permissions(permissions: &mut Permissions, need: &KmsPermission, requester: &str) {
+    let is_in_region =
+        |key: &&Arn| need.region.as_ref().is_none_or(|region| region == key.region() || region.contains(UNRESOLVED));
+    let keys: Vec<Arn> = permissions.keys.iter().filter(is_in_region).cloned().collect();
     if keys.is_empty() {
-        rights.aws_notes.insert(format!("{whose}: needs {}; name a key of your own with `--kms-key`", need.told));
+        permissions
+            .aws_notes
+            .insert(format!("{requester}: needs {}; name a key of your own with `--kms-key`", need.told));
     }
     for key in keys {
-        // Which ending China uses here is not verified, so both are allowed.
-        let endings = BTreeSet::from(["amazonaws.com", Partition::of(key.region()).suffix]);
-        let via: Vec<String> = endings.iter().map(|end| format!("{}.{}.{end}", need.via, key.region())).collect();
+        // The DNS suffix that China uses here is unverified, so both are allowed.
+        let suffixes = BTreeSet::from(["amazonaws.com", Partition::for_region(key.region()).suffix]);
+        let via: Vec<String> =
+            suffixes.iter().map(|suffix| format!("{}.{}.{suffix}", need.via, key.region())).collect();
         let condition = Some(json!({ "StringEquals": { "kms:ViaService": via } }));
-        let each = need
-            .actions
-            .iter()
-            .map(|action| AwsNeed { condition: condition.clone(), ..self::need(action, vec![key.clone()]) });
-        add(rights, &each.collect::<Vec<_>>(), whose);
+        let key_actions = need.actions.iter().map(|action| AwsPermission {
+            condition: condition.clone(),
+            ..self::requirement(action, vec![key.clone()])
+        });
+        add(permissions, &key_actions.collect::<Vec<_>>(), requester);
     }
 }
 
-/// One right for an action, a condition and an account, on all that it is needed on.
-pub(super) fn add<'n>(rights: &mut Rights, needs: impl IntoIterator<Item = &'n AwsNeed>, whose: &str) {
-    let mut all: BTreeMap<(Option<String>, &str, String), AwsRight> = BTreeMap::new();
-    for AwsNeed { action, on, condition, .. } in needs {
-        let named = on.iter().flatten().map(|arn| {
-            let foreign = arn.account().filter(|account| *account != rights.account);
-            (foreign.map(str::to_owned), arn.text(&rights.account))
+/// Adds one permission for each combination of action, condition and account, covering all of its resources.
+pub(super) fn add<'n>(
+    permissions: &mut Permissions,
+    required: impl IntoIterator<Item = &'n AwsPermission>,
+    requester: &str,
+) {
+    let mut grouped: BTreeMap<(Option<String>, &str, String), AwsGrant> = BTreeMap::new();
+    for AwsPermission { action, on, condition, .. } in required {
+        let resources = on.iter().flatten().map(|arn| {
+            let foreign = arn.account().filter(|account| *account != permissions.account);
+            (foreign.map(str::to_owned), arn.to_policy_string(&permissions.account))
         });
-        let everything = on.is_none().then(|| (None, "*".to_owned()));
-        for (account, on) in named.chain(everything) {
-            let under = condition.as_ref().map(Value::to_string).unwrap_or_default();
-            let right = all.entry((account.clone(), action.as_str(), under)).or_insert_with(|| AwsRight {
-                role: None,
-                account,
-                action: action.clone(),
-                on: Vec::new(),
-                condition: condition.clone(),
-                needed_by: BTreeSet::from([whose.to_owned()]),
-            });
-            right.on.push(on);
+        let wildcard = on.is_none().then(|| (None, "*".to_owned()));
+        for (account, on) in resources.chain(wildcard) {
+            let condition_key = condition.as_ref().map(Value::to_string).unwrap_or_default();
+            let permission =
+                grouped.entry((account.clone(), action.as_str(), condition_key)).or_insert_with(|| AwsGrant {
+                    role: None,
+                    account,
+                    action: action.clone(),
+                    on: Vec::new(),
+                    condition: condition.clone(),
+                    needed_by: BTreeSet::from([requester.to_owned()]),
+                });
+            permission.on.push(on);
         }
     }
-    rights.aws.extend(all.into_values().map(|mut right| {
-        right.on.sort();
-        right.on.dedup();
-        right
+    permissions.aws.extend(grouped.into_values().map(|mut permission| {
+        permission.on.sort();
+        permission.on.dedup();
+        permission
     }));
 }
 
-pub(super) fn need(action: &'static str, on: Vec<Arn>) -> AwsNeed {
-    AwsNeed { action: action.to_owned(), on: Some(on), condition: None, dispensable: false }
+pub(super) fn requirement(action: &'static str, on: Vec<Arn>) -> AwsPermission {
+    AwsPermission { action: action.to_owned(), on: Some(on), condition: None, dispensable: false }
 }
 
-/// What readiness asks IAM about ourselves.
-pub fn of_readiness(rights: &mut Rights, role: Option<&str>, region: &str) {
+/// Adds the permissions that readiness needs to simulate failoverd's own role.
+pub fn add_readiness_permissions(permissions: &mut Permissions, role: Option<&str>, region: &str) {
     if role.is_none() {
         let text = "readiness asks IAM about the role that failoverd runs as: `role/failoverd` stands for it; `--role` \
                     says another one, and `readiness.iam_simulation = false` does without";
-        rights.aws_notes.insert(text.to_owned());
+        permissions.aws_notes.insert(text.to_owned());
     }
-    let us = vec![Arn::global("iam", region, "role/", role.unwrap_or("failoverd"))];
-    let asked = [need("iam:GetRole", us.clone()), need("iam:SimulatePrincipalPolicy", us)];
-    add(rights, &asked, "readiness");
+    let own_role = vec![Arn::global("iam", region, "role/", role.unwrap_or("failoverd"))];
+    let required = [requirement("iam:GetRole", own_role.clone()), requirement("iam:SimulatePrincipalPolicy", own_role)];
+    add(permissions, &required, "readiness");
 }

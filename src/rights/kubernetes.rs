@@ -1,117 +1,128 @@
-//! From what steps and probes need to rights of Kubernetes, each on the objects that are named and no others.
+//! Collects the Kubernetes permissions of steps and probes, each scoped to the named objects.
 //!
-//! What an action needs stands beside its parameters (`services`).
+//! Each action declares its required permissions next to its parameters, in `services`.
 
 use std::collections::BTreeSet;
 
-use super::{Given, Manifest, Rights};
+use super::{Manifest, Options, Permissions};
 use crate::services::action::needs::Verb;
 use crate::services::kubernetes::KubernetesApply;
 use crate::services::kubernetes::settings::kinds::plural;
-use crate::services::{KubernetesNeed, Needs};
+use crate::services::{KubernetesPermission, Requirements};
 use crate::settings::KubernetesCluster;
-use kernel::model::OPEN;
+use kernel::model::UNRESOLVED;
 
 /// One verb on objects of one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KubernetesRight {
+pub struct KubernetesGrant {
     /// The cluster.
     pub cluster: KubernetesCluster,
-    /// The namespace; `None` for what has none.
+    /// The namespace. `None` means cluster-wide.
     pub namespace: Option<String>,
-    /// The API group; empty for the core.
+    /// The API group. Empty for the core group.
     pub group: String,
     /// The resource, in the plural.
     pub resource: String,
-    /// The objects; empty: all of the namespace, or of the cluster.
+    /// The object names. Empty means all objects in the namespace or cluster.
     pub names: BTreeSet<String>,
-    /// `get`, `patch`, …
+    /// The verb, such as `get` or `patch`.
     pub verb: String,
-    /// What needs it: `plan regional-failover, step scale`.
+    /// The consumers of the permission, such as `plan regional-failover, step scale`.
     pub needed_by: BTreeSet<String>,
 }
 
-/// What tells one right from another.
+/// The identity of a permission, for deduplication.
 type Key = (KubernetesCluster, Option<String>, String, String, BTreeSet<String>, String);
 
-impl KubernetesRight {
+impl KubernetesGrant {
     pub(super) fn key(&self) -> Key {
         let Self { cluster, namespace, group, resource, names, verb, .. } = self.clone();
         (cluster, namespace, group, resource, names, verb)
     }
 }
 
-/// Adds rights for one need.
-struct For<'a> {
-    rights: &'a mut Rights,
-    whose: &'a str,
+/// Adds permissions for one consumer in one cluster.
+struct Collector<'a> {
+    permissions: &'a mut Permissions,
+    requester: &'a str,
     cluster: KubernetesCluster,
 }
 
-impl For<'_> {
-    /// `resource` with its group: `deployments.apps`. A namespace or a name that is not known is any.
-    fn right(&mut self, verb: Verb, resource: &str, namespace: Option<&str>, names: &[String]) {
+impl Collector<'_> {
+    /// Adds a permission. `resource` includes its group, as in `deployments.apps`. A namespace or name that is only
+    /// known at run time becomes a wildcard.
+    fn add(&mut self, verb: Verb, resource: &str, namespace: Option<&str>, names: &[String]) {
         let (resource, group) = resource.split_once('.').unwrap_or((resource, ""));
-        let known = names.iter().all(|name| !name.contains(OPEN));
-        self.rights.kubernetes.push(KubernetesRight {
+        let names_are_static = names.iter().all(|name| !name.contains(UNRESOLVED));
+        self.permissions.kubernetes.push(KubernetesGrant {
             cluster: self.cluster.clone(),
-            namespace: namespace.filter(|namespace| !namespace.contains(OPEN)).map(str::to_owned),
+            namespace: namespace.filter(|namespace| !namespace.contains(UNRESOLVED)).map(str::to_owned),
             group: group.to_owned(),
             resource: resource.to_owned(),
-            names: if known { names.iter().cloned().collect() } else { BTreeSet::new() },
+            names: if names_are_static { names.iter().cloned().collect() } else { BTreeSet::new() },
             verb: verb.as_str().to_owned(),
-            needed_by: BTreeSet::from([self.whose.to_owned()]),
+            needed_by: BTreeSet::from([self.requester.to_owned()]),
         });
     }
 
-    fn guessed(&mut self, resource: &str) {
-        let text = format!("{}: `{resource}` is a guess, made of the name of its kind", self.whose);
-        self.rights.notes.insert(text);
+    fn note_guessed_resource(&mut self, resource: &str) {
+        let text = format!("{}: `{resource}` is a guess, made of the name of its kind", self.requester);
+        self.permissions.notes.insert(text);
     }
 }
 
-/// What a step needs, in each way that it may come to be, or a probe.
-pub fn needed(rights: &mut Rights, needs: &[Needs], whose: &str) {
-    for KubernetesNeed { verb, resource, guessed, on, .. } in needs.iter().flat_map(|needs| &needs.kubernetes) {
-        let mut to = For { rights, whose, cluster: named(&on.cluster) };
-        to.right(*verb, resource, on.namespace.as_deref(), &on.names);
+/// Adds the permissions of a probe, or of every possible variant of a step.
+pub fn collect(permissions: &mut Permissions, required: &[Requirements], requester: &str) {
+    for KubernetesPermission { verb, resource, guessed, on, .. } in
+        required.iter().flat_map(|required| &required.kubernetes)
+    {
+        let mut collector = Collector { permissions, requester, cluster: static_cluster(&on.cluster) };
+        collector.add(*verb, resource, on.namespace.as_deref(), &on.names);
         if *guessed {
-            to.guessed(resource);
+            collector.note_guessed_resource(resource);
         }
     }
 }
 
-/// The cluster, as far as it is known.
-fn named(cluster: &KubernetesCluster) -> KubernetesCluster {
+/// Returns the cluster without the fields that are only known at run time.
+fn static_cluster(cluster: &KubernetesCluster) -> KubernetesCluster {
     let KubernetesCluster { kubeconfig, context } = cluster.clone();
     KubernetesCluster {
-        kubeconfig: kubeconfig.filter(|path| !path.to_string_lossy().contains(OPEN)),
-        context: context.filter(|context| !context.contains(OPEN)),
+        kubeconfig: kubeconfig.filter(|path| !path.to_string_lossy().contains(UNRESOLVED)),
+        context: context.filter(|context| !context.contains(UNRESOLVED)),
     }
 }
 
-/// What an `apply` step needs: its manifests name the resources.
-pub fn of_manifests(rights: &mut Rights, apply: &KubernetesApply, whose: &str, given: &Given<'_>) {
-    let is_open = apply.path.to_string_lossy().contains(OPEN) || apply.namespace.iter().any(|name| name.contains(OPEN));
-    let manifests = if is_open { Err("they are known only in a run".to_owned()) } else { (given.manifests)(apply) };
+/// Adds the permissions of an `apply` step, whose manifests name the resources.
+pub fn collect_from_manifests(
+    permissions: &mut Permissions,
+    apply: &KubernetesApply,
+    requester: &str,
+    options: &Options<'_>,
+) {
+    let is_dynamic = apply.path.to_string_lossy().contains(UNRESOLVED)
+        || apply.namespace.iter().any(|name| name.contains(UNRESOLVED));
+    let manifests =
+        if is_dynamic { Err("they are known only in a run".to_owned()) } else { (options.manifests)(apply) };
     let manifests = match manifests {
-        Ok(read) => read,
-        Err(why) => {
-            let text = format!("{whose}: no right is listed for its manifests, which cannot be read here: {why}");
-            rights.notes.insert(text);
+        Ok(objects) => objects,
+        Err(reason) => {
+            let text =
+                format!("{requester}: no right is listed for its manifests, which cannot be read here: {reason}");
+            permissions.notes.insert(text);
             return;
         }
     };
-    let mut to = For { rights, whose, cluster: named(&apply.cluster()) };
-    let usual = apply.namespace.as_deref().unwrap_or("default");
+    let mut collector = Collector { permissions, requester, cluster: static_cluster(&apply.cluster()) };
+    let default_namespace = apply.namespace.as_deref().unwrap_or("default");
     for Manifest { api_version, kind, namespace, name } in &manifests {
-        let known = plural(kind, Some(api_version));
-        if known.guessed {
-            to.guessed(&known.resource);
+        let resolved = plural(kind, Some(api_version));
+        if resolved.guessed {
+            collector.note_guessed_resource(&resolved.resource);
         }
-        let namespace = (!known.cluster_wide).then(|| namespace.as_deref().unwrap_or(usual));
+        let namespace = (!resolved.cluster_wide).then(|| namespace.as_deref().unwrap_or(default_namespace));
         for verb in [Verb::Get, Verb::Patch, Verb::Create] {
-            to.right(verb, &known.resource, namespace, std::slice::from_ref(name));
+            collector.add(verb, &resolved.resource, namespace, std::slice::from_ref(name));
         }
     }
 }

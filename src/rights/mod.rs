@@ -1,23 +1,22 @@
-//! What a configuration has to be permitted, and no more: rights of AWS as IAM policies, and rights of
-//! Kubernetes as RBAC manifests.
+//! Derives the least privileges that a configuration requires: IAM policies for AWS and RBAC manifests for Kubernetes.
 //!
-//! Lives here: from steps, drills, probes and routes to rights ([`aws`], [`kubernetes`]), and from rights to
-//! documents ([`iam`], [`rbac`]). Does not live here: whether they are granted (`services::ready` asks that of
-//! AWS and Kubernetes), and how they are shown (`cli`). Calls nothing. Imports `model`, `config`.
+//! This module collects permissions from steps, drills, probes and receivers ([`aws`], [`kubernetes`]) and turns them
+//! into documents ([`iam`], [`rbac`]). Readiness checks whether they are granted (`services::ready`), and `cli`
+//! displays them. The module makes no external calls and imports only `model` and `config`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::Loaded;
-use crate::notify::parameters::RouteParameters;
+use crate::notify::parameters::ReceiverParameters;
 use crate::services::kubernetes::{KubernetesAction, KubernetesApply};
-use crate::services::registry::possible;
-use crate::services::{ActionConfig, Needs};
+use crate::services::registry::possible_actions;
+use crate::services::{ActionConfig, Requirements};
 use crate::settings::KubernetesCluster;
 use crate::settings::arn::Arn;
 use kernel::model::{ActionSpec, DrillPart, Parameter, Plan, Reference, Work};
 
-pub use aws::AwsRight;
-pub use kubernetes::KubernetesRight;
+pub use aws::AwsGrant;
+pub use kubernetes::KubernetesGrant;
 
 pub mod aws;
 pub mod cloudformation;
@@ -31,125 +30,134 @@ mod roles;
 #[cfg(test)]
 mod tests;
 
-/// The name that stands for an account that nobody has told. AWS takes no policy with it.
+/// Placeholder for an unknown account ID. AWS rejects a policy that contains it.
 pub const ACCOUNT: &str = "ACCOUNT";
 
-/// What the configuration does not tell.
-pub struct Given<'a> {
-    /// The account that failoverd's own credentials are of (default: the only one that the configuration
-    /// names).
+/// Inputs that the configuration does not provide.
+pub struct Options<'a> {
+    /// The account of failoverd's own credentials. Defaults to the only account named in the configuration.
     pub account: Option<String>,
-    /// The role that failoverd runs as: readiness asks IAM what it may do.
+    /// The role that failoverd runs as. Readiness simulates this role's policy.
     pub role: Option<String>,
-    /// The KMS keys of its databases, topics, buckets and secrets.
+    /// The KMS keys that encrypt the databases, topics, buckets and secrets.
     pub keys: Vec<Arn>,
-    /// The objects of an `apply` step's manifests.
+    /// Reads the objects in an `apply` step's manifests.
     pub manifests: &'a dyn Fn(&KubernetesApply) -> Result<Vec<Manifest>, String>,
 }
 
-/// An object of a manifest.
+/// The identity of an object in a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
-    /// `apps/v1`.
+    /// The API version, such as `apps/v1`.
     pub api_version: String,
-    /// `Deployment`.
+    /// The kind, such as `Deployment`.
     pub kind: String,
-    /// Its namespace, where it says one.
+    /// The object's namespace, if the manifest sets one.
     pub namespace: Option<String>,
-    /// Its name.
+    /// The object's name.
     pub name: String,
 }
 
-/// All that a configuration needs.
+/// All permissions that a configuration requires.
 #[derive(Clone, Debug, Default)]
-pub struct Rights {
-    /// Of AWS.
-    pub aws: Vec<AwsRight>,
-    /// Of Kubernetes.
-    pub kubernetes: Vec<KubernetesRight>,
-    /// What is wider than it has to be, or has to be filled in by hand; each once.
+pub struct Permissions {
+    /// The AWS permissions.
+    pub aws: Vec<AwsGrant>,
+    /// The Kubernetes permissions.
+    pub kubernetes: Vec<KubernetesGrant>,
+    /// Notes on permissions that are broader than necessary or must be completed by hand.
     pub notes: BTreeSet<String>,
-    /// The same, of AWS alone.
+    /// Notes that apply only to AWS.
     pub aws_notes: BTreeSet<String>,
     /// The account of failoverd's own credentials, or [`ACCOUNT`].
     pub account: String,
-    /// The role that failoverd runs as, where it is told.
+    /// The role that failoverd runs as, if specified.
     pub own_role: Option<String>,
-    /// The KMS keys that are told.
+    /// The KMS keys that were specified.
     pub keys: Vec<Arn>,
-    /// The roles that steps assume, by ARN, with the external ids that they are given.
+    /// The roles that steps assume, by ARN, with their external IDs.
     pub roles: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl Rights {
-    /// The rights of a configuration.
-    pub fn of(loaded: &Loaded, given: &Given<'_>) -> Self {
-        let mut rights = Self {
+impl Permissions {
+    /// Collects the permissions that a configuration requires.
+    pub fn from_config(loaded: &Loaded, options: &Options<'_>) -> Self {
+        let mut permissions = Self {
             account: ACCOUNT.to_owned(),
-            own_role: given.role.clone(),
-            keys: given.keys.clone(),
+            own_role: options.role.clone(),
+            keys: options.keys.clone(),
             ..Self::default()
         };
-        rights.choose_account(loaded, given);
+        permissions.choose_account(loaded, options);
         for plan in &loaded.settings.plans {
-            rights.plan(plan, &format!("plan {}", plan.name), given);
+            permissions.add_plan(plan, &format!("plan {}", plan.name), options);
         }
         for drill in &loaded.settings.drills.all {
-            let whose = format!("drill {} of {}", drill.terms.target, drill.plan.name);
-            rights.plan(&drill.plan, &whose, given);
+            let requester = format!("drill {} of {}", drill.terms.target, drill.plan.name);
+            permissions.add_plan(&drill.plan, &requester, options);
         }
         for probe in &loaded.probes {
-            let whose = format!("probe {}", probe.name);
-            let needs = [probe.kind.needs()];
-            roles::acting_as(&mut rights, probe.role.as_ref(), &whose, |rights| aws::needed(rights, &needs, &whose));
-            kubernetes::needed(&mut rights, &needs, &whose);
+            let requester = format!("probe {}", probe.name);
+            let required = [probe.kind.needs()];
+            roles::collect_as(&mut permissions, probe.role.as_ref(), &requester, |permissions| {
+                aws::collect(permissions, &required, &requester)
+            });
+            kubernetes::collect(&mut permissions, &required, &requester);
         }
-        for (name, route) in &loaded.file.notify {
-            let whose = format!("route {name}");
-            roles::acting_as(&mut rights, route.role().as_ref(), &whose, |rights| {
-                aws::needed(rights, &route.needs(), &whose)
+        for (name, receiver) in &loaded.file.notify {
+            let requester = format!("route {name}");
+            roles::collect_as(&mut permissions, receiver.role().as_ref(), &requester, |permissions| {
+                aws::collect(permissions, &receiver.needs(), &requester)
             });
         }
         if let Some(bucket) = &loaded.file.journal.s3 {
-            aws::needed(&mut rights, &[bucket.needs()], "the archive of the journal");
+            aws::collect(&mut permissions, &[bucket.needs()], "the archive of the journal");
         }
-        if loaded.file.readiness.iam_simulation && !rights.aws.is_empty() {
-            let region = rights.aws.iter().flat_map(|right| &right.on).find_map(|on| region_of(on)).unwrap_or_default();
-            aws::of_readiness(&mut rights, given.role.as_deref(), &region);
-            roles::of_readiness(&mut rights);
+        if loaded.file.readiness.iam_simulation && !permissions.aws.is_empty() {
+            let region = permissions
+                .aws
+                .iter()
+                .flat_map(|permission| &permission.on)
+                .find_map(|resource| region_of(resource))
+                .unwrap_or_default();
+            aws::add_readiness_permissions(&mut permissions, options.role.as_deref(), &region);
+            roles::add_readiness_permissions(&mut permissions);
         }
-        rights.aws = merged(
-            rights.aws,
-            |right| (right.role.clone(), right.account.clone(), right.action.clone(), right.key()),
-            |right| &mut right.needed_by,
+        permissions.aws = deduplicate(
+            permissions.aws,
+            |permission| {
+                (permission.role.clone(), permission.account.clone(), permission.action.clone(), permission.key())
+            },
+            |permission| &mut permission.needed_by,
         );
-        rights.aws_notes.extend(iam::quota_notes(&rights));
-        rights.kubernetes = merged(rights.kubernetes, KubernetesRight::key, |right| &mut right.needed_by);
-        rights
+        permissions.aws_notes.extend(iam::quota_notes(&permissions));
+        permissions.kubernetes =
+            deduplicate(permissions.kubernetes, KubernetesGrant::key, |permission| &mut permission.needed_by);
+        permissions
     }
 
-    /// The account that is given, else the only one among the names that the configuration has.
-    fn choose_account(&mut self, loaded: &Loaded, given: &Given<'_>) {
-        if let Some(account) = &given.account {
+    /// Uses the specified account, or else the only account in the configuration's ARNs.
+    fn choose_account(&mut self, loaded: &Loaded, options: &Options<'_>) {
+        if let Some(account) = &options.account {
             self.account.clone_from(account);
             return;
         }
-        let mut named = BTreeSet::new();
+        let mut account_ids = BTreeSet::new();
         for plan in loaded.settings.plans.iter().chain(loaded.settings.drills.all.iter().map(|drill| &drill.plan)) {
             for spec in plan.steps.iter().filter_map(|step| step.work.action()) {
-                accounts(&spec.params, &mut named);
+                collect_accounts(&spec.params, &mut account_ids);
             }
         }
         let topics = loaded
             .file
             .notify
             .values()
-            .filter(|route| route.role().is_none())
-            .filter_map(|route| route.sns.as_ref())
+            .filter(|receiver| receiver.role().is_none())
+            .filter_map(|receiver| receiver.sns.as_ref())
             .map(|sns| &sns.topic);
-        named.extend(topics.filter_map(|topic| account_of(topic)));
-        let mut all = named.into_iter();
-        if let (Some(only), None) = (all.next(), all.next()) {
+        account_ids.extend(topics.filter_map(|topic| account_of(topic)));
+        let mut candidates = account_ids.into_iter();
+        if let (Some(only), None) = (candidates.next(), candidates.next()) {
             self.aws_notes.insert(format!(
                 "account {only} is taken from the names in the configuration; `--account` says another one"
             ));
@@ -157,65 +165,67 @@ impl Rights {
         }
     }
 
-    fn plan(&mut self, plan: &Plan, whose: &str, given: &Given<'_>) {
+    fn add_plan(&mut self, plan: &Plan, requester: &str, options: &Options<'_>) {
         for step in &plan.steps {
             let Work::Action(spec) = &step.work else { continue };
             if step.terms.drill == DrillPart::LeftOut {
                 continue;
             }
-            let whose = format!("{whose}, step {}", step.name);
-            self.step(spec, &plan.parameters, &whose, given);
+            let requester = format!("{requester}, step {}", step.name);
+            self.add_step(spec, &plan.parameters, &requester, options);
         }
     }
 
-    /// What a step needs, whatever its open values come to be.
-    fn step(&mut self, spec: &ActionSpec, parameters: &[Parameter], whose: &str, given: &Given<'_>) {
-        let all = match possible(spec, parameters) {
-            Ok(all) => all,
-            Err(why) => {
-                self.notes.insert(format!("{whose}: no right is listed for it: {why}"));
+    /// Adds the permissions that a step requires for any value of its run-time references.
+    fn add_step(&mut self, spec: &ActionSpec, parameters: &[Parameter], requester: &str, options: &Options<'_>) {
+        let variants = match possible_actions(spec, parameters) {
+            Ok(variants) => variants,
+            Err(reason) => {
+                self.notes.insert(format!("{requester}: no right is listed for it: {reason}"));
                 return;
             }
         };
-        let needs: Vec<Needs> = all.iter().map(ActionConfig::needs).collect();
-        roles::acting_as(self, spec.role.as_deref(), whose, |rights| aws::needed(rights, &needs, whose));
-        kubernetes::needed(self, &needs, whose);
-        for action in &all {
+        let required: Vec<Requirements> = variants.iter().map(ActionConfig::needs).collect();
+        roles::collect_as(self, spec.role.as_deref(), requester, |permissions| {
+            aws::collect(permissions, &required, requester)
+        });
+        kubernetes::collect(self, &required, requester);
+        for action in &variants {
             if let ActionConfig::Kubernetes(KubernetesAction::Apply(apply)) = action {
-                kubernetes::of_manifests(self, apply, whose, given);
+                kubernetes::collect_from_manifests(self, apply, requester, options);
             }
         }
-        self.notes.extend(open::notes(spec, parameters, whose));
+        self.notes.extend(open::notes(spec, parameters, requester));
     }
 
-    /// The clusters that rights are needed in.
+    /// Returns the clusters in which permissions are required.
     pub fn clusters(&self) -> BTreeSet<KubernetesCluster> {
-        self.kubernetes.iter().map(|right| right.cluster.clone()).collect()
+        self.kubernetes.iter().map(|permission| permission.cluster.clone()).collect()
     }
 }
 
-/// Each right once, with all that needs it.
-fn merged<R, K: Ord>(
-    rights: Vec<R>,
+/// Deduplicates permissions and merges their `needed_by` sets.
+fn deduplicate<R, K: Ord>(
+    permissions: Vec<R>,
     key: impl Fn(&R) -> K,
     needed_by: impl Fn(&mut R) -> &mut BTreeSet<String>,
 ) -> Vec<R> {
-    let mut all: BTreeMap<K, R> = BTreeMap::new();
-    for mut right in rights {
-        match all.entry(key(&right)) {
-            std::collections::btree_map::Entry::Vacant(place) => {
-                place.insert(right);
+    let mut by_key: BTreeMap<K, R> = BTreeMap::new();
+    for mut permission in permissions {
+        match by_key.entry(key(&permission)) {
+            std::collections::btree_map::Entry::Vacant(slot) => {
+                slot.insert(permission);
             }
-            std::collections::btree_map::Entry::Occupied(mut there) => {
-                let more = std::mem::take(needed_by(&mut right));
-                needed_by(there.get_mut()).extend(more);
+            std::collections::btree_map::Entry::Occupied(mut existing) => {
+                let requesters = std::mem::take(needed_by(&mut permission));
+                needed_by(existing.get_mut()).extend(requesters);
             }
         }
     }
-    all.into_values().collect()
+    by_key.into_values().collect()
 }
 
-/// The account of a name of AWS (`arn:aws:rds:us-west-2:123456789012:db:shop`), where it has one.
+/// Returns the account of an ARN (`arn:aws:rds:us-west-2:123456789012:db:shop`), if it has one.
 fn account_of(text: &str) -> Option<String> {
     Arn::parse(text)?.account().map(str::to_owned)
 }
@@ -224,16 +234,16 @@ fn region_of(text: &str) -> Option<String> {
     Some(Arn::parse(text)?.region().to_owned()).filter(|region| !region.is_empty())
 }
 
-fn accounts(value: &serde_json::Value, found: &mut BTreeSet<String>) {
-    if Reference::of(value).is_some() {
+fn collect_accounts(value: &serde_json::Value, account_ids: &mut BTreeSet<String>) {
+    if Reference::from_value(value).is_some() {
         return;
     }
     match value {
-        serde_json::Value::String(text) => found.extend(account_of(text)),
-        serde_json::Value::Array(of) => of.iter().for_each(|value| accounts(value, found)),
+        serde_json::Value::String(text) => account_ids.extend(account_of(text)),
+        serde_json::Value::Array(items) => items.iter().for_each(|value| collect_accounts(value, account_ids)),
         serde_json::Value::Object(table) => {
-            table.keys().for_each(|key| found.extend(account_of(key)));
-            table.values().for_each(|value| accounts(value, found));
+            table.keys().for_each(|key| account_ids.extend(account_of(key)));
+            table.values().for_each(|value| collect_accounts(value, account_ids));
         }
         _ => {}
     }

@@ -1,39 +1,38 @@
-//! What has to be known of rights on things that only a run names: how wide they are, and how they get
-//! narrower.
+//! Notes on permissions for resources that are only named at run time: how broad they are and how to narrow them.
 
 use std::collections::BTreeSet;
 
-use crate::services::registry::possible;
+use crate::services::registry::possible_actions;
 use kernel::model::{ActionSpec, Parameter, Reference};
 
-/// For each open value that decides what is permitted.
-pub fn notes(spec: &ActionSpec, parameters: &[Parameter], whose: &str) -> BTreeSet<String> {
-    let unknown = |of: &Parameter| Parameter { one_of: Vec::new(), value: None, ..of.clone() };
-    let unknown: Vec<Parameter> = parameters.iter().map(unknown).collect();
+/// Returns a note for each run-time value that affects the required permissions.
+pub fn notes(spec: &ActionSpec, parameters: &[Parameter], requester: &str) -> BTreeSet<String> {
+    let unbound = |parameter: &Parameter| Parameter { one_of: Vec::new(), value: None, ..parameter.clone() };
+    let unbound: Vec<Parameter> = parameters.iter().map(unbound).collect();
     let permissions = |spec: &ActionSpec| {
-        let needs = possible(spec, &unknown).ok()?.into_iter().map(|action| action.needs());
-        Some(needs.map(|needs| (needs.aws, needs.kubernetes)).collect::<Vec<_>>())
+        let required = possible_actions(spec, &unbound).ok()?.into_iter().map(|action| action.needs());
+        Some(required.map(|required| (required.aws, required.kubernetes)).collect::<Vec<_>>())
     };
-    let open = permissions(spec);
+    let baseline = permissions(spec);
     let mut notes = BTreeSet::new();
-    for (pointer, reference) in Reference::all_in(&spec.params) {
-        let mut known = spec.clone();
-        if let Some(value) = known.params.pointer_mut(&pointer) {
+    for (pointer, reference) in Reference::find_all(&spec.params) {
+        let mut resolved = spec.clone();
+        if let Some(value) = resolved.params.pointer_mut(&pointer) {
             *value = "known/known".into();
         }
-        // Where it is no text, it decides nothing.
-        if permissions(&known).is_some_and(|known| Some(known) != open) {
+        // A value that cannot be a string does not affect permissions.
+        if permissions(&resolved).is_some_and(|narrowed| Some(narrowed) != baseline) {
             let key = pointer.split('/').nth(3).unwrap_or_default();
-            note(&reference, parameters, &format!("{whose}: `{key}`"), &mut notes);
+            add_note(&reference, parameters, &format!("{requester}: `{key}`"), &mut notes);
         }
     }
     notes
 }
 
-fn note(reference: &Reference, parameters: &[Parameter], what: &str, notes: &mut BTreeSet<String>) {
+fn add_note(reference: &Reference, parameters: &[Parameter], subject: &str, notes: &mut BTreeSet<String>) {
     let parameter = match reference {
         Reference::Join(parts) => {
-            parts.iter().filter_map(Reference::of).for_each(|part| note(&part, parameters, what, notes));
+            parts.iter().filter_map(Reference::from_value).for_each(|part| add_note(&part, parameters, subject, notes));
             return;
         }
         Reference::Parameter(name) => parameters.iter().find(|parameter| parameter.name == *name),
@@ -43,18 +42,18 @@ fn note(reference: &Reference, parameters: &[Parameter], what: &str, notes: &mut
         Some(parameter) if !parameter.one_of.is_empty() => {}
         Some(Parameter { name, value: Some(_), .. }) => {
             notes.insert(format!(
-                "{what} is the parameter {name}, and only its default is permitted; name its values in `one_of` to have \
+                "{subject} is the parameter {name}, and only its default is permitted; name its values in `one_of` to have \
                  them all"
             ));
         }
         Some(Parameter { name, .. }) => {
             notes.insert(format!(
-                "{what} is the parameter {name}, known only in a run: any is permitted; name its values in `one_of` to \
+                "{subject} is the parameter {name}, known only in a run: any is permitted; name its values in `one_of` to \
                  have no more than those"
             ));
         }
         None => {
-            notes.insert(format!("{what} is {reference}, known only in a run: any is permitted"));
+            notes.insert(format!("{subject} is {reference}, known only in a run: any is permitted"));
         }
     }
 }

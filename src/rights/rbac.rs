@@ -1,5 +1,5 @@
-//! Rights of Kubernetes as manifests: a Role and its binding for each namespace, a ClusterRole and its
-//! binding for what has none; one set for each cluster.
+//! Turns Kubernetes permissions into RBAC manifests. Each cluster gets a Role and binding for each namespace, and a
+//! ClusterRole and binding for cluster-wide permissions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -7,25 +7,25 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{KubernetesRight, Rights};
+use super::{KubernetesGrant, Permissions};
 use crate::settings::KubernetesCluster;
 
-/// Who is to have the rights.
+/// The RBAC subject that receives the permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Whose {
-    /// A service account: failoverd runs in that cluster.
+pub enum Subject {
+    /// A service account, for a failoverd that runs in the cluster.
     Account {
-        /// Its namespace.
+        /// The service account's namespace.
         namespace: String,
-        /// Its name.
+        /// The service account's name.
         name: String,
     },
-    /// A group that an outside identity is mapped to (EKS access entries, OIDC).
+    /// A group that an external identity is mapped to (EKS access entries, OIDC).
     Group(String),
 }
 
-impl Whose {
-    fn subject(&self) -> Value {
+impl Subject {
+    fn to_json(&self) -> Value {
         match self {
             Self::Account { namespace, name } => {
                 json!({ "kind": "ServiceAccount", "name": name, "namespace": namespace })
@@ -37,64 +37,64 @@ impl Whose {
 
 const API_GROUP: &str = "rbac.authorization.k8s.io";
 
-/// What one cluster is given.
+/// The RBAC manifests for one cluster.
 #[derive(Clone, Debug, Serialize)]
-pub struct ClusterRights {
-    /// The kubeconfig, where the configuration names one.
+pub struct ClusterPermissions {
+    /// The kubeconfig, if the configuration names one.
     pub kubeconfig: Option<String>,
-    /// The context, where it names one.
+    /// The context, if the configuration names one.
     pub context: Option<String>,
     /// The manifests.
     pub manifests: Vec<Value>,
-    /// Why each rule is there.
+    /// The justification of each rule.
     pub why: Vec<Reason>,
 }
 
-/// Why a rule is there.
+/// A rule and the consumers that need it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Reason {
-    /// The namespace; `None` for what has none.
+    /// The namespace. `None` means cluster-wide.
     pub namespace: Option<String>,
     /// The resource, with its group: `deployments.apps`.
     pub resource: String,
-    /// The objects; empty: all.
+    /// The object names. Empty means all objects.
     pub names: Vec<String>,
-    /// What may be done.
+    /// The allowed verbs.
     pub verbs: Vec<String>,
-    /// What needs it.
+    /// The steps and probes that need the rule.
     pub needed_by: Vec<String>,
 }
 
-/// Group, resource and objects.
+/// The API group, resource and object names of a rule.
 type Rule = (String, String, BTreeSet<String>);
 
-/// For each, what may be done, and what needs it.
+/// The verbs and consumers of each rule.
 type Rules = BTreeMap<Rule, (BTreeSet<String>, BTreeSet<String>)>;
 
-/// What each cluster is given.
-pub fn clusters(rights: &Rights, whose: &Whose) -> Vec<ClusterRights> {
-    rights.clusters().into_iter().map(|cluster| of_cluster(rights, cluster, whose)).collect()
+/// Returns the manifests for each cluster.
+pub fn clusters(permissions: &Permissions, subject: &Subject) -> Vec<ClusterPermissions> {
+    permissions.clusters().into_iter().map(|cluster| for_cluster(permissions, cluster, subject)).collect()
 }
 
-fn of_cluster(rights: &Rights, cluster: KubernetesCluster, whose: &Whose) -> ClusterRights {
-    let mut places: BTreeMap<Option<String>, Rules> = BTreeMap::new();
-    for right in rights.kubernetes.iter().filter(|right| right.cluster == cluster) {
-        let KubernetesRight { namespace, group, resource, names, verb, needed_by, .. } = right.clone();
-        let rules = places.entry(namespace).or_default();
-        let (verbs, why) = rules.entry((group, resource, names)).or_default();
+fn for_cluster(permissions: &Permissions, cluster: KubernetesCluster, subject: &Subject) -> ClusterPermissions {
+    let mut by_namespace: BTreeMap<Option<String>, Rules> = BTreeMap::new();
+    for permission in permissions.kubernetes.iter().filter(|permission| permission.cluster == cluster) {
+        let KubernetesGrant { namespace, group, resource, names, verb, needed_by, .. } = permission.clone();
+        let rules = by_namespace.entry(namespace).or_default();
+        let (verbs, reasons) = rules.entry((group, resource, names)).or_default();
         verbs.insert(verb);
-        why.extend(needed_by);
+        reasons.extend(needed_by);
     }
-    let (mut manifests, mut why) = (Vec::new(), Vec::new());
-    for (namespace, rules) in places {
-        let listed = rules.iter().map(|((group, resource, names), (verbs, _))| {
+    let (mut manifests, mut reasons) = (Vec::new(), Vec::new());
+    for (namespace, rules) in by_namespace {
+        let rule_values = rules.iter().map(|((group, resource, names), (verbs, _))| {
             let mut rule = json!({ "apiGroups": [group], "resources": [resource], "verbs": verbs });
             if !names.is_empty() {
                 rule["resourceNames"] = json!(names);
             }
             rule
         });
-        let listed: Vec<Value> = listed.collect();
+        let rule_values: Vec<Value> = rule_values.collect();
         let (role, binding) = match &namespace {
             Some(_) => ("Role", "RoleBinding"),
             None => ("ClusterRole", "ClusterRoleBinding"),
@@ -104,13 +104,13 @@ fn of_cluster(rights: &Rights, cluster: KubernetesCluster, whose: &Whose) -> Clu
             metadata["namespace"] = json!(namespace);
         }
         let version = format!("{API_GROUP}/v1");
-        manifests.push(json!({ "apiVersion": version, "kind": role, "metadata": metadata, "rules": listed }));
+        manifests.push(json!({ "apiVersion": version, "kind": role, "metadata": metadata, "rules": rule_values }));
         manifests.push(json!({
             "apiVersion": version, "kind": binding, "metadata": metadata,
             "roleRef": { "apiGroup": API_GROUP, "kind": role, "name": "failoverd" },
-            "subjects": [whose.subject()],
+            "subjects": [subject.to_json()],
         }));
-        why.extend(rules.into_iter().map(|((group, resource, names), (verbs, needed_by))| Reason {
+        reasons.extend(rules.into_iter().map(|((group, resource, names), (verbs, needed_by))| Reason {
             namespace: namespace.clone(),
             resource: if group.is_empty() { resource } else { format!("{resource}.{group}") },
             names: names.into_iter().collect(),
@@ -119,11 +119,11 @@ fn of_cluster(rights: &Rights, cluster: KubernetesCluster, whose: &Whose) -> Clu
         }));
     }
     let kubeconfig = cluster.kubeconfig.map(|path| path.display().to_string());
-    ClusterRights { kubeconfig, context: cluster.context, manifests, why }
+    ClusterPermissions { kubeconfig, context: cluster.context, manifests, why: reasons }
 }
 
-impl ClusterRights {
-    /// The manifests as one stream of YAML, for `kubectl apply -f -`.
+impl ClusterPermissions {
+    /// Returns the manifests as one YAML stream, for `kubectl apply -f -`.
     pub fn yaml(&self) -> String {
         self.documents().iter().map(|document| format!("---\n{document}")).collect()
     }
@@ -131,15 +131,15 @@ impl ClusterRights {
     fn documents(&self) -> Vec<String> {
         let document = |manifest| {
             let mut text = String::new();
-            write(&mut text, manifest, 0);
+            write_yaml(&mut text, manifest, 0);
             text
         };
         self.manifests.iter().map(document).collect()
     }
 }
 
-/// Tables and lists as blocks, texts as JSON writes them where YAML could take them for something else.
-fn write(text: &mut String, value: &Value, depth: usize) {
+/// Writes `value` as YAML. Maps and lists of maps use block style, and ambiguous strings are quoted as in JSON.
+fn write_yaml(text: &mut String, value: &Value, depth: usize) {
     let indent = "  ".repeat(depth);
     match value {
         Value::Object(table) => {
@@ -147,45 +147,45 @@ fn write(text: &mut String, value: &Value, depth: usize) {
                 match value {
                     Value::Object(_) => {
                         let _ = writeln!(text, "{indent}{key}:");
-                        write(text, value, depth + 1);
+                        write_yaml(text, value, depth + 1);
                     }
-                    Value::Array(of) if of.iter().any(Value::is_object) => {
+                    Value::Array(items) if items.iter().any(Value::is_object) => {
                         let _ = writeln!(text, "{indent}{key}:");
-                        of.iter().for_each(|item| write_item(text, item, depth + 1));
+                        items.iter().for_each(|item| write_item(text, item, depth + 1));
                     }
                     other => {
-                        let _ = writeln!(text, "{indent}{key}: {}", flow(other));
+                        let _ = writeln!(text, "{indent}{key}: {}", flow_style(other));
                     }
                 }
             }
         }
         other => {
-            let _ = writeln!(text, "{indent}{}", flow(other));
+            let _ = writeln!(text, "{indent}{}", flow_style(other));
         }
     }
 }
 
 fn write_item(text: &mut String, item: &Value, depth: usize) {
     let mut inner = String::new();
-    write(&mut inner, item, depth + 1);
-    // The dash takes the place of the indent of the first line.
+    write_yaml(&mut inner, item, depth + 1);
+    // The dash replaces the end of the first line's indentation.
     let dash = format!("{}- ", "  ".repeat(depth));
     text.push_str(&dash);
     text.push_str(inner.get(dash.len()..).unwrap_or_default());
 }
 
-fn flow(value: &Value) -> String {
+fn flow_style(value: &Value) -> String {
     match value {
-        Value::Array(of) => format!("[{}]", of.iter().map(flow).collect::<Vec<_>>().join(", ")),
-        Value::String(text) if plain(text) => text.clone(),
+        Value::Array(items) => format!("[{}]", items.iter().map(flow_style).collect::<Vec<_>>().join(", ")),
+        Value::String(text) if is_plain_scalar(text) => text.clone(),
         other => other.to_string(),
     }
 }
 
-/// May it stand in YAML as it is?
-fn plain(text: &str) -> bool {
-    let word = text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '/' | '-' | '_'));
-    let letter = text.starts_with(|c: char| c.is_ascii_alphabetic());
-    let taken = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
-    letter && word && !taken.iter().any(|taken| text.eq_ignore_ascii_case(taken))
+/// Returns true if `text` can be written in YAML without quotes.
+fn is_plain_scalar(text: &str) -> bool {
+    let has_safe_chars = text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '/' | '-' | '_'));
+    let starts_with_letter = text.starts_with(|c: char| c.is_ascii_alphabetic());
+    let reserved = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
+    starts_with_letter && has_safe_chars && !reserved.iter().any(|reserved| text.eq_ignore_ascii_case(reserved))
 }

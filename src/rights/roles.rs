@@ -1,64 +1,70 @@
-//! The roles that steps assume: each needs its own rights, and has to trust the role that failoverd runs as.
+//! Handles the roles that steps assume. Each needs its own permissions and must trust the role that failoverd runs as.
 
 use serde_json::{Value, json};
 
-use super::aws::{add, need};
+use super::aws::{add, requirement};
 use super::iam::document;
-use super::{ACCOUNT, Rights};
+use super::{ACCOUNT, Permissions};
 use crate::settings::arn::Arn;
 use kernel::model::AwsRole;
 
-/// Collects what is needed in this role; without one, as ourselves.
-pub fn acting_as(rights: &mut Rights, role: Option<&AwsRole>, whose: &str, collect: impl FnOnce(&mut Rights)) {
-    let Some(role) = role else { return collect(rights) };
-    let Some(arn) = &role.arn else { return in_profile(rights, role.profile.as_deref(), collect) };
-    in_role(rights, arn, collect);
-    rights.roles.entry(arn.clone()).or_default().extend(role.external_id.clone());
-    let assume = [need("sts:AssumeRole", Arn::parse(arn).into_iter().collect())];
-    in_profile(rights, role.profile.as_deref(), |rights| add(rights, &assume, whose));
+/// Runs `collect` and attributes its permissions to `role`, or to failoverd's own role if it is `None`.
+pub fn collect_as(
+    permissions: &mut Permissions,
+    role: Option<&AwsRole>,
+    requester: &str,
+    collect: impl FnOnce(&mut Permissions),
+) {
+    let Some(role) = role else { return collect(permissions) };
+    let Some(arn) = &role.arn else { return collect_as_profile(permissions, role.profile.as_deref(), collect) };
+    collect_as_role(permissions, arn, collect);
+    permissions.roles.entry(arn.clone()).or_default().extend(role.external_id.clone());
+    let assume = [requirement("sts:AssumeRole", Arn::parse(arn).into_iter().collect())];
+    collect_as_profile(permissions, role.profile.as_deref(), |permissions| add(permissions, &assume, requester));
 }
 
-/// What stands in the place of a role's ARN begins so where it is a profile.
-pub const PROFILE: &str = "profile-";
+/// Prefix that marks a profile name used in place of a role ARN.
+pub const PROFILE_PREFIX: &str = "profile-";
 
-fn in_profile(rights: &mut Rights, profile: Option<&str>, collect: impl FnOnce(&mut Rights)) {
-    let Some(profile) = profile else { return collect(rights) };
-    rights.aws_notes.insert(format!(
+fn collect_as_profile(permissions: &mut Permissions, profile: Option<&str>, collect: impl FnOnce(&mut Permissions)) {
+    let Some(profile) = profile else { return collect(permissions) };
+    permissions.aws_notes.insert(format!(
         "the configuration does not say who the profile {profile} is: attach its policy by hand, with its account for \
          {ACCOUNT}, and name it in the trust policy of roles that it assumes"
     ));
-    in_role(rights, &format!("{PROFILE}{profile}"), collect);
+    collect_as_role(permissions, &format!("{PROFILE_PREFIX}{profile}"), collect);
 }
 
-fn in_role(rights: &mut Rights, role: &str, collect: impl FnOnce(&mut Rights)) {
-    let known = rights.aws.len();
+fn collect_as_role(permissions: &mut Permissions, role: &str, collect: impl FnOnce(&mut Permissions)) {
+    let first_new = permissions.aws.len();
     let account = role.split(':').nth(4).unwrap_or(ACCOUNT).to_owned();
-    let own = std::mem::replace(&mut rights.account, account);
-    collect(rights);
-    rights.account = own;
-    rights.aws[known..].iter_mut().for_each(|right| right.role = Some(role.to_owned()));
+    let previous_account = std::mem::replace(&mut permissions.account, account);
+    collect(permissions);
+    permissions.account = previous_account;
+    permissions.aws[first_new..].iter_mut().for_each(|permission| permission.role = Some(role.to_owned()));
 }
 
-/// Readiness asks IAM about each role, as that role.
-pub fn of_readiness(rights: &mut Rights) {
-    for role in rights.roles.keys().cloned().collect::<Vec<_>>() {
-        let itself: Vec<Arn> = Arn::parse(&role).into_iter().collect();
-        let asked = [need("iam:GetRole", itself.clone()), need("iam:SimulatePrincipalPolicy", itself)];
-        in_role(rights, &role, |rights| add(rights, &asked, "readiness"));
+/// Adds the permissions that readiness needs to simulate each role while assuming it.
+pub fn add_readiness_permissions(permissions: &mut Permissions) {
+    for role in permissions.roles.keys().cloned().collect::<Vec<_>>() {
+        let role_arn: Vec<Arn> = Arn::parse(&role).into_iter().collect();
+        let required =
+            [requirement("iam:GetRole", role_arn.clone()), requirement("iam:SimulatePrincipalPolicy", role_arn)];
+        collect_as_role(permissions, &role, |permissions| add(permissions, &required, "readiness"));
     }
 }
 
-/// The trust policy of a role.
+/// Returns the trust policy of a role.
 /// <https://docs.aws.amazon.com/IAM/latest/UserGuide/id_roles_create_for-user_externalid.html>
-pub fn trust(rights: &Rights, role: &str) -> Value {
+pub fn trust_policy(permissions: &Permissions, role: &str) -> Value {
     let partition = role.split(':').nth(1).unwrap_or("aws");
-    let own = rights.own_role.as_deref().unwrap_or("failoverd");
+    let own_role = permissions.own_role.as_deref().unwrap_or("failoverd");
     let mut statement = json!({
         "Effect": "Allow",
-        "Principal": { "AWS": format!("arn:{partition}:iam::{}:role/{own}", rights.account) },
+        "Principal": { "AWS": format!("arn:{partition}:iam::{}:role/{own_role}", permissions.account) },
         "Action": "sts:AssumeRole",
     });
-    let ids = rights.roles.get(role).filter(|ids| !ids.is_empty());
+    let ids = permissions.roles.get(role).filter(|ids| !ids.is_empty());
     if let Some(ids) = ids {
         statement["Condition"] = json!({ "StringEquals": { "sts:ExternalId": ids } });
     }

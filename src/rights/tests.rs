@@ -3,13 +3,13 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use super::iam::{LONGEST, Policy, policies};
-use super::rbac::{ClusterRights, Whose, clusters};
+use super::iam::{MAX_POLICY_CHARS, Policy, policies};
+use super::rbac::{ClusterPermissions, Subject, clusters};
 use super::*;
 use crate::config::{LoadOptions, load};
-use crate::services::registry::actions::kind_of;
+use crate::services::registry::actions::find_kind;
 use crate::services::registry::examples;
-use crate::services::route53::settings::normalized;
+use crate::services::route53::settings::iam_record_name;
 use kernel::model::{EffectKind, HumanDuration, Repeat};
 
 const ACCOUNT_NUMBER: &str = "123456789012";
@@ -18,8 +18,8 @@ fn no_manifests(_: &KubernetesApply) -> Result<Vec<Manifest>, String> {
     Err("not read in this test".into())
 }
 
-fn given() -> Given<'static> {
-    Given {
+fn default_options() -> Options<'static> {
+    Options {
         account: Some(ACCOUNT_NUMBER.to_owned()),
         role: Some("dr/failoverd".into()),
         keys: Vec::new(),
@@ -27,33 +27,36 @@ fn given() -> Given<'static> {
     }
 }
 
-fn examples() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples");
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder).expect("the examples").flatten() {
+fn example_files() -> Vec<PathBuf> {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples");
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(dir).expect("the examples").flatten() {
         let path = entry.path();
         let file = if path.is_dir() { path.join("failoverd.toml") } else { path };
-        found.extend(Some(file).filter(|file| file.extension().is_some_and(|end| end == "toml") && file.is_file()));
+        files.extend(
+            Some(file).filter(|file| file.extension().is_some_and(|extension| extension == "toml") && file.is_file()),
+        );
     }
-    found.sort();
-    found
+    files.sort();
+    files
 }
 
-fn rights_of(file: &Path) -> Rights {
-    let loaded = load(&LoadOptions::file_only(file)).unwrap_or_else(|faults| panic!("{}", faults.render(false)));
-    Rights::of(&loaded, &given())
+fn load_permissions(file: &Path) -> Permissions {
+    let loaded =
+        load(&LoadOptions::file_only(file)).unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
+    Permissions::from_config(&loaded, &default_options())
 }
 
-fn minimal() -> Rights {
-    rights_of(&Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/minimal.toml"))
+fn minimal_permissions() -> Permissions {
+    load_permissions(&Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/minimal.toml"))
 }
 
-/// The rights of one step of an action with these parameters.
-fn one(kind: &str, params: Value) -> Rights {
-    of_spec(&one_spec(kind, params))
+/// Returns the permissions of a single step with this action and these parameters.
+fn step_permissions(kind: &str, params: Value) -> Permissions {
+    spec_permissions(&action_spec(kind, params))
 }
 
-fn one_spec(kind: &str, params: Value) -> kernel::model::ActionSpec {
+fn action_spec(kind: &str, params: Value) -> kernel::model::ActionSpec {
     let (family, verb) = kind.split_once('.').expect("family.verb");
     kernel::model::ActionSpec {
         kind: kind.into(),
@@ -73,7 +76,7 @@ fn one_spec(kind: &str, params: Value) -> kernel::model::ActionSpec {
     }
 }
 
-fn of_spec(spec: &kernel::model::ActionSpec) -> Rights {
+fn spec_permissions(spec: &kernel::model::ActionSpec) -> Permissions {
     let plan = Plan {
         name: "plan".into(),
         steps: Vec::new(),
@@ -87,67 +90,73 @@ fn of_spec(spec: &kernel::model::ActionSpec) -> Rights {
         }],
         rto: None,
     };
-    let mut rights = Rights { account: ACCOUNT_NUMBER.to_owned(), ..Rights::default() };
-    rights.step(spec, &plan.parameters, "plan p, step s", &given());
-    rights
+    let mut permissions = Permissions { account: ACCOUNT_NUMBER.to_owned(), ..Permissions::default() };
+    permissions.add_step(spec, &plan.parameters, "plan p, step s", &default_options());
+    permissions
 }
 
-/// A double of IAM's evaluation, for what no emulator checks: actions, resources with `*` and `?`, and the
-/// operators that our policies have, as IAM's documentation tells them.
+/// A test double of IAM's policy evaluation, which no emulator covers. It follows the IAM documentation for actions,
+/// resources with `*` and `?`, and the operators that the generated policies use.
 /// <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_evaluation-logic.html>
-fn allows(policies: &[Policy], action: &str, on: &[&str], context: &BTreeMap<&str, Vec<&str>>) -> bool {
+fn allows(policies: &[Policy], action: &str, resources: &[&str], context: &BTreeMap<&str, Vec<&str>>) -> bool {
     let statements = policies.iter().flat_map(|policy| policy.document["Statement"].as_array().expect("statements"));
     let statements: Vec<&Value> = statements.collect();
     // A call that touches several resources needs each of them.
-    on.iter().all(|on| {
+    resources.iter().all(|resource| {
         statements.iter().any(|statement| {
             statement["Effect"] == "Allow"
-                && texts(&statement["Action"]).iter().any(|pattern| matches(pattern, action))
-                && texts(&statement["Resource"]).iter().any(|pattern| matches(pattern, on))
-                && holds(&statement["Condition"], context)
+                && strings(&statement["Action"]).iter().any(|pattern| glob_matches(pattern, action))
+                && strings(&statement["Resource"]).iter().any(|pattern| glob_matches(pattern, resource))
+                && condition_is_met(&statement["Condition"], context)
         })
     })
 }
 
-fn texts(value: &Value) -> Vec<&str> {
+fn strings(value: &Value) -> Vec<&str> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
-fn matches(pattern: &str, text: &str) -> bool {
+fn glob_matches(pattern: &str, text: &str) -> bool {
     match (pattern.chars().next(), text.chars().next()) {
         (None, None) => true,
         (Some('*'), _) => {
-            matches(&pattern[1..], text)
-                || text.chars().next().is_some_and(|first| matches(pattern, &text[first.len_utf8()..]))
+            glob_matches(&pattern[1..], text)
+                || text.chars().next().is_some_and(|first| glob_matches(pattern, &text[first.len_utf8()..]))
         }
-        (Some('?'), Some(first)) => matches(&pattern[1..], &text[first.len_utf8()..]),
-        (Some(one), Some(other)) if one == other => matches(&pattern[one.len_utf8()..], &text[one.len_utf8()..]),
+        (Some('?'), Some(first)) => glob_matches(&pattern[1..], &text[first.len_utf8()..]),
+        (Some(pattern_char), Some(text_char)) if pattern_char == text_char => {
+            glob_matches(&pattern[pattern_char.len_utf8()..], &text[pattern_char.len_utf8()..])
+        }
         _ => false,
     }
 }
 
-fn holds(condition: &Value, context: &BTreeMap<&str, Vec<&str>>) -> bool {
+fn condition_is_met(condition: &Value, context: &BTreeMap<&str, Vec<&str>>) -> bool {
     condition.as_object().into_iter().flatten().all(|(operator, keys)| {
-        keys.as_object().into_iter().flatten().all(|(key, wanted)| {
-            let has = context.get(key.as_str()).map(Vec::as_slice).unwrap_or_default();
-            let wanted = texts(wanted);
-            let is = |text: &&str| match operator.rsplit(':').next().unwrap_or_default() {
-                "StringEquals" => wanted.contains(text),
-                "StringLike" => wanted.iter().any(|pattern| matches(pattern, text)),
-                other => panic!("the double does not know {other}"),
+        keys.as_object().into_iter().flatten().all(|(key, allowed)| {
+            let actual = context.get(key.as_str()).map(Vec::as_slice).unwrap_or_default();
+            let allowed = strings(allowed);
+            let is_allowed = |text: &&str| match operator.rsplit(':').next().unwrap_or_default() {
+                "StringEquals" => allowed.contains(text),
+                "StringLike" => allowed.iter().any(|pattern| glob_matches(pattern, text)),
+                text_char => panic!("the double does not know {text_char}"),
             };
-            if operator.starts_with("ForAllValues:") { has.iter().all(is) } else { has.iter().any(is) }
+            if operator.starts_with("ForAllValues:") {
+                actual.iter().all(is_allowed)
+            } else {
+                actual.iter().any(is_allowed)
+            }
         })
     })
 }
 
 #[test]
-fn a_plan_may_do_what_it_does_and_nothing_beside_it() {
-    let policies = policies(&minimal());
-    let none = BTreeMap::new();
+fn policy_allows_only_what_plan_needs() {
+    let policies = policies(&minimal_permissions());
+    let no_context = BTreeMap::new();
     let replica = "arn:aws:rds:us-west-2:123456789012:db:shop-replica";
-    assert!(allows(&policies, "rds:PromoteReadReplica", &[replica], &none));
-    for (action, on) in [
+    assert!(allows(&policies, "rds:PromoteReadReplica", &[replica], &no_context));
+    for (action, resource) in [
         ("rds:PromoteReadReplica", "arn:aws:rds:us-west-2:123456789012:db:shop-replica-2"),
         ("rds:PromoteReadReplica", "arn:aws:rds:us-east-1:123456789012:db:shop-replica"),
         ("rds:PromoteReadReplica", "arn:aws:rds:us-west-2:999999999999:db:shop-replica"),
@@ -156,7 +165,7 @@ fn a_plan_may_do_what_it_does_and_nothing_beside_it() {
         ("sns:Publish", "arn:aws:sns:us-west-2:123456789012:other"),
         ("iam:SimulatePrincipalPolicy", "arn:aws:iam::123456789012:role/admin"),
     ] {
-        assert!(!allows(&policies, action, &[on], &none), "{action} on {on}");
+        assert!(!allows(&policies, action, &[resource], &no_context), "{action} on {resource}");
     }
     let tag = |key: &'static str| BTreeMap::from([("aws:TagKeys", vec![key])]);
     assert!(allows(&policies, "rds:AddTagsToResource", &[replica], &tag("failoverd:epoch")));
@@ -164,7 +173,7 @@ fn a_plan_may_do_what_it_does_and_nothing_beside_it() {
 }
 
 #[test]
-fn a_key_that_is_named_is_permitted_in_its_region_and_through_its_service_alone() {
+fn kms_key_is_limited_to_its_region_and_service() {
     let key = |region: &str| format!("arn:aws:kms:{region}:{ACCOUNT_NUMBER}:key/1234");
     let (west, east) = (key("us-west-2"), key("us-east-1"));
     let topic = format!("arn:aws:sns:us-west-2:{ACCOUNT_NUMBER}:pages");
@@ -178,22 +187,22 @@ fn a_key_that_is_named_is_permitted_in_its_region_and_through_its_service_alone(
         ("sns.publish", json!({ "topic": topic, "message": "m" }), "kms:GenerateDataKey", "sns"),
         ("s3.fetch", json!({ "region": "us-west-2", "bucket": "b", "key": "k", "to": "/x" }), "kms:Decrypt", "s3"),
     ] {
-        let without = one(kind, params.clone());
+        let without = step_permissions(kind, params.clone());
         assert!(without.aws_notes.iter().any(|note| note.contains(action) && note.contains("--kms-key")), "{kind}");
         let keys = [&west, &east].into_iter().filter_map(|key| Arn::parse(key)).collect();
-        let mut rights = Rights { account: ACCOUNT_NUMBER.to_owned(), keys, ..Rights::default() };
-        rights.step(&one_spec(kind, params), &[], "plan p, step s", &given());
-        let (policies, via) = (policies(&rights), format!("{via}.us-west-2.amazonaws.com"));
-        let through = BTreeMap::from([("kms:ViaService", vec![via.as_str()])]);
-        assert!(allows(&policies, action, &[&west], &through) && rights.aws_notes.is_empty(), "{kind}");
+        let mut permissions = Permissions { account: ACCOUNT_NUMBER.to_owned(), keys, ..Permissions::default() };
+        permissions.add_step(&action_spec(kind, params), &[], "plan p, step s", &default_options());
+        let (policies, via) = (policies(&permissions), format!("{via}.us-west-2.amazonaws.com"));
+        let via_context = BTreeMap::from([("kms:ViaService", vec![via.as_str()])]);
+        assert!(allows(&policies, action, &[&west], &via_context) && permissions.aws_notes.is_empty(), "{kind}");
         assert!(!allows(&policies, action, &[&west], &BTreeMap::new()), "{kind}: directly");
-        assert!(!rights.aws.iter().any(|right| right.on.contains(&east)), "{kind}: in another region");
+        assert!(!permissions.aws.iter().any(|permission| permission.on.contains(&east)), "{kind}: in another region");
     }
 }
 
 #[test]
-fn route_53_may_change_one_name_and_its_sentinel() {
-    let policies = policies(&minimal());
+fn route53_policy_allows_one_name_and_its_sentinel() {
+    let policies = policies(&minimal_permissions());
     let zone = "arn:aws:route53:::hostedzone/Z123";
     let batch = |names: &[&'static str], types: &[&'static str], actions: &[&'static str]| {
         BTreeMap::from([
@@ -203,47 +212,48 @@ fn route_53_may_change_one_name_and_its_sentinel() {
         ])
     };
     let (name, sentinel) = ("api.shop.example", "_failoverd.api.shop.example");
-    let may = |on: &str, context| allows(&policies, "route53:ChangeResourceRecordSets", &[on], &context);
-    assert!(may(zone, batch(&[name, sentinel], &["A", "TXT"], &["UPSERT", "DELETE", "CREATE"])), "the swap");
-    for (on, names, types) in [
+    let is_allowed =
+        |resource: &str, context| allows(&policies, "route53:ChangeResourceRecordSets", &[resource], &context);
+    assert!(is_allowed(zone, batch(&[name, sentinel], &["A", "TXT"], &["UPSERT", "DELETE", "CREATE"])), "the swap");
+    for (resource, names, types) in [
         (zone, vec!["www.shop.example"], vec!["A"]),
         (zone, vec![name, "www.shop.example"], vec!["A"]),
         (zone, vec![name], vec!["MX"]),
         (zone, vec![name, sentinel], vec!["A", "NS"]),
         ("arn:aws:route53:::hostedzone/Z124", vec![name], vec!["A"]),
     ] {
-        assert!(!may(on, batch(&names, &types, &["UPSERT"])), "{names:?} {types:?} in {on}");
+        assert!(!is_allowed(resource, batch(&names, &types, &["UPSERT"])), "{names:?} {types:?} in {resource}");
     }
-    assert_eq!(normalized("*.Shop.Example."), "\\052.shop.example");
-    assert_eq!(normalized("_failoverd.api.example"), "_failoverd.api.example");
+    assert_eq!(iam_record_name("*.Shop.Example."), "\\052.shop.example");
+    assert_eq!(iam_record_name("_failoverd.api.example"), "_failoverd.api.example");
 }
 
 #[test]
-fn a_name_of_both_families_may_be_moved_in_both() {
+fn dual_stack_name_allows_both_record_types() {
     let params = json!({ "zone": "Z1", "name": "a.b", "values": ["192.0.2.1", "2001:db8::1"], "dual_stack": true });
     let batch = BTreeMap::from([("route53:ChangeResourceRecordSetsRecordTypes", vec!["A", "AAAA"])]);
-    let policies = policies(&one("route53.upsert_alias", params));
+    let policies = policies(&step_permissions("route53.upsert_alias", params));
     assert!(allows(&policies, "route53:ChangeResourceRecordSets", &["arn:aws:route53:::hostedzone/Z1"], &batch));
 }
 
-/// The resources of the right to do this.
-fn on(kind: &str, params: Value, action: &str) -> Vec<String> {
-    let rights = one(kind, params).aws.into_iter().filter(|right| right.action == action);
-    rights.flat_map(|right| right.on).collect()
+/// Returns the resources on which the step is permitted `action`.
+fn resources_for(kind: &str, params: Value, action: &str) -> Vec<String> {
+    let permissions = step_permissions(kind, params).aws.into_iter().filter(|permission| permission.action == action);
+    permissions.flat_map(|permission| permission.on).collect()
 }
 
 #[test]
-fn every_name_is_of_the_partition_that_its_region_is_in() {
+fn arns_use_the_partition_of_their_region() {
     for (region, partition) in
         [("us-west-2", "arn:aws:"), ("us-gov-east-1", "arn:aws-us-gov:"), ("cn-northwest-1", "arn:aws-cn:")]
     {
-        let mut of_aws = examples::accepted(region);
-        of_aws.retain(|(kind, _)| kind_of(kind).is_some_and(|kind| (kind.calls_aws)()));
-        assert!(!of_aws.is_empty());
-        for (kind, params) in of_aws {
-            let rights = one(&kind, params).aws;
-            assert!(!rights.is_empty(), "{kind}");
-            for name in rights.iter().flat_map(|right| &right.on).filter(|name| *name != "*") {
+        let mut aws_actions = examples::accepted(region);
+        aws_actions.retain(|(kind, _)| find_kind(kind).is_some_and(|kind| (kind.calls_aws)()));
+        assert!(!aws_actions.is_empty());
+        for (kind, params) in aws_actions {
+            let permissions = step_permissions(&kind, params).aws;
+            assert!(!permissions.is_empty(), "{kind}");
+            for name in permissions.iter().flat_map(|permission| &permission.on).filter(|name| *name != "*") {
                 assert!(name.starts_with(partition), "{kind} in {region}: {name}");
             }
         }
@@ -251,44 +261,48 @@ fn every_name_is_of_the_partition_that_its_region_is_in() {
 }
 
 #[test]
-fn a_whole_name_is_taken_as_it_is_also_where_it_is_another_accounts() {
+fn full_arn_is_kept_even_in_another_account() {
     let cluster = "arn:aws:ecs:eu-west-1:999999999999:cluster/shop";
     let service = |cluster: &str, service: &str| {
         let params = json!({ "region": "eu-west-1", "cluster": cluster, "service": service, "desired_count": 1 });
-        on("ecs.update_service", params, "ecs:UpdateService")
+        resources_for("ecs.update_service", params, "ecs:UpdateService")
     };
-    let theirs = ["arn:aws:ecs:eu-west-1:999999999999:service/shop/api"];
-    assert_eq!(service(cluster, "api"), theirs);
-    assert_eq!(service("shop", theirs[0]), theirs);
-    assert_eq!(service(cluster, "arn:aws:ecs:eu-west-1:999999999999:service/api"), theirs, "the older form");
+    let foreign = ["arn:aws:ecs:eu-west-1:999999999999:service/shop/api"];
+    assert_eq!(service(cluster, "api"), foreign);
+    assert_eq!(service("shop", foreign[0]), foreign);
+    assert_eq!(service(cluster, "arn:aws:ecs:eu-west-1:999999999999:service/api"), foreign, "the older form");
     let point = "arn:aws:s3:eu-west-1:999999999999:accesspoint/backups";
     let fetch = json!({ "region": "eu-west-1", "bucket": point, "key": "a/b", "to": "/x" });
-    assert_eq!(on("s3.fetch", fetch, "s3:GetObject"), [format!("{point}/object/a/b")]);
+    assert_eq!(resources_for("s3.fetch", fetch, "s3:GetObject"), [format!("{point}/object/a/b")]);
     let source = "arn:aws:rds:eu-west-1:999999999999:db:shop";
-    let replica =
-        one("rds.create_read_replica", json!({ "region": "eu-west-2", "instance": "Copy", "source": source }));
-    let create = replica.aws.iter().filter(|right| right.action == "rds:CreateDBInstanceReadReplica");
+    let replica = step_permissions(
+        "rds.create_read_replica",
+        json!({ "region": "eu-west-2", "instance": "Copy", "source": source }),
+    );
+    let create = replica.aws.iter().filter(|permission| permission.action == "rds:CreateDBInstanceReadReplica");
     let create: BTreeMap<Option<&str>, &Vec<String>> =
-        create.map(|right| (right.account.as_deref(), &right.on)).collect();
+        create.map(|permission| (permission.account.as_deref(), &permission.on)).collect();
     assert_eq!(create[&Some("999999999999")], &[source], "in a policy of its own");
     assert!(create[&None].contains(&format!("arn:aws:rds:eu-west-2:{ACCOUNT_NUMBER}:db:copy")), "{create:?}");
 }
 
 #[test]
-fn what_a_restored_instance_is_set_up_with_is_permitted() {
+fn restore_settings_are_permitted() {
     let settings = json!({ "subnet_group": "dr", "tags": { "owner": "shop" } });
     let params = json!({ "region": "eu-west-1", "instance": "n", "snapshot": "s", "settings": settings });
-    let with = on("rds.restore_snapshot", params.clone(), "rds:RestoreDBInstanceFromDBSnapshot");
-    assert!(with.contains(&format!("arn:aws:rds:eu-west-1:{ACCOUNT_NUMBER}:subgrp:dr")), "{with:?}");
-    let rights = one("rds.restore_snapshot", params).aws;
-    let tags =
-        rights.iter().find(|right| right.action == "rds:AddTagsToResource").and_then(|right| right.condition.clone());
+    let resources = resources_for("rds.restore_snapshot", params.clone(), "rds:RestoreDBInstanceFromDBSnapshot");
+    assert!(resources.contains(&format!("arn:aws:rds:eu-west-1:{ACCOUNT_NUMBER}:subgrp:dr")), "{resources:?}");
+    let permissions = step_permissions("rds.restore_snapshot", params).aws;
+    let tags = permissions
+        .iter()
+        .find(|permission| permission.action == "rds:AddTagsToResource")
+        .and_then(|permission| permission.condition.clone());
     assert!(tags.is_some_and(|tags| tags.to_string().contains("\"owner\"")));
 }
 
 #[test]
-fn the_rights_of_kubernetes_are_on_the_objects_that_are_named() {
-    for (kind, params, rights) in [
+fn kubernetes_permissions_are_scoped_to_named_objects() {
+    for (kind, params, expected) in [
         (
             "kubernetes.scale",
             json!({ "deployment": "shop/api", "replicas": 1 }),
@@ -318,48 +332,51 @@ fn the_rights_of_kubernetes_are_on_the_objects_that_are_named() {
         ("kubernetes.wait", json!({ "resource": "node/n1", "condition": "Ready" }), "get nodes/n1"),
         ("velero.restore", json!({ "backup": "b" }), "create restores, get backups/b, get restores"),
     ] {
-        let told = |right: &KubernetesRight| {
-            let names: String = right.names.iter().map(|name| format!("/{name}")).collect();
-            format!("{} {}{names}", right.verb, right.resource)
+        let describe = |permission: &KubernetesGrant| {
+            let names: String = permission.names.iter().map(|name| format!("/{name}")).collect();
+            format!("{} {}{names}", permission.verb, permission.resource)
         };
-        let generated: BTreeSet<String> = one(kind, params).kubernetes.iter().map(told).collect();
-        assert_eq!(generated.into_iter().collect::<Vec<_>>().join(", "), rights, "{kind}");
+        let generated: BTreeSet<String> = step_permissions(kind, params).kubernetes.iter().map(describe).collect();
+        assert_eq!(generated.into_iter().collect::<Vec<_>>().join(", "), expected, "{kind}");
     }
 }
 
 #[test]
-fn a_value_that_is_known_later_is_as_narrow_as_it_can_be_and_told() {
+fn runtime_value_gets_narrowest_wildcard_and_a_note() {
     let instance = json!({ "region": { "param": "region" }, "instance": "shop" });
-    let on: Vec<String> = one("rds.stop", instance).aws.remove(0).on;
-    assert_eq!(on, ["arn:aws:rds:eu-west-1:123456789012:db:shop", "arn:aws:rds:eu-west-2:123456789012:db:shop"]);
-    let later = json!({ "region": "eu-west-1", "instance": { "join": ["shop-", { "step": "a", "output": "b" }] } });
-    let rights = one("rds.stop", later);
-    assert_eq!(rights.aws[0].on, ["arn:aws:rds:eu-west-1:123456789012:db:shop-*"]);
-    assert!(rights.notes.iter().any(|note| note.contains("known only in a run")), "{:?}", rights.notes);
-    let rights = one("kubernetes.scale", json!({ "deployment": { "step": "a", "output": "b" }, "replicas": 1 }));
-    assert!(rights.kubernetes.iter().all(|right| right.namespace.is_none() && right.names.is_empty()));
+    let resources: Vec<String> = step_permissions("rds.stop", instance).aws.remove(0).on;
+    assert_eq!(resources, ["arn:aws:rds:eu-west-1:123456789012:db:shop", "arn:aws:rds:eu-west-2:123456789012:db:shop"]);
+    let dynamic = json!({ "region": "eu-west-1", "instance": { "join": ["shop-", { "step": "a", "output": "b" }] } });
+    let permissions = step_permissions("rds.stop", dynamic);
+    assert_eq!(permissions.aws[0].on, ["arn:aws:rds:eu-west-1:123456789012:db:shop-*"]);
+    assert!(permissions.notes.iter().any(|note| note.contains("known only in a run")), "{:?}", permissions.notes);
+    let permissions =
+        step_permissions("kubernetes.scale", json!({ "deployment": { "step": "a", "output": "b" }, "replicas": 1 }));
+    assert!(
+        permissions.kubernetes.iter().all(|permission| permission.namespace.is_none() && permission.names.is_empty())
+    );
 }
 
 #[test]
-fn a_policy_that_would_be_too_long_is_taken_apart() {
-    let mut rights = Rights { account: ACCOUNT_NUMBER.to_owned(), ..Rights::default() };
+fn oversized_policy_is_split() {
+    let mut permissions = Permissions { account: ACCOUNT_NUMBER.to_owned(), ..Permissions::default() };
     for number in 0..120 {
         let name = format!("a-database-with-quite-a-long-name-{number}");
-        let more = one("rds.promote_read_replica", json!({ "region": "us-west-2", "instance": name }));
-        rights.aws.extend(more.aws);
+        let step = step_permissions("rds.promote_read_replica", json!({ "region": "us-west-2", "instance": name }));
+        permissions.aws.extend(step.aws);
     }
-    let policies = policies(&rights);
+    let policies = policies(&permissions);
     assert!(policies.len() > 3, "{}", policies.len());
     for policy in &policies {
-        sound(policy);
+        assert_valid_policy(policy);
     }
     let last = "arn:aws:rds:us-west-2:123456789012:db:a-database-with-quite-a-long-name-119";
     assert!(allows(&policies, "rds:PromoteReadReplica", &[last], &BTreeMap::new()));
 }
 
-/// The rights of so many services, each with a replica, a group and a record.
-fn services(count: usize) -> Rights {
-    let mut rights = Rights { account: ACCOUNT_NUMBER.to_owned(), ..Rights::default() };
+/// Returns the permissions of `count` services, each with a replica, an Auto Scaling group and a DNS record.
+fn permissions_for_services(count: usize) -> Permissions {
+    let mut permissions = Permissions { account: ACCOUNT_NUMBER.to_owned(), ..Permissions::default() };
     for name in (0..count).map(|number| format!("payment-service-{number}")) {
         for (kind, params) in [
             ("rds.promote_read_replica", json!({ "region": "us-west-2", "instance": name })),
@@ -369,55 +386,60 @@ fn services(count: usize) -> Rights {
                 json!({ "zone": "Z1", "name": format!("{name}.shop.example"), "values": ["192.0.2.1"] }),
             ),
         ] {
-            rights.step(&one_spec(kind, params), &[], &format!("plan {name}, step {kind}"), &given());
+            permissions.add_step(
+                &action_spec(kind, params),
+                &[],
+                &format!("plan {name}, step {kind}"),
+                &default_options(),
+            );
         }
     }
-    rights
+    permissions
 }
 
 #[test]
 fn hundred_services_fit_one_role_and_one_change_batch() {
-    let rights = services(100);
-    let all = policies(&rights);
-    assert!(all.len() <= 6, "{} policies", all.len());
-    all.iter().for_each(sound);
-    let may = |action: &str, on: &str| allows(&all, action, &[on], &BTreeMap::new());
+    let permissions = permissions_for_services(100);
+    let policies_of_all = policies(&permissions);
+    assert!(policies_of_all.len() <= 6, "{} policies", policies_of_all.len());
+    policies_of_all.iter().for_each(assert_valid_policy);
+    let is_allowed = |action: &str, resource: &str| allows(&policies_of_all, action, &[resource], &BTreeMap::new());
     for number in 0..=100 {
         let instance = format!("arn:aws:rds:us-west-2:{ACCOUNT_NUMBER}:db:payment-service-{number}");
-        assert_eq!(may("rds:PromoteReadReplica", &instance), number < 100, "{instance}");
-        assert!(!may("autoscaling:SetDesiredCapacity", &instance));
+        assert_eq!(is_allowed("rds:PromoteReadReplica", &instance), number < 100, "{instance}");
+        assert!(!is_allowed("autoscaling:SetDesiredCapacity", &instance));
     }
-    let may_change = |names: &[String]| {
+    let can_change = |names: &[String]| {
         let batch = BTreeMap::from([(
             "route53:ChangeResourceRecordSetsNormalizedRecordNames",
             names.iter().map(String::as_str).collect(),
         )]);
-        allows(&all, "route53:ChangeResourceRecordSets", &["arn:aws:route53:::hostedzone/Z1"], &batch)
+        allows(&policies_of_all, "route53:ChangeResourceRecordSets", &["arn:aws:route53:::hostedzone/Z1"], &batch)
     };
     let names = (0..100)
         .flat_map(|number| ["", "_failoverd."].map(|prefix| format!("{prefix}payment-service-{number}.shop.example")));
-    assert!(may_change(&names.collect::<Vec<_>>()));
-    assert!(!may_change(&["www.shop.example".to_owned()]));
-    assert!(iam::quota_notes(&rights).is_empty());
+    assert!(can_change(&names.collect::<Vec<_>>()));
+    assert!(!can_change(&["www.shop.example".to_owned()]));
+    assert!(iam::quota_notes(&permissions).is_empty());
 
-    let many = services(400);
-    policies(&many).iter().for_each(sound);
+    let many = permissions_for_services(400);
+    policies(&many).iter().for_each(assert_valid_policy);
     assert!(iam::quota_notes(&many).concat().contains("role_arn"));
 }
 
-/// A policy that IAM takes.
-fn sound(policy: &Policy) {
-    assert!(policy.length <= LONGEST, "{}: {}", policy.name, policy.length);
+/// Asserts that IAM would accept the policy.
+fn assert_valid_policy(policy: &Policy) {
+    assert!(policy.length <= MAX_POLICY_CHARS, "{}: {}", policy.name, policy.length);
     assert_eq!(policy.length, policy.document.to_string().len());
     let mut sids = BTreeSet::new();
     for statement in policy.document["Statement"].as_array().expect("statements") {
         let sid = statement["Sid"].as_str().expect("a name");
         assert!(sid.bytes().all(|byte| byte.is_ascii_alphanumeric()) && sids.insert(sid), "{sid}");
-        assert!(policy.why.get(sid).is_some_and(|why| !why.is_empty()), "{sid}: why?");
-        for action in texts(&statement["Action"]) {
+        assert!(policy.why.get(sid).is_some_and(|reasons| !reasons.is_empty()), "{sid}: why?");
+        for action in strings(&statement["Action"]) {
             assert!(action.contains(':') && !action.contains('*'), "{action}");
         }
-        for on in texts(&statement["Resource"]) {
+        for resource in strings(&statement["Resource"]) {
             let unbound = [
                 "cloudwatch:",
                 "health:",
@@ -426,83 +448,90 @@ fn sound(policy: &Policy) {
                 "elasticloadbalancing:Describe",
                 "application-autoscaling:Describe",
             ];
-            let may = texts(&statement["Action"]).iter().all(|of| unbound.iter().any(|begin| of.starts_with(begin)));
-            assert!(on.starts_with("arn:aws") || (on == "*" && may), "{on} in {statement}");
+            let allows_wildcard = strings(&statement["Action"])
+                .iter()
+                .all(|action| unbound.iter().any(|prefix| action.starts_with(prefix)));
+            assert!(
+                resource.starts_with("arn:aws") || (resource == "*" && allows_wildcard),
+                "{resource} in {statement}"
+            );
         }
     }
 }
 
-/// Manifests that Kubernetes takes: read back from what is printed.
-fn granted(cluster: &ClusterRights) {
+/// Asserts that the printed YAML parses back to the manifests and that no rule has a wildcard.
+fn assert_valid_manifests(cluster: &ClusterPermissions) {
     let yaml = cluster.yaml();
     let documents: Vec<&str> = yaml.split("---\n").skip(1).collect();
     assert_eq!(documents.len(), cluster.manifests.len());
     for (text, manifest) in documents.into_iter().zip(&cluster.manifests) {
-        let read: Value = serde_saphyr::from_str(text).unwrap_or_else(|error| panic!("{error}:\n{text}"));
-        assert_eq!(&read, manifest, "{text}");
+        let parsed: Value = serde_saphyr::from_str(text).unwrap_or_else(|error| panic!("{error}:\n{text}"));
+        assert_eq!(&parsed, manifest, "{text}");
         for rule in manifest["rules"].as_array().into_iter().flatten() {
-            let wide = ["apiGroups", "resources", "verbs"].iter().any(|key| texts(&rule[*key]).contains(&"*"));
-            assert!(!wide, "{rule}");
+            let has_wildcard =
+                ["apiGroups", "resources", "verbs"].iter().any(|key| strings(&rule[*key]).contains(&"*"));
+            assert!(!has_wildcard, "{rule}");
         }
     }
 }
 
 #[test]
-fn each_example_has_policies_and_manifests_that_are_taken() {
-    let whose = Whose::Account { namespace: "failoverd".into(), name: "failoverd".into() };
-    let examples = examples();
+fn every_example_yields_valid_policies_and_manifests() {
+    let subject = Subject::Account { namespace: "failoverd".into(), name: "failoverd".into() };
+    let examples = example_files();
     assert!(examples.len() >= 8, "{examples:?}");
     let (mut with_aws, mut with_kubernetes) = (0, 0);
     for file in examples {
-        let rights = rights_of(&file);
-        let (policies, clusters) = (policies(&rights), clusters(&rights, &whose));
-        let uses = std::fs::read_to_string(&file).expect("it is there");
-        let asks = |words: &[&str]| {
-            uses.lines()
+        let permissions = load_permissions(&file);
+        let (policies, clusters) = (policies(&permissions), clusters(&permissions, &subject));
+        let source = std::fs::read_to_string(&file).expect("it is there");
+        let mentions = |needles: &[&str]| {
+            source
+                .lines()
                 .filter(|line| !line.trim_start().starts_with('#'))
-                .any(|line| words.iter().any(|w| line.contains(w)))
+                .any(|line| needles.iter().any(|w| line.contains(w)))
         };
         assert_eq!(
             policies.is_empty(),
-            !asks(&["rds.", "rds =", "sns", "route53.", "s3", "cloudwatch", "elasticache", "secretsmanager."]),
+            !mentions(&["rds.", "rds =", "sns", "route53.", "s3", "cloudwatch", "elasticache", "secretsmanager."]),
             "{}",
             file.display()
         );
-        assert_eq!(clusters.is_empty(), !asks(&["kubernetes.", "kubernetes =", "velero"]), "{}", file.display());
+        assert_eq!(clusters.is_empty(), !mentions(&["kubernetes.", "kubernetes =", "velero"]), "{}", file.display());
         with_aws += usize::from(!policies.is_empty());
         with_kubernetes += usize::from(!clusters.is_empty());
-        policies.iter().for_each(sound);
-        clusters.iter().for_each(granted);
+        policies.iter().for_each(assert_valid_policy);
+        clusters.iter().for_each(assert_valid_manifests);
     }
     assert!(with_aws >= 3 && with_kubernetes >= 3, "{with_aws} {with_kubernetes}");
 }
 
 #[test]
-fn the_only_account_that_is_named_is_taken_and_another_ones_is_kept_apart() {
+fn sole_account_is_inferred_and_foreign_account_gets_own_policy() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/minimal.toml");
     let loaded = load(&LoadOptions::file_only(file)).expect("good");
-    let of = |account: Option<&str>| {
-        let given = Given { account: account.map(str::to_owned), role: None, ..given() };
-        policies(&Rights::of(&loaded, &given))
+    let policies_for = |account: Option<&str>| {
+        let options = Options { account: account.map(str::to_owned), role: None, ..default_options() };
+        policies(&Permissions::from_config(&loaded, &options))
     };
-    assert_eq!(of(None)[0].account, ACCOUNT_NUMBER);
-    let apart = of(Some("111122223333"));
-    let accounts: Vec<&str> = apart.iter().map(|policy| policy.account.as_str()).collect();
+    assert_eq!(policies_for(None)[0].account, ACCOUNT_NUMBER);
+    let cross_account = policies_for(Some("111122223333"));
+    let accounts: Vec<&str> = cross_account.iter().map(|policy| policy.account.as_str()).collect();
     assert_eq!(accounts, ["111122223333", ACCOUNT_NUMBER], "the topic is another account's");
-    assert_eq!(apart[1].name, "failoverd-123456789012");
+    assert_eq!(cross_account[1].name, "failoverd-123456789012");
 }
 
 #[test]
-fn a_role_has_its_own_rights_and_trusts_ours() {
-    let mut spec = one_spec("route53.upsert_alias", json!({ "zone": "Z1", "name": "a.b", "values": ["192.0.2.1"] }));
+fn assumed_role_has_own_policy_and_trusts_daemon_role() {
+    let mut spec = action_spec("route53.upsert_alias", json!({ "zone": "Z1", "name": "a.b", "values": ["192.0.2.1"] }));
     let arn = "arn:aws:iam::222222222222:role/ops/dns";
     spec.role =
         Some(kernel::model::AwsRole { arn: Some(arn.into()), profile: None, external_id: Some("x-1".into()) }.into());
-    let rights = of_spec(&spec);
-    let policies = policies(&rights);
-    let named: Vec<_> = policies.iter().map(|policy| (policy.name.as_str(), policy.account.as_str())).collect();
+    let permissions = spec_permissions(&spec);
+    let policies = policies(&permissions);
+    let names: Vec<_> = policies.iter().map(|policy| (policy.name.as_str(), policy.account.as_str())).collect();
     assert_eq!(
-        named,
+        names,
         [("failoverd-222222222222", "222222222222"), ("failoverd-as-222222222222-ops-dns", "222222222222")]
     );
     assert_eq!(policies[0].document["Statement"][0]["Action"], json!(["sts:AssumeRole"]));

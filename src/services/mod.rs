@@ -1,12 +1,12 @@
-//! All that is known of one outside service, in one folder: parameters with their documentation and checks, what
-//! its actions need and change, how they are carried out, and its probes.
+//! Integrations with external services. Each folder has one service's parameters with their documentation and
+//! validation, its actions with their required permissions and touches, and its probes.
 //!
-//! A new action or probe is its code in the folder of its service; a new service is its folder, named here, with a
-//! line in the list of those that have actions, or of the probes. The file's schema, `failoverd actions`, `failoverd
-//! probes`, the permissions and the reference follow from these lists.
+//! To add an action or probe, add its code to the service's folder. To add a service, add its folder, declare it here,
+//! and add a line to the list of actions or of probes. The configuration schema, `failoverd actions`,
+//! `failoverd probes`, the permissions and the reference are derived from these lists.
 //!
-//! What they share stands below them, in [`action`], [`probe`] and [`ready`]; what is made of all of them stands above,
-//! in [`registry`]. A service may use another one, but never in a circle (`tests/architecture.rs`).
+//! Services depend on the shared code in [`action`], [`probe`] and [`check_readiness`], and [`registry`] depends on all
+//! services. A service may use another one, but cycles are forbidden (`tests/architecture.rs`).
 
 pub mod address;
 pub mod arc;
@@ -49,14 +49,15 @@ pub mod ready;
 pub mod registry;
 
 pub use action::family::{Family, Kind};
-pub use action::needs::{AwsNeed, Endpoint, KubernetesNeed, Needs};
-pub use action::parameters::{HandsOnNothing, Output, Parameters};
+pub use action::needs::{AwsPermission, Endpoint, KubernetesPermission, Requirements};
+pub use action::parameters::{NoOutputs, Output, Parameters};
 pub use probe::ProbeParameters;
 pub use probe::causes::CauseRow;
 pub use registry::actions::ActionConfig;
 pub use registry::probes::ProbeKind;
 
-/// The services that have actions, each by its key in a step: hands them to a macro, behind what it is given.
+/// Invokes a macro with the given tokens, followed by the list of services that have actions, each with its key in a
+/// step.
 macro_rules! with_actions {
     ($then:ident! $($first:tt)*) => {
         $then! {
@@ -89,7 +90,7 @@ macro_rules! with_actions {
 }
 pub(crate) use with_actions;
 
-/// The kinds of probes, each by its key in the file: hands them to a macro, behind what it is given.
+/// Invokes a macro with the given tokens, followed by the list of probe kinds, each with its configuration key.
 macro_rules! with_probes {
     ($then:ident! $($first:tt)*) => {
         $then! {

@@ -1,19 +1,19 @@
-//! The names of AWS's resources (ARN), whether somebody writes the short name or the whole one.
+//! Amazon Resource Names (ARNs), built from a short name or parsed from a full ARN.
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference-arns.html>
 
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-use kernel::model::{OPEN, Thing, Touch};
+use kernel::model::{ResourceKind, Touch, UNRESOLVED};
 
-/// A part of AWS that shares nothing with the others.
+/// An AWS partition: a group of regions that is isolated from all others.
 /// <https://docs.aws.amazon.com/whitepapers/latest/aws-fault-isolation-boundaries/partitions.html>
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// `aws`, as in its names.
+    /// The name used in ARNs, such as `aws`.
     pub name: &'static str,
-    /// What the host names of its APIs end with.
+    /// The DNS suffix of the partition's API endpoints.
     pub suffix: &'static str,
     /// The control plane of IAM.
     pub iam: ControlPlane,
@@ -21,13 +21,12 @@ pub struct Partition {
     pub route53: ControlPlane,
 }
 
-/// Where a service is ruled from that has no region of its own.
-/// <https://docs.aws.amazon.com/general/latest/gr/rande.html>
+/// The location of a global service's control plane. <https://docs.aws.amazon.com/general/latest/gr/rande.html>
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ControlPlane {
-    /// Its host name.
+    /// The host name of the endpoint.
     pub host: &'static str,
-    /// The region that it is in.
+    /// The region that hosts the control plane.
     pub region: &'static str,
 }
 
@@ -51,7 +50,7 @@ const GOV_CLOUD: Partition = Partition {
 };
 
 /// The partitions other than `aws`, by the prefix of their regions.
-const OTHERS: [(&str, Partition); 7] = [
+const OTHER_PARTITIONS: [(&str, Partition); 7] = [
     ("cn-", CHINA),
     ("us-gov-", GOV_CLOUD),
     (
@@ -112,12 +111,12 @@ const fn partition(
 }
 
 impl Partition {
-    /// The one that a region belongs to.
-    pub fn of(region: &str) -> Self {
-        OTHERS.iter().find(|(prefix, _)| region.starts_with(prefix)).map_or(AWS, |(_, partition)| *partition)
+    /// Returns the partition that `region` belongs to.
+    pub fn for_region(region: &str) -> Self {
+        OTHER_PARTITIONS.iter().find(|(prefix, _)| region.starts_with(prefix)).map_or(AWS, |(_, partition)| *partition)
     }
 
-    /// What the host names of its dual-stack (IPv4 and IPv6) endpoints end with.
+    /// Returns the DNS suffix of the partition's dual-stack (IPv4 and IPv6) endpoints.
     pub(crate) fn dual_stack_suffix(self) -> &'static str {
         match self.name {
             "aws-cn" => "api.amazonwebservices.com.cn",
@@ -131,111 +130,113 @@ impl Partition {
     }
 }
 
-/// The name of a resource. What is known only in a run is [`OPEN`] in it; `*` and `?` are as in a policy.
+/// An ARN or ARN pattern. Parts that are known only during a run are [`UNRESOLVED`]; `*` and `?` are wildcards as in an
+/// IAM policy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Arn {
     partition: String,
     service: String,
     region: String,
-    /// `None`: that of failoverd's own credentials.
+    /// `None` means the account of failoverd's own credentials.
     account: Option<String>,
     resource: String,
 }
 
 impl Arn {
-    /// Reads a whole name.
+    /// Parses a full ARN.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.splitn(6, ':').map(str::to_owned);
         let mut next = || parts.next();
         let (arn, partition, service, region, account, resource) =
             (next()?, next()?, next()?, next()?, next()?, next()?);
-        let well = arn == "arn" && partition.starts_with("aws") && !service.is_empty() && !resource.is_empty();
-        well.then_some(Self { partition, service, region, account: Some(account), resource }.stored())
+        let is_valid = arn == "arn" && partition.starts_with("aws") && !service.is_empty() && !resource.is_empty();
+        is_valid.then_some(Self { partition, service, region, account: Some(account), resource }.normalize())
     }
 
-    /// A resource of a region by its name or its ARN. `kind` is with its separator: `db:`.
+    /// Creates the ARN of a regional resource from its name or full ARN. `kind` includes the separator: `db:`.
     pub fn new(service: &str, region: &str, kind: &str, name: &str) -> Self {
         Self::parse(name).unwrap_or_else(|| {
-            let partition = Partition::of(region).name.to_owned();
+            let partition = Partition::for_region(region).name.to_owned();
             let (service, region, resource) = (service.to_owned(), region.to_owned(), format!("{kind}{name}"));
-            Self { partition, service, region, account: None, resource }.stored()
+            Self { partition, service, region, account: None, resource }.normalize()
         })
     }
 
-    /// The same of what belongs to no region; `region` is the one whose endpoint is called.
+    /// Like `new`, for a global resource. `region` is the region whose endpoint is called.
     pub fn global(service: &str, region: &str, kind: &str, name: &str) -> Self {
         Self::parse(name).unwrap_or_else(|| Self { region: String::new(), ..Self::new(service, region, kind, name) })
     }
 
-    /// The same of what belongs to no account either, since its name is the only one in the partition.
+    /// Like `global`, for a resource whose ARN has no account because its name is unique in the partition.
     pub fn unique(service: &str, region: &str, resource: &str) -> Self {
-        let named = || Self { account: Some(String::new()), ..Self::global(service, region, "", resource) };
-        Self::parse(resource).unwrap_or_else(named)
+        let from_name = || Self { account: Some(String::new()), ..Self::global(service, region, "", resource) };
+        Self::parse(resource).unwrap_or_else(from_name)
     }
 
-    /// Another resource of the same service, region and account.
-    pub fn beside(&self, resource: String) -> Self {
+    /// Returns the ARN of another resource in the same service, region and account.
+    pub fn with_resource(&self, resource: String) -> Self {
         Self { resource, ..self.clone() }
     }
 
-    /// RDS and ElastiCache keep the names of what they make in small letters, and IAM compares them.
-    fn stored(mut self) -> Self {
+    /// Lowercases RDS and ElastiCache resource names: those services store them in lower case, and IAM compares
+    /// case-sensitively.
+    fn normalize(mut self) -> Self {
         if matches!(self.service.as_str(), "rds" | "elasticache") {
             self.resource.make_ascii_lowercase();
         }
         self
     }
 
-    /// Its region; empty where it has none.
+    /// Returns the region, which is empty for a global resource.
     pub fn region(&self) -> &str {
         &self.region
     }
 
-    /// Its account, where the name tells one.
+    /// Returns the account ID, if the ARN contains one.
     pub fn account(&self) -> Option<&str> {
         self.account.as_deref().filter(|account| !account.is_empty() && account.bytes().all(|c| c.is_ascii_digit()))
     }
 
-    /// What comes after the account: `db:shop`.
+    /// Returns the part after the account, such as `db:shop`.
     pub fn resource(&self) -> &str {
         &self.resource
     }
 
-    /// Is it one resource, so that IAM can be asked about it? Else it is a pattern.
+    /// Returns true if this names one resource, which can be checked against IAM, and false if it is a pattern.
     pub fn is_exact(&self) -> bool {
-        !self.resource.contains(OPEN) && !self.resource.contains('?')
+        !self.resource.contains(UNRESOLVED) && !self.resource.contains('?')
     }
 
-    /// As a policy has it; `own` is the account of failoverd's own credentials.
-    pub fn text(&self, own: &str) -> String {
+    /// Formats the ARN for an IAM policy. `default_account` is the account of failoverd's own credentials.
+    pub fn to_policy_string(&self, default_account: &str) -> String {
         let Self { partition, service, region, account, resource } = self;
-        let account = account.as_deref().unwrap_or(own);
-        format!("arn:{partition}:{service}:{region}:{account}:{resource}").replace(OPEN, "*")
+        let account = account.as_deref().unwrap_or(default_account);
+        format!("arn:{partition}:{service}:{region}:{account}:{resource}").replace(UNRESOLVED, "*")
     }
 
-    /// The resource as what a step changes. Its own account may be the one that another name tells.
+    /// Returns the resource as a step's touch. An unspecified account overlaps any account that another ARN names.
     pub fn touch(&self) -> Touch {
-        let account = self.account.clone().unwrap_or_else(|| OPEN.to_string());
-        Touch::new(Thing::Aws, [self.service.clone(), self.region.clone(), account, self.resource.clone()])
+        let account = self.account.clone().unwrap_or_else(|| UNRESOLVED.to_string());
+        Touch::new(ResourceKind::Aws, [self.service.clone(), self.region.clone(), account, self.resource.clone()])
     }
 }
 
-/// The region in the whole name of a resource of this kind, which has a region and an account.
-pub fn region_in<'t>(text: &'t str, service: &str, kind: &str) -> Option<&'t str> {
+/// Returns the region of `text` if it is a full ARN of this service and kind, with a region and an account.
+pub fn region_from_arn<'t>(text: &'t str, service: &str, kind: &str) -> Option<&'t str> {
     let arn = Arn::parse(text).filter(|arn| arn.service == service && !arn.region.is_empty())?;
     let name = arn.resource.strip_prefix(kind)?;
-    let well = arn.account().is_some_and(|account| account.len() == 12) && !name.is_empty() && !name.contains(':');
-    text.split(':').nth(3).filter(|_| well)
+    let is_valid = arn.account().is_some_and(|account| account.len() == 12) && !name.is_empty() && !name.contains(':');
+    text.split(':').nth(3).filter(|_| is_valid)
 }
 
-/// A region of AWS as one label of a host name: `us-west-2`, `ap-southeast-1`, `us-gov-east-1`.
-static REGION: LazyLock<Option<Regex>> = LazyLock::new(|| {
+/// Matches an AWS region within a host name: `us-west-2`, `ap-southeast-1`, `us-gov-east-1`.
+static REGION_PATTERN: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(r"(?:^|[.\-])((?:us|eusc|eu|ap|sa|ca|me|af|il|mx|cn)(?:-[a-z]+)+-\d)[a-f]?(?:[.\-]|$)").ok()
 });
 
-/// The region in the name of a host or a zone.
-pub fn region_of_name(name: &str) -> Option<&str> {
-    Some(REGION.as_ref()?.captures(name)?.get(1)?.as_str())
+/// Returns the region contained in the name of a host or zone.
+pub fn region_from_name(name: &str) -> Option<&str> {
+    Some(REGION_PATTERN.as_ref()?.captures(name)?.get(1)?.as_str())
 }
 
 #[cfg(test)]
@@ -243,30 +244,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_short_name_and_the_whole_one_are_the_same_thing() {
-        let named = |region: &str, name: &str| Arn::new("rds", region, "db:", name);
-        let whole = "arn:aws-us-gov:rds:us-gov-west-1:123456789012:db:shop";
-        assert_eq!(named("us-gov-west-1", "Shop").text("123456789012"), whole);
-        assert_eq!(named("us-gov-west-1", whole).text("1"), whole, "no name in another one");
-        let same = |one: &Arn, other: &Arn| one.touch().overlaps(&other.touch());
-        assert!(same(&named("us-gov-west-1", "shop"), &named("us-gov-west-1", whole)));
-        let theirs = named("us-gov-west-1", &whole.replace("123456789012", "999999999999"));
-        assert!(!same(&theirs, &named("us-gov-west-1", whole)), "another account's");
-        assert!(!same(&named("us-gov-east-1", "shop"), &named("us-gov-west-1", whole)));
+    fn short_name_and_full_arn_are_equivalent() {
+        let db_arn = |region: &str, name: &str| Arn::new("rds", region, "db:", name);
+        let full_arn = "arn:aws-us-gov:rds:us-gov-west-1:123456789012:db:shop";
+        assert_eq!(db_arn("us-gov-west-1", "Shop").to_policy_string("123456789012"), full_arn);
+        assert_eq!(db_arn("us-gov-west-1", full_arn).to_policy_string("1"), full_arn, "no name in another one");
+        let overlaps = |a: &Arn, b: &Arn| a.touch().overlaps(&b.touch());
+        assert!(overlaps(&db_arn("us-gov-west-1", "shop"), &db_arn("us-gov-west-1", full_arn)));
+        let other_account = db_arn("us-gov-west-1", &full_arn.replace("123456789012", "999999999999"));
+        assert!(!overlaps(&other_account, &db_arn("us-gov-west-1", full_arn)), "another account's");
+        assert!(!overlaps(&db_arn("us-gov-east-1", "shop"), &db_arn("us-gov-west-1", full_arn)));
     }
 
     #[test]
     fn region_prefix_selects_the_partition() {
         for (region, name) in [("eusc-de-east-1", "aws-eusc"), ("eu-west-1", "aws"), ("us-isob-east-1", "aws-iso-b")] {
-            assert_eq!(Arn::new("rds", region, "db:", "x").text("1"), format!("arn:{name}:rds:{region}:1:db:x"));
+            assert_eq!(
+                Arn::new("rds", region, "db:", "x").to_policy_string("1"),
+                format!("arn:{name}:rds:{region}:1:db:x")
+            );
         }
-        assert_eq!(region_of_name("rds.eusc-de-east-1.amazonaws.eu"), Some("eusc-de-east-1"));
+        assert_eq!(region_from_name("rds.eusc-de-east-1.amazonaws.eu"), Some("eusc-de-east-1"));
     }
 
     #[test]
-    fn what_has_no_region_has_the_partition_of_the_one_that_is_called() {
-        assert_eq!(Arn::global("iam", "cn-north-1", "user/", "x").text("1"), "arn:aws-cn:iam::1:user/x");
-        assert_eq!(Arn::unique("s3", "us-gov-west-1", "b/k").text("1"), "arn:aws-us-gov:s3:::b/k");
-        assert_eq!(Arn::unique("s3", "eu-west-1", "b/k").text("1"), "arn:aws:s3:::b/k");
+    fn global_resource_uses_partition_of_called_region() {
+        assert_eq!(Arn::global("iam", "cn-north-1", "user/", "x").to_policy_string("1"), "arn:aws-cn:iam::1:user/x");
+        assert_eq!(Arn::unique("s3", "us-gov-west-1", "b/k").to_policy_string("1"), "arn:aws-us-gov:s3:::b/k");
+        assert_eq!(Arn::unique("s3", "eu-west-1", "b/k").to_policy_string("1"), "arn:aws:s3:::b/k");
     }
 }

@@ -1,4 +1,4 @@
-//! Which Kubernetes cluster is meant.
+//! The settings that select a Kubernetes cluster.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,8 +16,8 @@ pub struct KubernetesCluster {
 }
 
 impl KubernetesCluster {
-    /// ` in CONTEXT` where one is named, for the line that people read.
-    pub fn shown(&self) -> String {
+    /// Returns ` in CONTEXT` for use in messages, or an empty string if no context is set.
+    pub fn context_suffix(&self) -> String {
         self.context.as_ref().map(|context| format!(" in {context}")).unwrap_or_default()
     }
 }

@@ -1,43 +1,43 @@
-//! Checks that many parts need.
+//! Validators that many parameters share.
 
 use std::collections::BTreeSet;
 use std::path::Path as FilePath;
 
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use crate::settings::trust::Matter;
+use crate::settings::trust::FilePurpose;
 use crate::settings::{suggest, trust};
 use kernel::model::HumanDuration;
 
-/// A duration of nothing where something has to pass.
-pub fn not_zero(report: &mut Report<'_>, path: &Path, duration: Option<HumanDuration>) {
+/// Reports an error if the duration is zero.
+pub fn validate_nonzero(report: &mut Report<'_>, path: &Path, duration: Option<HumanDuration>) {
     if duration == Some(HumanDuration::ZERO) {
         report.error("zero", path, "this must be longer than 0s", "write a duration, for example `2s`");
     }
 }
 
-/// A count of nothing where at least one is needed.
-pub fn at_least_one(report: &mut Report<'_>, path: &Path, count: Option<u32>) {
+/// Reports an error if the count is zero.
+pub fn validate_at_least_one(report: &mut Report<'_>, path: &Path, count: Option<u32>) {
     if count == Some(0) {
         report.error("zero", path, "this must be at least 1", "write 1 or more");
     }
 }
 
-/// An empty text where something has to be said.
-pub fn not_empty(report: &mut Report<'_>, path: &Path, text: &str) {
+/// Reports an error if the string is empty or blank.
+pub fn validate_not_empty(report: &mut Report<'_>, path: &Path, text: &str) {
     if text.trim().is_empty() {
         report.error("empty", path, "this is empty", "write something here, or leave the key out");
     }
 }
 
-/// `host:port`.
-pub fn address(report: &mut Report<'_>, path: &Path, text: &str) {
-    let well = text.rsplit_once(':').is_some_and(|(host, port)| {
+/// Validates a `host:port` address.
+pub fn validate_address(report: &mut Report<'_>, path: &Path, text: &str) {
+    let is_valid = text.rsplit_once(':').is_some_and(|(host, port)| {
         let bracketed = host.starts_with('[') && host.ends_with(']');
         let bare = !host.is_empty() && !host.contains([':', '/', ' ', '@']);
         (bracketed || bare) && port.parse::<u16>().is_ok_and(|port| port > 0)
     });
-    if !well {
+    if !is_valid {
         report.error(
             "bad_address",
             path,
@@ -47,8 +47,8 @@ pub fn address(report: &mut Report<'_>, path: &Path, text: &str) {
     }
 }
 
-/// An HTTP method.
-pub fn method(report: &mut Report<'_>, path: &Path, method: &str) {
+/// Validates an HTTP method.
+pub fn validate_method(report: &mut Report<'_>, path: &Path, method: &str) {
     const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
     if !METHODS.contains(&method) {
         let fix = crate::settings::suggest::fix(method, "method", METHODS);
@@ -56,13 +56,13 @@ pub fn method(report: &mut Report<'_>, path: &Path, method: &str) {
     }
 }
 
-/// HTTP statuses.
-pub fn statuses(report: &mut Report<'_>, path: &Path, statuses: &[u16]) {
-    for (place, status) in statuses.iter().enumerate() {
+/// Validates HTTP status codes.
+pub fn validate_statuses(report: &mut Report<'_>, path: &Path, statuses: &[u16]) {
+    for (index, status) in statuses.iter().enumerate() {
         if !(100..=599).contains(status) {
             report.error(
                 "bad_status",
-                &path.index(place),
+                &path.index(index),
                 format!("{status} is not an HTTP status"),
                 "write a number from 100 to 599",
             );
@@ -70,8 +70,8 @@ pub fn statuses(report: &mut Report<'_>, path: &Path, statuses: &[u16]) {
     }
 }
 
-/// A file that is named. That it is not there is only a warning: `check` may run on another machine.
-pub fn file_is_there(report: &mut Report<'_>, path: &Path, file: Option<&FilePath>) {
+/// Validates a file path. An unreadable file is only a warning, because `check` may run on another machine.
+pub fn validate_file(report: &mut Report<'_>, path: &Path, file: Option<&FilePath>) {
     let Some(file) = file.filter(|_| report.inspects()) else { return };
     if let Err(error) = std::fs::File::open(file) {
         report.warn(
@@ -81,20 +81,20 @@ pub fn file_is_there(report: &mut Report<'_>, path: &Path, file: Option<&FilePat
             "make it readable for the user that failoverd runs as",
         );
     }
-    trust::check(report, path, file, Matter::Decision);
+    trust::validate(report, path, file, FilePurpose::Decision);
 }
 
-/// An AWS region's name; a wrong one is found only by the first call, in the middle of an outage.
-pub fn aws_region(report: &mut Report<'_>, path: &Path, region: &str) {
+/// Warns about a malformed AWS region name, which would otherwise surface only on the first call, during an outage.
+pub fn validate_aws_region(report: &mut Report<'_>, path: &Path, region: &str) {
     let parts: Vec<&str> = region.split('-').collect();
-    let letters = |part: &&str| !part.is_empty() && part.chars().all(|c| c.is_ascii_lowercase());
-    let well = match parts.as_slice() {
+    let is_lowercase_word = |part: &&str| !part.is_empty() && part.chars().all(|c| c.is_ascii_lowercase());
+    let is_valid = match parts.as_slice() {
         [words @ .., number] if words.len() >= 2 => {
-            words.iter().all(letters) && !number.is_empty() && number.chars().all(|c| c.is_ascii_digit())
+            words.iter().all(is_lowercase_word) && !number.is_empty() && number.chars().all(|c| c.is_ascii_digit())
         }
         _ => false,
     };
-    if !well {
+    if !is_valid {
         report.warn(
             "odd_region",
             path,
@@ -107,48 +107,48 @@ pub fn aws_region(report: &mut Report<'_>, path: &Path, region: &str) {
 const NAME_FIX: &str =
     "use letters, digits, `.`, `_` and `-` only: names become metric labels and command-line arguments";
 
-/// A name with other characters is refused where it is given.
-pub fn plain_name(report: &mut Report<'_>, path: &Path, name: &str) {
+/// Validates the characters of a name that is used as a key.
+pub fn validate_name_key(report: &mut Report<'_>, path: &Path, name: &str) {
     if !suggest::is_plain_name(name) {
         report.error_at_key("bad_name", path, format!("{name:?} is not a name"), NAME_FIX);
     }
 }
 
-/// A value that becomes a name.
-pub fn plain_value(report: &mut Report<'_>, path: &Path, name: &str) {
+/// Validates the characters of a value that is used as a name.
+pub fn validate_name_value(report: &mut Report<'_>, path: &Path, name: &str) {
     if !suggest::is_plain_name(name) {
         report.error("bad_name", path, format!("{name:?} is not a name"), NAME_FIX);
     }
 }
 
-/// A reference to a name that is not there.
-pub fn dangling(report: &mut Report<'_>, path: &Path, what: &str, name: &str, names: &BTreeSet<String>) {
+/// Reports a reference to an undefined name.
+pub fn report_unknown_name(report: &mut Report<'_>, path: &Path, kind: &str, name: &str, names: &BTreeSet<String>) {
     report.error(
         "unknown_name",
         path,
-        format!("there is no {what} `{name}`"),
-        suggest::fix(name, what, names.iter().map(String::as_str)),
+        format!("there is no {kind} `{name}`"),
+        suggest::fix(name, kind, names.iter().map(String::as_str)),
     );
 }
 
-/// A regular expression.
-pub fn pattern(report: &mut Report<'_>, at: &Path, pattern: Option<&str>) {
+/// Validates a regular expression.
+pub fn validate_regex(report: &mut Report<'_>, path: &Path, pattern: Option<&str>) {
     if let Some(Err(error)) = pattern.map(regex::Regex::new) {
-        // regex draws the pattern over several lines; the last one says what is wrong.
-        let why = error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
+        // The regex error spans several lines, and the last one has the reason.
+        let reason = error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
         report.error(
             "bad_pattern",
-            at,
-            format!("this is not a regular expression: {why}"),
+            path,
+            format!("this is not a regular expression: {reason}"),
             "see https://docs.rs/regex/#syntax",
         );
     }
 }
 
-/// A JSON pointer, as a key or as a value.
-pub fn json_pointer(report: &mut Report<'_>, at: &Path, pointer: &str, is_key: bool) {
-    let escapes_well = pointer.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
-    if (pointer.is_empty() || pointer.starts_with('/')) && escapes_well {
+/// Validates a JSON pointer that is used as a key or as a value.
+pub fn validate_json_pointer(report: &mut Report<'_>, path: &Path, pointer: &str, is_key: bool) {
+    let escapes_are_valid = pointer.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
+    if (pointer.is_empty() || pointer.starts_with('/')) && escapes_are_valid {
         return;
     }
     let text = format!("{pointer:?} is not a JSON pointer");
@@ -157,61 +157,62 @@ pub fn json_pointer(report: &mut Report<'_>, at: &Path, pointer: &str, is_key: b
         pointer.trim_start_matches(['$', '.']).replace('.', "/")
     );
     if is_key {
-        report.error_at_key("bad_pointer", at, text, fix);
+        report.error_at_key("bad_pointer", path, text, fix);
     } else {
-        report.error("bad_pointer", at, text, fix);
+        report.error("bad_pointer", path, text, fix);
     }
 }
 
-/// Exactly one of the keys is to be there.
-pub fn one_of(report: &mut Report<'_>, at: &Path, keys: &[(&str, bool)]) {
-    if keys.iter().filter(|(_, there)| *there).count() != 1 {
+/// Reports an error unless exactly one of the keys is set.
+pub fn validate_exactly_one(report: &mut Report<'_>, path: &Path, keys: &[(&str, bool)]) {
+    if keys.iter().filter(|(_, is_set)| *is_set).count() != 1 {
         let names: Vec<_> = keys.iter().map(|(name, _)| format!("`{name}`")).collect();
-        let place = keys.iter().rfind(|(_, there)| *there).map_or_else(|| at.clone(), |(name, _)| at.key(name));
+        let error_path =
+            keys.iter().rfind(|(_, is_set)| *is_set).map_or_else(|| path.clone(), |(name, _)| path.key(name));
         report.error(
             "not_exactly_one",
-            &place,
+            &error_path,
             format!("exactly one of {} has to be there", names.join(", ")),
             "add the one that is missing, or take out what is too much",
         );
     }
 }
 
-/// A share of a whole: above 0, at most 1.
-pub fn share(report: &mut Report<'_>, at: &Path, share: Option<f64>) {
-    if share.is_some_and(|share| !(share > 0.0 && share <= 1.0)) {
-        report.error("bad_share", at, "a share is above 0 and at most 1", "write for example 0.8");
+/// Validates a fraction: above 0 and at most 1.
+pub fn validate_fraction(report: &mut Report<'_>, path: &Path, fraction: Option<f64>) {
+    if fraction.is_some_and(|fraction| !(fraction > 0.0 && fraction <= 1.0)) {
+        report.error("bad_share", path, "a share is above 0 and at most 1", "write for example 0.8");
     }
 }
 
-/// At least one threshold, and none that no figure can be compared with.
-pub fn threshold(report: &mut Report<'_>, at: &Path, thresholds: &[(&str, Option<f64>)]) {
+/// Validates that at least one threshold is set, that none is NaN, and that some value can satisfy them.
+pub fn validate_thresholds(report: &mut Report<'_>, path: &Path, thresholds: &[(&str, Option<f64>)]) {
     let keys: Vec<_> = thresholds.iter().map(|(key, _)| format!("`{key}`")).collect();
     if thresholds.iter().all(|(_, value)| value.is_none()) {
         report.error(
             "no_threshold",
-            at,
+            path,
             format!("nothing says which figure is bad: there is none of {}", keys.join(", ")),
             "add one, for example `above = 5`",
         );
     }
     for (key, _) in thresholds.iter().filter(|(_, value)| value.is_some_and(f64::is_nan)) {
-        report.error("not_a_number", &at.key(key), "no figure can be compared with nan", "write a number");
+        report.error("not_a_number", &path.key(key), "no figure can be compared with nan", "write a number");
     }
-    let of = |name: &str| thresholds.iter().find(|(key, _)| *key == name).and_then(|(_, value)| *value);
-    if let (Some(above), Some(below)) = (of("above"), of("below"))
+    let value_of = |name: &str| thresholds.iter().find(|(key, _)| *key == name).and_then(|(_, value)| *value);
+    if let (Some(above), Some(below)) = (value_of("above"), value_of("below"))
         && above < below
     {
         report.error(
             "always_crossed",
-            &at.key("above"),
+            &path.key("above"),
             format!("every figure is above {above} or below {below}"),
             "write an `above` that is not smaller than `below`",
         );
     }
 }
 
-/// A name or an address, without scheme, port and path.
+/// Returns true if `text` is a host name or IP address without scheme, port or path.
 pub fn is_host(text: &str) -> bool {
     let literal = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     let label = |label: &str| {
@@ -223,7 +224,7 @@ pub fn is_host(text: &str) -> bool {
         || (text.len() <= 253 && text.strip_suffix('.').unwrap_or(text).split('.').all(label))
 }
 
-/// A lag that is asked of a primary.
-pub fn lag_of_primary(report: &mut Report<'_>, path: &Path) {
+/// Warns that a replication lag limit is set on a primary.
+pub fn warn_lag_on_primary(report: &mut Report<'_>, path: &Path) {
     report.warn("lag_of_primary", path, "a primary is never behind", "move it to the probe of the replica");
 }

@@ -1,4 +1,4 @@
-//! Faults: what is wrong, where, and what to do about it; for people and for programs.
+//! Configuration diagnostics, each with a location and a suggested fix, rendered as text or JSON.
 
 use std::fmt;
 use std::ops::Range;
@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use miette::{Diagnostic, GraphicalReportHandler, GraphicalTheme, NamedSource};
 
-/// How bad a fault is.
+/// The severity of a diagnostic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
-    /// The configuration is refused.
+    /// The configuration is rejected.
     Error,
-    /// It is taken, and somebody should look.
+    /// The configuration is accepted but should be reviewed.
     Warning,
 }
 
@@ -24,42 +24,42 @@ impl fmt::Display for Level {
     }
 }
 
-/// One thing that is wrong.
+/// An error or warning about the configuration.
 #[derive(Clone, Debug)]
-pub struct Fault {
-    /// How bad.
+pub struct ConfigDiagnostic {
+    /// The severity.
     pub level: Level,
-    /// A stable name of what is wrong, for programs: `unknown_key`.
+    /// A stable, machine-readable identifier, such as `unknown_key`.
     pub code: &'static str,
     /// The file, `embedded failoverd.toml`, or `environment FAILOVERD__…`.
     pub source: String,
-    /// From 1; 0 where there is no line (the environment, a file that cannot be read).
+    /// The 1-based line, or 0 if there is none (an environment variable, an unreadable file).
     pub line: usize,
-    /// From 1, in characters; 0 where there is no line.
+    /// The 1-based column in characters, or 0 if there is no line.
     pub column: usize,
-    /// The bytes of the source.
+    /// The byte range in the source.
     pub span: Option<Range<usize>>,
-    /// The value: `scenarios.regional-outage.rto`; empty where the text is not TOML.
+    /// The key path, such as `scenarios.regional-outage.rto`. Empty if the source is not valid TOML.
     pub path: String,
-    /// What is wrong. Holds no secret.
+    /// A description of the problem. Contains no secret.
     pub message: String,
-    /// What to do.
+    /// The suggested fix.
     pub fix: String,
-    /// The text to quote, secrets hidden.
+    /// The source text to quote, with secrets masked.
     pub(super) text: Option<Arc<str>>,
-    /// Is the value itself at the span? Else it is the nearest thing above it.
+    /// True if the span covers the value itself, false if it covers the nearest ancestor.
     pub(super) labelled: bool,
-    /// The layer, for the order.
+    /// The index of the layer, used for sorting.
     pub(super) layer: usize,
 }
 
-impl Fault {
-    /// `file:line:column`, or the source where there is no line.
-    pub fn place(&self) -> String {
+impl ConfigDiagnostic {
+    /// Returns `file:line:column`, or only the source if there is no line.
+    pub fn location(&self) -> String {
         if self.line == 0 { self.source.clone() } else { format!("{}:{}:{}", self.source, self.line, self.column) }
     }
 
-    /// As JSON.
+    /// Returns the diagnostic as a JSON object.
     pub fn to_json(&self) -> serde_json::Value {
         serde_json::json!({
             "level": self.level.to_string(),
@@ -74,10 +74,10 @@ impl Fault {
     }
 }
 
-/// One line: place, what is wrong, what to do.
-impl fmt::Display for Fault {
+/// Formats the location, message and fix on one line.
+impl fmt::Display for ConfigDiagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}: {}", self.place(), self.level, self.message)?;
+        write!(f, "{}: {}: {}", self.location(), self.level, self.message)?;
         if !self.fix.is_empty() {
             write!(f, " ({})", self.fix)?;
         }
@@ -85,122 +85,122 @@ impl fmt::Display for Fault {
     }
 }
 
-/// All that is wrong, in the order of the files and their lines.
+/// A list of diagnostics, ordered by file and line.
 #[derive(Clone, Debug, Default)]
-pub struct Faults(pub Vec<Fault>);
+pub struct Diagnostics(pub Vec<ConfigDiagnostic>);
 
-impl Faults {
-    /// Is the configuration refused?
+impl Diagnostics {
+    /// Returns true if any diagnostic is an error, so that the configuration is rejected.
     pub fn has_errors(&self) -> bool {
-        self.0.iter().any(|fault| fault.level == Level::Error)
+        self.0.iter().any(|diagnostic| diagnostic.level == Level::Error)
     }
 
-    /// Each fault, in order.
-    pub fn iter(&self) -> std::slice::Iter<'_, Fault> {
+    /// Iterates over the diagnostics in order.
+    pub fn iter(&self) -> std::slice::Iter<'_, ConfigDiagnostic> {
         self.0.iter()
     }
 
-    /// Nothing is wrong.
+    /// Returns true if there are no diagnostics.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// For people: each fault with its lines and a caret. `colour` only on a terminal.
+    /// Renders each diagnostic with its source lines and a caret. Set `colour` only for a terminal.
     pub fn render(&self, colour: bool) -> String {
         let theme = if colour { GraphicalTheme::unicode() } else { GraphicalTheme::unicode_nocolor() };
         let handler = GraphicalReportHandler::new_themed(theme).with_links(false).with_width(100).with_context_lines(1);
         let mut text = String::new();
-        for fault in &self.0 {
-            let shown = Shown {
-                fault,
-                code: fault.text.as_ref().map(|text| NamedSource::new(&fault.source, Arc::clone(text))),
+        for diagnostic in &self.0 {
+            let adapter = MietteAdapter {
+                diagnostic,
+                code: diagnostic.text.as_ref().map(|text| NamedSource::new(&diagnostic.source, Arc::clone(text))),
             };
-            // A report that cannot be drawn is still told, as one line.
-            let mut one = String::new();
-            if handler.render_report(&mut one, &shown).is_err() {
-                one = format!("{fault}\n");
+            // Fall back to the one-line form if rendering fails.
+            let mut rendered = String::new();
+            if handler.render_report(&mut rendered, &adapter).is_err() {
+                rendered = format!("{diagnostic}\n");
             }
-            text.push_str(&one);
+            text.push_str(&rendered);
             text.push('\n');
         }
-        let count = |level| self.0.iter().filter(|fault| fault.level == level).count();
+        let count = |level| self.0.iter().filter(|diagnostic| diagnostic.level == level).count();
         let (errors, warnings) = (count(Level::Error), count(Level::Warning));
-        let plural = |count: usize, one: &str| format!("{count} {one}{}", if count == 1 { "" } else { "s" });
+        let plural = |count: usize, rendered: &str| format!("{count} {rendered}{}", if count == 1 { "" } else { "s" });
         text.push_str(&format!("{}, {}\n", plural(errors, "error"), plural(warnings, "warning")));
         text
     }
 
-    /// For programs.
+    /// Returns the diagnostics as a JSON array.
     pub fn to_json(&self) -> serde_json::Value {
-        self.0.iter().map(Fault::to_json).collect()
+        self.0.iter().map(ConfigDiagnostic::to_json).collect()
     }
 
-    /// In the order of the files, and of the lines in them.
+    /// Sorts by file and line, and removes duplicates.
     pub fn sort(&mut self) {
         self.0.sort_by(|a, b| {
-            let order = |fault: &Fault| (fault.layer, fault.line, fault.column);
+            let order = |diagnostic: &ConfigDiagnostic| (diagnostic.layer, diagnostic.line, diagnostic.column);
             order(a)
                 .cmp(&order(b))
                 .then_with(|| a.source.cmp(&b.source))
                 .then_with(|| a.code.cmp(b.code))
                 .then_with(|| a.message.cmp(&b.message))
         });
-        self.0.dedup_by(|a, b| a.place() == b.place() && a.message == b.message);
+        self.0.dedup_by(|a, b| a.location() == b.location() && a.message == b.message);
     }
 }
 
-/// One line per fault.
-impl fmt::Display for Faults {
+/// Formats one line per diagnostic.
+impl fmt::Display for Diagnostics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, fault) in self.0.iter().enumerate() {
+        for (index, diagnostic) in self.0.iter().enumerate() {
             if index > 0 {
                 f.write_str("\n")?;
             }
-            write!(f, "{fault}")?;
+            write!(f, "{diagnostic}")?;
         }
         Ok(())
     }
 }
 
-impl std::error::Error for Faults {}
+impl std::error::Error for Diagnostics {}
 
-/// A fault as miette wants it.
-struct Shown<'a> {
-    fault: &'a Fault,
+/// Adapts a diagnostic for rendering by miette.
+struct MietteAdapter<'a> {
+    diagnostic: &'a ConfigDiagnostic,
     code: Option<NamedSource<Arc<str>>>,
 }
 
-impl fmt::Debug for Shown<'_> {
+impl fmt::Debug for MietteAdapter<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self.fault, f)
+        fmt::Display::fmt(self.diagnostic, f)
     }
 }
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for MietteAdapter<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.code.is_none() {
-            write!(f, "{}: ", self.fault.place())?;
+            write!(f, "{}: ", self.diagnostic.location())?;
         }
-        f.write_str(&self.fault.message)
+        f.write_str(&self.diagnostic.message)
     }
 }
 
-impl std::error::Error for Shown<'_> {}
+impl std::error::Error for MietteAdapter<'_> {}
 
-impl Diagnostic for Shown<'_> {
+impl Diagnostic for MietteAdapter<'_> {
     fn code<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
-        Some(Box::new(self.fault.code))
+        Some(Box::new(self.diagnostic.code))
     }
 
     fn severity(&self) -> Option<miette::Severity> {
-        Some(match self.fault.level {
+        Some(match self.diagnostic.level {
             Level::Error => miette::Severity::Error,
             Level::Warning => miette::Severity::Warning,
         })
     }
 
     fn help<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
-        (!self.fault.fix.is_empty()).then(|| Box::new(&self.fault.fix) as Box<dyn fmt::Display + 'a>)
+        (!self.diagnostic.fix.is_empty()).then(|| Box::new(&self.diagnostic.fix) as Box<dyn fmt::Display + 'a>)
     }
 
     fn source_code(&self) -> Option<&dyn miette::SourceCode> {
@@ -208,8 +208,9 @@ impl Diagnostic for Shown<'_> {
     }
 
     fn labels(&self) -> Option<Box<dyn Iterator<Item = miette::LabeledSpan> + '_>> {
-        let span = self.fault.span.clone()?;
-        let label = (self.fault.labelled && !self.fault.path.is_empty()).then(|| self.fault.path.clone());
+        let span = self.diagnostic.span.clone()?;
+        let label =
+            (self.diagnostic.labelled && !self.diagnostic.path.is_empty()).then(|| self.diagnostic.path.clone());
         let label = miette::LabeledSpan::new(label, span.start, span.len());
         Some(Box::new(std::iter::once(label)))
     }

@@ -1,4 +1,4 @@
-//! `[limits]`: how often each API may be called.
+//! `[limits]`: request rate limits for external APIs.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

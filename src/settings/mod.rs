@@ -1,8 +1,8 @@
-//! What is needed to read a setting: where it stands, what is wrong with it, and its kinds of values.
+//! Building blocks for reading settings: source locations, diagnostics and value types.
 //!
-//! Lives here: layers, paths, faults with file, line and column, secrets by reference, and the checks that
-//! many parameters share. Does not live here: any table of the file (each is beside what it is for, the rest
-//! in `config`).
+//! This module has layers, key paths, diagnostics with file, line and column, secret references, and the validators
+//! that many parameters share. It defines no table of the configuration file: each table is next to the code that uses
+//! it, or else in `config`.
 
 pub mod arn;
 mod cluster;
@@ -21,7 +21,7 @@ pub mod text_file;
 pub mod trust;
 
 pub use cluster::KubernetesCluster;
-pub use fault::{Fault, Faults, Level};
+pub use fault::{ConfigDiagnostic, Diagnostics, Level};
 pub use limits::Limits;
 pub use secret::{Secret, SecretText};
 pub use server_name::ServerName;

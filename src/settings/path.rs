@@ -1,62 +1,62 @@
-//! Where in the configuration a value is: `scenarios.regional-outage.when.of[1]`.
+//! Key paths into the configuration, such as `scenarios.regional-outage.when.of[1]`.
 
 use std::fmt;
 
 use serde_json::Value;
 
-/// One step down.
+/// One segment of a path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Segment {
-    /// Into a table.
+    /// A key in a table.
     Key(String),
-    /// Into an array.
+    /// An index in an array.
     Index(usize),
 }
 
-/// The way from the root of the configuration to a value.
+/// The path from the root of the configuration to a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Path(pub Vec<Segment>);
 
 impl Path {
-    /// The way through these keys.
-    pub fn of(keys: &[&str]) -> Self {
+    /// Creates a path from table keys.
+    pub fn from_keys(keys: &[&str]) -> Self {
         Self(keys.iter().map(|key| Segment::Key((*key).to_owned())).collect())
     }
 
-    /// This path and one key.
+    /// Returns this path with `key` appended.
     pub fn key(&self, key: &str) -> Self {
         let mut path = self.clone();
         path.0.push(Segment::Key(key.to_owned()));
         path
     }
 
-    /// This path and one place in an array.
+    /// Returns this path with an array index appended.
     pub fn index(&self, index: usize) -> Self {
         let mut path = self.clone();
         path.0.push(Segment::Index(index));
         path
     }
 
-    /// All but the last segment, and the last one.
+    /// Returns the parent path and the last segment.
     pub fn split_last(&self) -> Option<(Self, &Segment)> {
         self.0.split_last().map(|(last, parent)| (Self(parent.to_vec()), last))
     }
 
-    /// As a JSON pointer.
+    /// Formats the path as a JSON pointer.
     pub fn pointer(&self) -> String {
-        let part = |segment: &Segment| match segment {
+        let format_segment = |segment: &Segment| match segment {
             Segment::Key(key) => format!("/{}", key.replace('~', "~0").replace('/', "~1")),
             Segment::Index(index) => format!("/{index}"),
         };
-        self.0.iter().map(part).collect()
+        self.0.iter().map(format_segment).collect()
     }
 
-    /// Is it `above` itself, or below it?
-    pub fn starts_with(&self, above: &Self) -> bool {
-        self.0.starts_with(&above.0)
+    /// Returns true if this path is `prefix` or a descendant of it.
+    pub fn starts_with(&self, prefix: &Self) -> bool {
+        self.0.starts_with(&prefix.0)
     }
 
-    /// The value at this path.
+    /// Returns the value at this path.
     pub fn find<'a>(&self, root: &'a Value) -> Option<&'a Value> {
         self.0.iter().try_fold(root, |value, segment| match segment {
             Segment::Key(key) => value.get(key),
@@ -64,7 +64,7 @@ impl Path {
         })
     }
 
-    /// The value at this path, to be changed.
+    /// Returns a mutable reference to the value at this path.
     pub fn find_mut<'a>(&self, root: &'a mut Value) -> Option<&'a mut Value> {
         self.0.iter().try_fold(root, |value, segment| match segment {
             Segment::Key(key) => value.get_mut(key),
@@ -91,10 +91,10 @@ impl From<&serde_path_to_error::Path> for Path {
 
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, segment) in self.0.iter().enumerate() {
+        for (position, segment) in self.0.iter().enumerate() {
             match segment {
                 Segment::Key(key) => {
-                    if place > 0 {
+                    if position > 0 {
                         f.write_str(".")?;
                     }
                     if super::suggest::is_plain_name(key) && !key.contains('.') {

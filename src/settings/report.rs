@@ -1,79 +1,79 @@
-//! Where the checks put what they find.
+//! Collects the diagnostics that validators produce.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path as FilePath;
 use std::sync::Arc;
 
-use super::fault::{Fault, Faults, Level};
-use super::layers::{EMBEDDED_NAME, Layers, Location, TextFault};
+use super::fault::{ConfigDiagnostic, Diagnostics, Level};
+use super::layers::{EMBEDDED_NAME, Layers, Location, SyntaxError};
 use super::path::Path;
 use crate::outside::secrets::redact;
 
-/// A fault whose place in the text is not yet known.
+/// A diagnostic whose source location has not been resolved yet.
 #[derive(Clone, Debug)]
-struct Draft {
+struct PendingDiagnostic {
     level: Level,
     code: &'static str,
     path: Path,
-    key: bool,
+    at_key: bool,
     message: String,
     fix: String,
 }
 
-/// Collects the faults of a configuration.
+/// Collects the diagnostics of a configuration.
 #[derive(Debug)]
 pub struct Report<'a> {
     layers: &'a Layers,
-    drafts: Vec<Draft>,
-    /// Values that could not be read and were put aside. What is found at or below one of them is
-    /// an echo of the first fault, and not told.
+    pending: Vec<PendingDiagnostic>,
+    /// Values that failed to parse and were set aside. Further diagnostics at or below them are follow-on errors and
+    /// are suppressed.
     broken: BTreeSet<Path>,
-    /// Those of them that are right, and are only not known before a run.
-    open: BTreeSet<Path>,
-    hidden: Vec<Path>,
-    /// Values that were written elsewhere: `(here, there)`.
+    /// The subset of `broken` that is valid but not known until a run.
+    deferred: BTreeSet<Path>,
+    masked: Vec<Path>,
+    /// Values that were defined at another path, as `(alias, source)`.
     aliases: Vec<(Path, Path)>,
     inspects: bool,
     user: Option<u32>,
 }
 
 impl<'a> Report<'a> {
-    /// An empty report on these layers. `inspects`: are the files and variables looked at that the
-    /// configuration refers to?
+    /// Creates an empty report. If `inspects` is true, validators also check the files and variables that the
+    /// configuration refers to.
     pub fn new(layers: &'a Layers, inspects: bool) -> Self {
-        let (broken, open) = (BTreeSet::new(), BTreeSet::new());
-        let (hidden, aliases) = (Vec::new(), Vec::new());
-        Self { layers, drafts: Vec::new(), broken, open, hidden, aliases, inspects, user: None }
+        let (broken, deferred) = (BTreeSet::new(), BTreeSet::new());
+        let (masked, aliases) = (Vec::new(), Vec::new());
+        Self { layers, pending: Vec::new(), broken, deferred, masked, aliases, inspects, user: None }
     }
 
-    /// Says as which user the daemon runs, where that is known.
+    /// Sets the UID that the daemon runs as, if known.
     pub fn for_user(mut self, user: Option<u32>) -> Self {
         self.user = user;
         self
     }
 
-    /// The user that the daemon runs as; `None` where that is not known.
+    /// Returns the UID that the daemon runs as, or `None` if unknown.
     pub fn user(&self) -> Option<u32> {
         self.user
     }
 
-    /// Are the files and variables looked at that the configuration refers to?
+    /// Returns true if validators should check the files and variables that the configuration refers to.
     pub fn inspects(&self) -> bool {
         self.inspects
     }
 
-    /// The layers.
+    /// Returns the configuration layers.
     pub fn layers(&self) -> &'a Layers {
         self.layers
     }
 
-    /// The configuration is refused for this value.
+    /// Reports an error in the value at `path`.
     pub fn error(&mut self, code: &'static str, path: &Path, message: impl Into<String>, fix: impl Into<String>) {
         self.push(Level::Error, code, path, false, message.into(), fix.into());
     }
 
-    /// The configuration is refused for the name of this value.
+    /// Reports an error in the key at `path`.
     pub fn error_at_key(
         &mut self,
         code: &'static str,
@@ -84,7 +84,7 @@ impl<'a> Report<'a> {
         self.push(Level::Error, code, path, true, message.into(), fix.into());
     }
 
-    /// The configuration is refused for this value, which holds a secret and is not shown.
+    /// Reports an error in a value that holds a secret, and masks the value.
     pub fn error_in_secret(
         &mut self,
         code: &'static str,
@@ -96,82 +96,84 @@ impl<'a> Report<'a> {
         self.hide(path);
     }
 
-    /// What is written at or below this path is not shown in any fault.
+    /// Masks everything at or below `path` in all diagnostics.
     pub fn hide(&mut self, path: &Path) {
-        self.hidden.push(path.clone());
+        self.masked.push(path.clone());
     }
 
-    /// Somebody should look at this value.
+    /// Reports a warning about the value at `path`.
     pub fn warn(&mut self, code: &'static str, path: &Path, message: impl Into<String>, fix: impl Into<String>) {
         self.push(Level::Warning, code, path, false, message.into(), fix.into());
     }
 
-    /// Somebody should look at the name of this value.
+    /// Reports a warning about the key at `path`.
     pub fn warn_at_key(&mut self, code: &'static str, path: &Path, message: impl Into<String>, fix: impl Into<String>) {
         self.push(Level::Warning, code, path, true, message.into(), fix.into());
     }
 
-    /// What is at or below `here` was written at or below `there`.
-    pub fn alias(&mut self, here: Path, there: Path) {
-        self.aliases.push((here, there));
+    /// Records that the values at or below `alias` were defined at or below `source`.
+    pub fn alias(&mut self, alias: Path, source: Path) {
+        self.aliases.push((alias, source));
     }
 
-    /// A number that grows in the order written, as [`Layers::written_order`].
-    pub fn written_order(&self, path: &Path) -> (usize, usize) {
-        self.layers.written_order(&self.written_at(path))
+    /// Like [`Layers::source_order`], but resolves aliases first.
+    pub fn source_order(&self, path: &Path) -> (usize, usize) {
+        self.layers.source_order(&self.resolve_aliases(path))
     }
 
-    /// Where the value at this path was written. A step of a child plan may come from a list of it:
-    /// so one alias may lead to another. A drill's steps are those of its plan.
-    fn written_at(&self, path: &Path) -> Path {
+    /// Resolves aliases to the path at which the value was defined. Aliases can chain, since a child plan's step may
+    /// come from one of its lists. A drill's steps resolve to those of its plan.
+    fn resolve_aliases(&self, path: &Path) -> Path {
         let mut path = path.clone();
         for _ in 0..4 {
-            let Some((here, there)) = self.aliases.iter().find(|(here, _)| path.starts_with(here)) else { break };
-            path = Path(there.0.iter().chain(&path.0[here.0.len()..]).cloned().collect());
+            let Some((alias, source)) = self.aliases.iter().find(|(alias, _)| path.starts_with(alias)) else { break };
+            path = Path(source.0.iter().chain(&path.0[alias.0.len()..]).cloned().collect());
         }
         path
     }
 
-    fn push(&mut self, level: Level, code: &'static str, path: &Path, key: bool, message: String, fix: String) {
+    fn push(&mut self, level: Level, code: &'static str, path: &Path, at_key: bool, message: String, fix: String) {
         if !self.is_broken(path) {
-            let path = self.written_at(path);
-            let told = |draft: &Draft| draft.code == code && draft.path == path && draft.message == message;
-            // A step that was written once may be looked at several times.
-            if self.aliases.is_empty() || !self.drafts.iter().any(told) {
-                self.drafts.push(Draft { level, code, path, key, message, fix });
+            let path = self.resolve_aliases(path);
+            let is_duplicate = |pending: &PendingDiagnostic| {
+                pending.code == code && pending.path == path && pending.message == message
+            };
+            // A step that is defined once may be validated several times.
+            if self.aliases.is_empty() || !self.pending.iter().any(is_duplicate) {
+                self.pending.push(PendingDiagnostic { level, code, path, at_key, message, fix });
             }
         }
     }
 
-    /// The value at this path could not be read.
+    /// Marks the value at `path` as unparsable.
     pub fn set_broken(&mut self, path: &Path) {
         self.broken.insert(path.clone());
     }
 
-    /// The value at this path is not known before a run: what is found there is not told, and all else
-    /// is looked at.
-    pub fn set_open(&mut self, path: &Path) {
+    /// Marks the value at `path` as not known until a run. Its diagnostics are suppressed; everything else is still
+    /// validated.
+    pub fn set_deferred(&mut self, path: &Path) {
         self.broken.insert(path.clone());
-        self.open.insert(path.clone());
+        self.deferred.insert(path.clone());
     }
 
-    /// Could this value, or one above it, not be read?
+    /// Returns true if this value or an ancestor failed to parse.
     pub fn is_broken(&self, path: &Path) -> bool {
-        let written = self.written_at(path);
-        self.broken.iter().any(|broken| path.starts_with(broken) || written.starts_with(broken))
+        let resolved = self.resolve_aliases(path);
+        self.broken.iter().any(|broken| path.starts_with(broken) || resolved.starts_with(broken))
     }
 
-    /// Could this value, or one above or below it, not be read?
-    pub fn touches_broken(&self, path: &Path) -> bool {
+    /// Returns true if this value, an ancestor or a descendant failed to parse.
+    pub fn overlaps_broken(&self, path: &Path) -> bool {
         self.broken.iter().any(|broken| path.starts_with(broken) || broken.starts_with(path))
     }
 
-    /// The same, but for what is only not known before a run.
-    pub fn touches_unread(&self, path: &Path) -> bool {
-        self.broken.difference(&self.open).any(|broken| path.starts_with(broken) || broken.starts_with(path))
+    /// Like `overlaps_broken`, but ignores values that are merely not known until a run.
+    pub fn overlaps_unparsed(&self, path: &Path) -> bool {
+        self.broken.difference(&self.deferred).any(|broken| path.starts_with(broken) || broken.starts_with(path))
     }
 
-    /// The names right below this path whose values could not be read at all.
+    /// Returns the keys directly under `path` whose values failed to parse.
     pub fn broken_names(&self, path: &Path) -> Vec<String> {
         self.broken
             .iter()
@@ -182,25 +184,25 @@ impl<'a> Report<'a> {
             .collect()
     }
 
-    /// Is a fault of this level at or below this path?
+    /// Returns true if there is an error at or below `path`.
     pub fn has_errors_below(&self, path: &Path) -> bool {
-        self.drafts.iter().any(|draft| draft.level == Level::Error && draft.path.starts_with(path))
+        self.pending.iter().any(|pending| pending.level == Level::Error && pending.path.starts_with(path))
     }
 
-    /// The errors so far: where, what is wrong, and what to do.
+    /// Returns the path, message and fix of each error so far.
     pub fn errors(&self) -> impl Iterator<Item = (&Path, &str, &str)> {
-        let errors = self.drafts.iter().filter(|draft| draft.level == Level::Error);
-        errors.map(|draft| (&draft.path, draft.message.as_str(), draft.fix.as_str()))
+        let errors = self.pending.iter().filter(|pending| pending.level == Level::Error);
+        errors.map(|pending| (&pending.path, pending.message.as_str(), pending.fix.as_str()))
     }
 
-    /// Every fault with its place, in order.
-    pub fn finish(self) -> Faults {
-        let located: Vec<(Draft, Location)> = self
-            .drafts
+    /// Resolves source locations and returns the sorted diagnostics.
+    pub fn finish(self) -> Diagnostics {
+        let located: Vec<(PendingDiagnostic, Location)> = self
+            .pending
             .into_iter()
-            .map(|draft| {
-                let location = self.layers.locate(&draft.path, draft.key);
-                (draft, location)
+            .map(|pending| {
+                let location = self.layers.locate(&pending.path, pending.at_key);
+                (pending, location)
             })
             .collect();
         let texts: Vec<Arc<str>> = self
@@ -208,66 +210,78 @@ impl<'a> Report<'a> {
             .texts
             .iter()
             .enumerate()
-            .map(|(place, text)| {
-                let hidden: Vec<Range<usize>> =
-                    self.hidden.iter().flat_map(|path| self.layers.written(place, path)).collect();
-                redact(&text.text, &hidden).into()
+            .map(|(index, text)| {
+                let masked: Vec<Range<usize>> =
+                    self.masked.iter().flat_map(|path| self.layers.spans_under(index, path)).collect();
+                redact(&text.text, &masked).into()
             })
             .collect();
-        let mut faults = Faults(located.into_iter().map(|(draft, at)| place(self.layers, &texts, draft, at)).collect());
-        faults.sort();
-        faults
+        let mut diagnostics = Diagnostics(
+            located.into_iter().map(|(pending, at)| resolve_diagnostic(self.layers, &texts, pending, at)).collect(),
+        );
+        diagnostics.sort();
+        diagnostics
     }
 }
 
-fn place(layers: &Layers, texts: &[Arc<str>], draft: Draft, location: Location) -> Fault {
-    let mut fault = Fault {
-        level: draft.level,
-        code: draft.code,
+fn resolve_diagnostic(
+    layers: &Layers,
+    texts: &[Arc<str>],
+    pending: PendingDiagnostic,
+    location: Location,
+) -> ConfigDiagnostic {
+    let mut diagnostic = ConfigDiagnostic {
+        level: pending.level,
+        code: pending.code,
         source: String::new(),
         line: 0,
         column: 0,
         span: None,
-        path: draft.path.to_string(),
-        message: redact(&draft.message, &[]),
-        fix: draft.fix,
+        path: pending.path.to_string(),
+        message: redact(&pending.message, &[]),
+        fix: pending.fix,
         text: None,
         labelled: false,
         layer: 0,
     };
     match location {
         Location::Environment { name } => {
-            fault.source = format!("environment {name}");
-            fault.layer = layers.texts.len();
+            diagnostic.source = format!("environment {name}");
+            diagnostic.layer = layers.texts.len();
         }
-        Location::Text { layer, span, whole } => {
-            fault.labelled = whole;
-            fault.source = layers.texts.get(layer).map_or_else(|| EMBEDDED_NAME.to_owned(), |text| text.name());
-            fault.layer = layer;
+        Location::Text { layer, span, whole: is_exact } => {
+            diagnostic.labelled = is_exact;
+            diagnostic.source = layers.texts.get(layer).map_or_else(|| EMBEDDED_NAME.to_owned(), |text| text.name());
+            diagnostic.layer = layer;
             if let Some(text) = texts.get(layer) {
-                set_span(&mut fault, text, span);
+                set_span(&mut diagnostic, text, span);
             }
         }
     }
-    fault
+    diagnostic
 }
 
-fn set_span(fault: &mut Fault, text: &Arc<str>, span: Range<usize>) {
+fn set_span(diagnostic: &mut ConfigDiagnostic, text: &Arc<str>, span: Range<usize>) {
     let before = text.get(..span.start).unwrap_or_default();
-    fault.line = before.matches('\n').count() + 1;
-    fault.column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-    fault.span = Some(span);
-    fault.text = Some(Arc::clone(text));
+    diagnostic.line = before.matches('\n').count() + 1;
+    diagnostic.column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
+    diagnostic.span = Some(span);
+    diagnostic.text = Some(Arc::clone(text));
 }
 
-/// The faults of a text that is not TOML.
-pub fn text_faults(file: Option<&FilePath>, text: &str, layer: usize, found: Vec<TextFault>) -> Vec<Fault> {
+/// Converts TOML syntax errors to diagnostics.
+pub fn syntax_diagnostics(
+    file: Option<&FilePath>,
+    text: &str,
+    layer: usize,
+    found: Vec<SyntaxError>,
+) -> Vec<ConfigDiagnostic> {
     let source = file.map_or_else(|| EMBEDDED_NAME.to_owned(), |file| file.display().to_string());
-    let shown: Arc<str> = redact(text, &[]).into();
+    let masked_text: Arc<str> = redact(text, &[]).into();
     found
         .into_iter()
         .map(|found| {
-            let mut fault = Fault {
+            let mut diagnostic = ConfigDiagnostic {
                 level: Level::Error,
                 code: "syntax",
                 source: source.clone(),
@@ -281,22 +295,22 @@ pub fn text_faults(file: Option<&FilePath>, text: &str, layer: usize, found: Vec
                 labelled: false,
                 layer,
             };
-            set_span(&mut fault, &shown, found.span);
-            fault
+            set_span(&mut diagnostic, &masked_text, found.span);
+            diagnostic
         })
         .collect()
 }
 
-/// The fault of a file that cannot be used at all.
-pub fn file_fault(
+/// Creates a diagnostic about a file as a whole.
+pub fn file_diagnostic(
     file: &FilePath,
     layer: usize,
     code: &'static str,
     level: Level,
     message: String,
     fix: String,
-) -> Fault {
-    Fault {
+) -> ConfigDiagnostic {
+    ConfigDiagnostic {
         level,
         code,
         source: file.display().to_string(),

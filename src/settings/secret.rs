@@ -1,4 +1,4 @@
-//! Secrets by reference: the file names where a secret is, never the secret.
+//! Secret references. The configuration names the location of a secret, never its value.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -21,21 +21,21 @@ pub enum Secret {
     Credential(String),
 }
 
-/// Why a secret cannot be read. Never says what is in it.
+/// An error reading a secret. It never contains the secret.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// No such environment variable.
+    /// The environment variable is not set.
     #[error("the environment variable {0} is not set")]
     NoEnv(String),
     /// The file cannot be read.
     #[error("cannot read the secret file {path}: {reason}")]
     File {
-        /// Which.
+        /// The path of the file.
         path: String,
-        /// Why.
+        /// The I/O error.
         reason: String,
     },
-    /// Not started by systemd with credentials.
+    /// The daemon was not started by systemd with credentials.
     #[error(
         "the systemd credential {0} is not there: $CREDENTIALS_DIRECTORY is not set; add LoadCredential={0}:/path to the unit"
     )]
@@ -43,38 +43,39 @@ pub enum SecretError {
 }
 
 impl Secret {
-    /// Reads the secret now. From here on it is in no text that comes from outside.
+    /// Reads the secret and registers it for redaction.
     ///
     /// # Errors
-    /// [`SecretError`], which names the place and never the content.
+    /// Returns [`SecretError`], which names the location but never the content.
     pub fn read(&self) -> Result<String, SecretError> {
-        let secret = self.content()?;
-        secrets::learn(&self.to_string(), &secret);
+        let secret = self.read_unregistered()?;
+        secrets::register(&self.to_string(), &secret);
         Ok(secret)
     }
 
-    fn content(&self) -> Result<String, SecretError> {
-        // As people save them: editors put a mark before the text, and a line break behind it.
-        let bare = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']).to_owned();
+    fn read_unregistered(&self) -> Result<String, SecretError> {
+        // Editors may add a byte order mark and a trailing line break.
+        let trim = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']).to_owned();
         let from_file = |path: PathBuf| {
             text_file::read(&path)
-                .map(bare)
+                .map(trim)
                 .map_err(|error| SecretError::File { path: path.display().to_string(), reason: error.to_string() })
         };
         match (self, self.path()) {
-            (Self::Env(name), _) => std::env::var(name).map(bare).map_err(|_| SecretError::NoEnv(name.clone())),
+            (Self::Env(name), _) => std::env::var(name).map(trim).map_err(|_| SecretError::NoEnv(name.clone())),
             (_, Some(path)) => from_file(path),
             (secret, None) => Err(SecretError::NoCredentials(secret.name())),
         }
     }
 
-    /// The file that it is in; `None` where it is in none, or nobody gave us credentials.
+    /// Returns the file that holds the secret, or `None` for an environment variable or if systemd passed no
+    /// credentials.
     pub fn path(&self) -> Option<PathBuf> {
         match self {
             Self::Env(_) => None,
             Self::File(path) => Some(path.clone()),
             Self::Credential(name) => {
-                std::env::var_os("CREDENTIALS_DIRECTORY").map(|folder| PathBuf::from(folder).join(name))
+                std::env::var_os("CREDENTIALS_DIRECTORY").map(|dir| PathBuf::from(dir).join(name))
             }
         }
     }
@@ -106,8 +107,8 @@ impl<'de> Deserialize<'de> for Secret {
                 f.write_str("where the secret is: { env = \"NAME\" }, { file = \"/path\" } or { credential = \"name\" }; secrets are never written into the configuration")
             }
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Secret, E> {
-                // No message on this file repeats it.
-                secrets::learn(&format!("written plainly: {text}"), text);
+                // Register the value so that no diagnostic repeats it.
+                secrets::register(&format!("written plainly: {text}"), text);
                 Err(E::invalid_type(de::Unexpected::Other("a secret that is written plainly"), &self))
             }
             fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<Secret, A::Error> {
@@ -119,8 +120,8 @@ impl<'de> Deserialize<'de> for Secret {
                     Some(other) => return Err(de::Error::unknown_field(other, &["env", "file", "credential"])),
                     None => return Err(de::Error::custom("expected one of env, file, credential")),
                 };
-                if let Some(second) = map.next_key::<String>()? {
-                    return Err(de::Error::custom(format!("`{second}` is one too many: a secret is in one place")));
+                if let Some(extra_key) = map.next_key::<String>()? {
+                    return Err(de::Error::custom(format!("`{extra_key}` is one too many: a secret is in one place")));
                 }
                 Ok(secret)
             }
@@ -141,10 +142,10 @@ pub enum SecretText {
 }
 
 impl SecretText {
-    /// Reads the text now.
+    /// Returns the string, reading it now if it is a reference.
     ///
     /// # Errors
-    /// [`SecretError`].
+    /// Returns [`SecretError`] if the reference cannot be read.
     pub fn read(&self) -> Result<String, SecretError> {
         match self {
             Self::Plain(text) => Ok(text.clone()),
@@ -192,12 +193,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_read_as_editors_save_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("password");
+    fn strips_bom_and_trailing_newline() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("password");
         for text in ["ab cd", "ab cd\n", "\u{feff}ab cd\r\n"] {
             std::fs::write(&file, text).unwrap();
-            assert_eq!(Secret::File(file.clone()).content().unwrap(), "ab cd", "{text:?}");
+            assert_eq!(Secret::File(file.clone()).read_unregistered().unwrap(), "ab cd", "{text:?}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Addresses and headers that may hold a secret: S14 begins in the file.
+//! Validators for URLs, headers and other values that may hold a secret. They keep plaintext secrets out of the
+//! configuration (S14).
 
 use std::collections::BTreeMap;
 use std::path::Path as FilePath;
@@ -8,21 +9,21 @@ use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::{Secret, SecretText};
 use crate::settings::trust;
-use crate::settings::trust::Matter;
+use crate::settings::trust::FilePurpose;
 
-/// An address: its scheme, and no secret in it. Never echoes the address: a mistyped one may hold
-/// a password all the same.
-pub fn address(report: &mut Report<'_>, path: &Path, text: &SecretText, schemes: &[&str]) {
+/// Validates that a URL has one of `schemes` and contains no secret. Diagnostics never echo the URL, since even a
+/// malformed one may hold a password.
+pub fn validate_url(report: &mut Report<'_>, path: &Path, text: &SecretText, schemes: &[&str]) {
     let plain = match text {
         SecretText::Plain(plain) => plain,
-        SecretText::Reference(secret) => return reference(report, path, secret),
+        SecretText::Reference(secret) => return validate_reference(report, path, secret),
     };
-    let wanted = schemes.iter().map(|scheme| format!("`{scheme}://…`")).collect::<Vec<_>>().join(" or ");
+    let expected = schemes.iter().map(|scheme| format!("`{scheme}://…`")).collect::<Vec<_>>().join(" or ");
     let parsed = url::Url::parse(plain);
     let secret = redact(plain, &[]) != *plain
         || parsed.as_ref().is_ok_and(|url| {
             url.password().is_some_and(|password| !password.is_empty())
-                // A token in place of the user; elsewhere a user alone is no secret.
+                // In HTTP URLs the user name may be a token. In other schemes it is not a secret.
                 || (!url.username().is_empty() && matches!(url.scheme(), "http" | "https"))
                 || url.query_pairs().any(|(key, _)| is_secret_key(&key))
         });
@@ -40,12 +41,12 @@ pub fn address(report: &mut Report<'_>, path: &Path, text: &SecretText, schemes:
         report.error_in_secret(
             "bad_url",
             path,
-            format!("this is not an address of the form {wanted}"),
-            format!("write {wanted}"),
+            format!("this is not an address of the form {expected}"),
+            format!("write {expected}"),
         );
         return;
     }
-    if schemes.contains(&"postgresql") && hosts(plain) > 1 {
+    if schemes.contains(&"postgresql") && count_hosts(plain) > 1 {
         report.error_in_secret(
             "several_hosts",
             path,
@@ -60,65 +61,65 @@ pub fn address(report: &mut Report<'_>, path: &Path, text: &SecretText, schemes:
                 "bad_url",
                 path,
                 format!("this is not an address: {error}"),
-                format!("write {wanted}"),
+                format!("write {expected}"),
             );
         }
         Ok(url) if url.host_str().is_none_or(str::is_empty) && !plain.contains("host=") => {
-            report.error_in_secret("bad_url", path, "this address has no host", format!("write {wanted}"));
+            report.error_in_secret("bad_url", path, "this address has no host", format!("write {expected}"));
         }
         Ok(_) => {}
     }
 }
 
-/// How many servers a PostgreSQL URL names: libpq takes lists, before the path and as parameters.
-fn hosts(plain: &str) -> usize {
+/// Counts the hosts in a PostgreSQL URL. libpq accepts lists both in the authority and in parameters.
+fn count_hosts(plain: &str) -> usize {
     let rest = plain.split_once("://").map_or(plain, |(_, rest)| rest);
     let rest = rest.split_once('@').map_or(rest, |(_, rest)| rest);
-    let (before, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let listed = |text: &str| text.split(',').filter(|host| !host.is_empty()).count();
-    let in_query = |name: &str| {
+    let (before_query, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let count_list = |text: &str| text.split(',').filter(|host| !host.is_empty()).count();
+    let count_in_query = |name: &str| {
         url::form_urlencoded::parse(query.as_bytes())
             .filter(|(key, _)| key == name)
-            .map(|(_, value)| listed(&value))
+            .map(|(_, value)| count_list(&value))
             .sum::<usize>()
     };
-    let authority = before.split('/').next().unwrap_or_default();
-    (listed(authority) + in_query("host")).max(in_query("hostaddr"))
+    let authority = before_query.split('/').next().unwrap_or_default();
+    (count_list(authority) + count_in_query("host")).max(count_in_query("hostaddr"))
 }
 
-/// Headers: those that carry a secret by reference, and names that are names.
-pub fn headers(report: &mut Report<'_>, path: &Path, headers: &BTreeMap<String, SecretText>) {
+/// Validates header names and values. Secret headers must be references.
+pub fn validate_headers(report: &mut Report<'_>, path: &Path, headers: &BTreeMap<String, SecretText>) {
     for (name, value) in headers {
-        let at = path.key(name);
-        header_name(report, &at, name);
+        let header_path = path.key(name);
+        validate_header_name(report, &header_path, name);
         match value {
             SecretText::Plain(_) if is_secret_key(name) => report.error_in_secret(
                 "plain_secret",
-                &at,
+                &header_path,
                 format!("the secret of the header `{name}` is written plainly into the configuration"),
                 "write { file = \"/path\" }, { env = \"NAME\" } or { credential = \"name\" }; then change the secret: it was readable",
             ),
             SecretText::Plain(text) if text.contains(['\r', '\n']) => {
-                report.error("bad_header", &at, "a header cannot hold a line break", "write it on one line");
+                report.error("bad_header", &header_path, "a header cannot hold a line break", "write it on one line");
             }
             SecretText::Plain(_) => {}
-            SecretText::Reference(secret) => reference(report, &at, secret),
+            SecretText::Reference(secret) => validate_reference(report, &header_path, secret),
         }
     }
 }
 
-/// The name of a header.
-pub fn header_name(report: &mut Report<'_>, at: &Path, name: &str) {
+/// Validates the name of an HTTP header.
+pub fn validate_header_name(report: &mut Report<'_>, path: &Path, name: &str) {
     if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c)) {
-        report.error_at_key("bad_header", at, format!("{name:?} is not the name of a header"), "see RFC 9110, 5.1");
+        report.error_at_key("bad_header", path, format!("{name:?} is not the name of a header"), "see RFC 9110, 5.1");
     }
 }
 
-/// A text under a name: where it is a secret, by reference.
-pub fn text(report: &mut Report<'_>, path: &Path, name: &str, text: &SecretText) {
+/// Validates a named string, which must be a reference if it is or contains a secret.
+pub fn validate_text(report: &mut Report<'_>, path: &Path, name: &str, text: &SecretText) {
     let plain = match text {
         SecretText::Plain(plain) => plain,
-        SecretText::Reference(secret) => return reference(report, path, secret),
+        SecretText::Reference(secret) => return validate_reference(report, path, secret),
     };
     let has_password =
         url::Url::parse(plain).is_ok_and(|url| url.password().is_some_and(|password| !password.is_empty()));
@@ -132,8 +133,8 @@ pub fn text(report: &mut Report<'_>, path: &Path, name: &str, text: &SecretText)
     }
 }
 
-/// A value that is nothing but a secret: never written plainly.
-pub fn secret(report: &mut Report<'_>, path: &Path, value: &SecretText) {
+/// Validates that a value that is always secret is given by reference.
+pub fn validate_secret(report: &mut Report<'_>, path: &Path, value: &SecretText) {
     match value {
         SecretText::Plain(_) => report.error_in_secret(
             "plain_secret",
@@ -141,35 +142,35 @@ pub fn secret(report: &mut Report<'_>, path: &Path, value: &SecretText) {
             "a secret is written plainly into the configuration",
             "write { file = \"/path\" }, { env = \"NAME\" } or { credential = \"name\" }; then change the secret: it was readable",
         ),
-        SecretText::Reference(secret) => reference(report, path, secret),
+        SecretText::Reference(secret) => validate_reference(report, path, secret),
     }
 }
 
-/// A variable of a program's environment: its name, and no secret in its value.
-pub fn variable(report: &mut Report<'_>, path: &Path, name: &str, value: &SecretText) {
-    let at = path.key(name);
+/// Validates the name of a program's environment variable, and that its value has no plaintext secret.
+pub fn validate_variable(report: &mut Report<'_>, path: &Path, name: &str, value: &SecretText) {
+    let variable_path = path.key(name);
     let mut chars = name.chars();
-    let starts_well = chars.next().is_some_and(|c| c.is_ascii_alphabetic() || c == '_');
-    if !starts_well || !chars.all(|c| c.is_ascii_alphanumeric() || c == '_') {
+    let valid_start = chars.next().is_some_and(|c| c.is_ascii_alphabetic() || c == '_');
+    if !valid_start || !chars.all(|c| c.is_ascii_alphanumeric() || c == '_') {
         let text = format!("{name:?} is not the name of a variable");
-        report.error_at_key("bad_variable", &at, text, "use letters, digits and `_`, not a digit first");
+        report.error_at_key("bad_variable", &variable_path, text, "use letters, digits and `_`, not a digit first");
     }
-    let as_written = |text: &str| format!("{name}=\"{text}\"");
+    let as_assignment = |text: &str| format!("{name}=\"{text}\"");
     match value {
-        SecretText::Plain(text) if redact(&as_written(text), &[]) != as_written(text) => report.error_in_secret(
+        SecretText::Plain(text) if redact(&as_assignment(text), &[]) != as_assignment(text) => report.error_in_secret(
             "plain_secret",
-            &at,
+            &variable_path,
             format!("the secret of the variable `{name}` is written plainly into the configuration"),
             "write { file = \"/path\" }, { env = \"NAME\" } or { credential = \"name\" }; then change the secret: it was readable",
         ),
         SecretText::Plain(_) => {}
-        SecretText::Reference(secret) => reference(report, &at, secret),
+        SecretText::Reference(secret) => validate_reference(report, &variable_path, secret),
     }
 }
 
-/// What a reference points to. That it is not there is only a warning: `check` may run on another
-/// machine, or in another environment.
-pub fn reference(report: &mut Report<'_>, path: &Path, secret: &Secret) {
+/// Validates the target of a secret reference. A missing target is only a warning, because `check` may run on another
+/// machine or in another environment.
+pub fn validate_reference(report: &mut Report<'_>, path: &Path, secret: &Secret) {
     if let Secret::Env(name) | Secret::Credential(name) = secret
         && name.is_empty()
     {
@@ -180,7 +181,7 @@ pub fn reference(report: &mut Report<'_>, path: &Path, secret: &Secret) {
         return;
     }
     match secret {
-        Secret::File(file) => secret_file(report, path, file),
+        Secret::File(file) => validate_secret_file(report, path, file),
         Secret::Env(name) if std::env::var_os(name).is_none() => report.warn(
             "secret_not_there",
             path,
@@ -192,16 +193,16 @@ pub fn reference(report: &mut Report<'_>, path: &Path, secret: &Secret) {
                 report.warn("secret_not_there", path, error.to_string(), "add LoadCredential= to the unit");
             }
             if let Some(file) = secret.path() {
-                trust::check(report, path, &file, Matter::Secret);
+                trust::validate(report, path, &file, FilePurpose::Secret);
             }
         }
-        // Without systemd there is nothing to look at.
+        // Credentials cannot be checked without systemd.
         Secret::Env(_) | Secret::Credential(_) => {}
     }
 }
 
-/// A file that is nothing but a secret. That it is not there is only a warning, as above.
-pub fn secret_file(report: &mut Report<'_>, path: &Path, file: &FilePath) {
+/// Validates a file that holds a secret. A missing file is only a warning, because `check` may run on another machine.
+pub fn validate_secret_file(report: &mut Report<'_>, path: &Path, file: &FilePath) {
     if !report.inspects() {
         return;
     }
@@ -213,5 +214,5 @@ pub fn secret_file(report: &mut Report<'_>, path: &Path, file: &FilePath) {
             "create it with mode 0600, owned by the user that failoverd runs as",
         );
     }
-    trust::check(report, path, file, Matter::Secret);
+    trust::validate(report, path, file, FilePurpose::Secret);
 }

@@ -1,4 +1,4 @@
-//! The name of a server that a restore may replace: written, or that of the one behind an address.
+//! The name of a server that a restore may replace, given literally or derived from a URL in a file.
 
 use std::fmt;
 use std::path::{Path as FilePath, PathBuf};
@@ -12,12 +12,13 @@ use super::report::Report;
 use super::secret::Secret;
 use crate::settings::text_file;
 
-/// The longest address, in bytes.
-const LONGEST: u64 = 64 * 1024;
+/// Maximum size of a URL file, in bytes.
+const MAX_URL_FILE_BYTES: u64 = 64 * 1024;
 
 /// Name of a server, or `{ address = "/var/lib/failoverd/db.url" }`: the name of the server that the URL in this file
 /// leads to, which is the first part of its host name.
-// So RDS builds its endpoints: <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/CHAP_CommonTasks.Connect.html>
+// This matches the format of RDS endpoints:
+// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/CHAP_CommonTasks.Connect.html>
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum ServerName {
@@ -30,97 +31,99 @@ pub enum ServerName {
     },
 }
 
-/// Where a URL leads to.
+/// The host and port of a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Server {
+pub struct HostPort {
     /// The host.
     pub host: String,
-    /// The port; that of the scheme where the URL has none.
+    /// The port, or the scheme's default if the URL has none.
     pub port: Option<u16>,
 }
 
-impl Server {
-    /// Of a URL.
+impl HostPort {
+    /// Parses the host and port from a URL.
     ///
     /// # Errors
-    /// One line without the URL, to be put behind what it is.
-    pub fn of(url: &str) -> Result<Self, String> {
+    /// Returns a sentence fragment to append to a description of the URL. It does not contain the URL.
+    pub fn from_url(url: &str) -> Result<Self, String> {
         let parsed = Url::parse(url).ok();
         let parsed = parsed.as_ref().and_then(|url| Some((url, url.host_str().filter(|host| !host.is_empty())?)));
         let (url, host) = parsed.ok_or("is not a URL with one host")?;
-        let usual = match url.scheme() {
+        let default_port = match url.scheme() {
             "postgresql" | "postgres" => Some(5432),
             "redis" | "rediss" => Some(6379),
             _ => url.port_or_known_default(),
         };
-        Ok(Self { host: host.to_owned(), port: url.port().or(usual) })
+        Ok(Self { host: host.to_owned(), port: url.port().or(default_port) })
     }
 
-    /// The first part of the host's name; nothing where it is an address in digits.
+    /// Returns the first label of the host name, or `None` if the host is an IP address.
     pub fn name(&self) -> Option<&str> {
-        let digits = self.host.starts_with('[') || self.host.parse::<std::net::IpAddr>().is_ok();
-        self.host.split('.').next().filter(|name| !digits && !name.is_empty())
+        let is_ip = self.host.starts_with('[') || self.host.parse::<std::net::IpAddr>().is_ok();
+        self.host.split('.').next().filter(|name| !is_ip && !name.is_empty())
     }
 }
 
-impl fmt::Display for Server {
+impl fmt::Display for HostPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.host)?;
         self.port.map_or(Ok(()), |port| write!(f, ":{port}"))
     }
 }
 
-/// The URL in a file, as people save it. Blocking; it may hold a password.
+/// Reads the URL in a file, ignoring a byte order mark and surrounding whitespace. Blocking. The URL may contain a
+/// password.
 ///
 /// # Errors
-/// One line that names the file, and nothing of what is in it.
-pub fn url_in(file: &FilePath) -> Result<String, String> {
-    let refused = |error: std::io::Error| format!("{} cannot be read: {error}", file.display());
-    if std::fs::metadata(file).map_err(refused)?.len() > LONGEST {
+/// Returns a one-line reason that names the file but none of its content.
+pub fn read_url_file(file: &FilePath) -> Result<String, String> {
+    let read_error = |error: std::io::Error| format!("{} cannot be read: {error}", file.display());
+    if std::fs::metadata(file).map_err(read_error)?.len() > MAX_URL_FILE_BYTES {
         return Err(format!("{} is too long for an address", file.display()));
     }
-    let text = text_file::read(file).map_err(refused)?;
+    let text = text_file::read(file).map_err(read_error)?;
     Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
 }
 
 impl ServerName {
-    /// The name as it is now.
+    /// Returns the current name.
     ///
     /// # Errors
-    /// One line: why it is not known.
+    /// Returns a one-line reason if the name cannot be determined.
     pub fn read(&self) -> Result<String, String> {
         match self {
             Self::Written(name) => Ok(name.clone()),
             Self::Behind { address } => {
-                let server = Server::of(&url_in(address)?).map_err(|why| format!("{} {why}", address.display()))?;
+                let server = HostPort::from_url(&read_url_file(address)?)
+                    .map_err(|reason| format!("{} {reason}", address.display()))?;
                 let name = server.name().map(str::to_owned);
                 name.ok_or_else(|| format!("{} leads to {server}, which is no name of a server", address.display()))
             }
         }
     }
 
-    /// The name, where it is written.
-    pub fn written(&self) -> Option<&str> {
+    /// Returns the name if it is given literally.
+    pub fn as_literal(&self) -> Option<&str> {
         match self {
             Self::Written(name) => Some(name),
             Self::Behind { .. } => None,
         }
     }
 
-    /// Can the file of the address be one, and is it there?
-    pub fn check(&self, at: &Path, report: &mut Report<'_>) {
+    /// Validates the path of the URL file and checks that the file exists.
+    pub fn validate(&self, path: &Path, report: &mut Report<'_>) {
         if let Self::Behind { address } = self {
-            let at = at.key("address");
-            file_of_url(report, &at, address);
-            crate::settings::secrets::reference(report, &at, &Secret::File(address.clone()));
+            let path = path.key("address");
+            validate_url_file(report, &path, address);
+            crate::settings::secrets::validate_reference(report, &path, &Secret::File(address.clone()));
         }
     }
 }
 
-/// Is this the path of a file, wherever the daemon was started?
-pub fn file_of_url(report: &mut Report<'_>, at: &Path, file: &FilePath) {
+/// Validates that `file` is an absolute file path, so that it does not depend on the daemon's working directory.
+pub fn validate_url_file(report: &mut Report<'_>, path: &Path, file: &FilePath) {
     if !file.is_absolute() || file.file_name().is_none() {
-        report.error("bad_file", at, "this is not an absolute path of a file", "write `/…/name`");
+        report.error("bad_file", path, "this is not an absolute path of a file", "write `/…/name`");
     }
 }
 
@@ -138,10 +141,10 @@ impl<'de> Deserialize<'de> for ServerName {
             fn visit_map<A: de::MapAccess<'de>>(self, map: A) -> Result<ServerName, A::Error> {
                 #[derive(Deserialize)]
                 #[serde(deny_unknown_fields)]
-                struct Behind {
+                struct UrlFile {
                     address: PathBuf,
                 }
-                let Behind { address } = Behind::deserialize(de::value::MapAccessDeserializer::new(map))?;
+                let UrlFile { address } = UrlFile::deserialize(de::value::MapAccessDeserializer::new(map))?;
                 Ok(ServerName::Behind { address })
             }
         }
@@ -154,12 +157,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_called_as_its_address_begins() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("db.url");
+    fn name_is_first_label_of_url_host() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("db.url");
         let name = ServerName::Behind { address: file.clone() };
         assert!(name.read().unwrap_err().contains("db.url cannot be read"));
-        for (text, is) in [
+        for (text, expected) in [
             ("postgresql://u:canary@shop.c9aky.us-east-1.rds.amazonaws.com:5432/shop\n", Ok("shop")),
             ("\u{feff}postgres://u:canary@shop-2.c9aky.us-east-1.rds.amazonaws.com/shop?x=1\r\n", Ok("shop-2")),
             ("postgres://u:canary@10.0.0.7/shop", Err("leads to 10.0.0.7:5432, which is no name")),
@@ -168,22 +171,24 @@ mod tests {
             ("", Err("is not a URL with one host")),
         ] {
             std::fs::write(&file, text).unwrap();
-            match (name.read(), is) {
-                (Ok(name), Ok(is)) => assert_eq!(name, is),
-                (Err(why), Err(is)) => assert!(why.contains(is) && !why.contains("canary"), "{why}"),
-                (read, _) => panic!("{text:?}: {read:?}"),
+            match (name.read(), expected) {
+                (Ok(name), Ok(expected)) => assert_eq!(name, expected),
+                (Err(reason), Err(expected)) => {
+                    assert!(reason.contains(expected) && !reason.contains("canary"), "{reason}")
+                }
+                (result, _) => panic!("{text:?}: {result:?}"),
             }
         }
     }
 
     #[test]
-    fn it_is_written_as_a_name_or_as_the_place_of_an_address() {
-        let of = |json: &str| serde_json::from_str::<ServerName>(json);
-        assert_eq!(of("\"shop\"").unwrap(), ServerName::Written("shop".into()));
-        assert_eq!(of("{\"address\": \"/a\"}").unwrap(), ServerName::Behind { address: "/a".into() });
-        for wrong in ["5", "{}", "{\"adress\": \"/a\"}", "{\"address\": \"/a\", \"more\": 1}"] {
-            assert!(of(wrong).is_err(), "{wrong}");
+    fn deserializes_from_name_or_url_file() {
+        let parse = |json: &str| serde_json::from_str::<ServerName>(json);
+        assert_eq!(parse("\"shop\"").unwrap(), ServerName::Written("shop".into()));
+        assert_eq!(parse("{\"address\": \"/a\"}").unwrap(), ServerName::Behind { address: "/a".into() });
+        for invalid in ["5", "{}", "{\"adress\": \"/a\"}", "{\"address\": \"/a\", \"more\": 1}"] {
+            assert!(parse(invalid).is_err(), "{invalid}");
         }
-        assert_eq!(serde_json::to_string(&of("\"shop\"").unwrap()).unwrap(), "\"shop\"");
+        assert_eq!(serde_json::to_string(&parse("\"shop\"").unwrap()).unwrap(), "\"shop\"");
     }
 }

@@ -1,45 +1,45 @@
-//! "Did you mean": the nearest of what is allowed.
+//! "Did you mean" suggestions for misspelled names.
 
-/// May a probe, scenario, plan, step, … be called so? Names become metric labels, file names and
-/// command-line arguments; these characters need no quoting in any of them.
+/// Returns true if `name` is valid for a probe, scenario, plan, step or similar item. Names become metric labels, file
+/// names and command-line arguments, and these characters need no quoting in any of them.
 pub fn is_plain_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
 }
 
-/// The candidate that was probably meant, if one is near enough.
-pub fn nearest<'a>(wrong: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let plain = |text: &str| text.to_lowercase().replace(['-', '.', ' '], "_");
-    let wrong = plain(wrong);
-    // What was only begun is near, however long the rest is.
-    let distance = |candidate: &str| match plain(candidate) {
-        whole if wrong.len() >= 3 && whole.starts_with(&wrong) => 1,
-        whole => strsim::damerau_levenshtein(&wrong, &whole),
+/// Returns the candidate closest to `input`, if one is close enough.
+pub fn nearest<'a>(input: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let normalize = |text: &str| text.to_lowercase().replace(['-', '.', ' '], "_");
+    let input = normalize(input);
+    // A prefix counts as close, however long the candidate is.
+    let distance = |candidate: &str| match normalize(candidate) {
+        normalized if input.len() >= 3 && normalized.starts_with(&input) => 1,
+        normalized => strsim::damerau_levenshtein(&input, &normalized),
     };
     candidates
         .into_iter()
         .map(|candidate| (distance(candidate), candidate))
-        // A third of the letters may be wrong; more than that suggests anything for everything.
-        .filter(|(distance, candidate)| *distance <= wrong.chars().count().max(candidate.chars().count()).div_ceil(3))
+        // Allow a third of the characters to differ. A higher limit matches unrelated names.
+        .filter(|(distance, candidate)| *distance <= input.chars().count().max(candidate.chars().count()).div_ceil(3))
         .min()
         .map(|(_, candidate)| candidate)
 }
 
-/// The fix for a wrong name: the nearest one, else all there are.
-pub fn fix<'a>(wrong: &str, what: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
+/// Returns the fix for an unknown name: the closest candidate, or else the list of all candidates.
+pub fn fix<'a>(input: &str, kind: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
     let mut candidates: Vec<&str> = candidates.into_iter().collect();
     candidates.sort_unstable();
     candidates.dedup();
-    match nearest(wrong, candidates.iter().copied()) {
-        Some(meant) => format!("did you mean `{meant}`?"),
-        None if candidates.is_empty() => format!("there is no {what} yet"),
+    match nearest(input, candidates.iter().copied()) {
+        Some(suggestion) => format!("did you mean `{suggestion}`?"),
+        None if candidates.is_empty() => format!("there is no {kind} yet"),
         None if candidates.len() == 1 => format!("write `{}`", candidates[0]),
-        None => format!("write one of {}", list(&candidates)),
+        None => format!("write one of {}", format_alternatives(&candidates)),
     }
 }
 
-/// `` `a`, `b` or `c` ``.
-pub fn list(of: &[&str]) -> String {
-    let quoted: Vec<String> = of.iter().map(|name| format!("`{name}`")).collect();
+/// Formats names as `` `a`, `b` or `c` ``.
+pub fn format_alternatives(names: &[&str]) -> String {
+    let quoted: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
     match quoted.split_last() {
         Some((last, [])) => last.clone(),
         Some((last, others)) => format!("{} or {last}", others.join(", ")),
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_is_found_and_a_stranger_is_not() {
+    fn suggests_only_close_matches() {
         let names = ["interval", "timeout", "region"];
         assert_eq!(nearest("intervall", names), Some("interval"));
         assert_eq!(nearest("time-out", names), Some("timeout"));

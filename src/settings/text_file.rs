@@ -1,32 +1,33 @@
-//! Text files as people and their editors save them.
+//! Reads text files in the encodings that editors commonly produce.
 
 use std::io::{self, Read as _};
 use std::path::Path;
 
-/// No file of settings is longer.
-const LONGEST: u64 = 64 << 20;
+/// Maximum size of a settings file.
+const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// The text of a file in UTF-8 or, with its mark, in UTF-16, as Notepad and PowerShell write it. Without the mark.
+/// Reads a file as UTF-8, or as UTF-16 if it has that byte order mark, as Notepad and PowerShell write it. The mark is
+/// removed.
 ///
 /// # Errors
-/// Those of reading, and [`io::ErrorKind::InvalidData`] with the cause.
+/// Returns I/O errors, or [`io::ErrorKind::InvalidData`] with the cause if the file cannot be decoded.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     let mut bytes = Vec::new();
-    if std::fs::File::open(path)?.take(LONGEST).read_to_end(&mut bytes)? as u64 == LONGEST {
+    if std::fs::File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)? as u64 == MAX_FILE_BYTES {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, "it is longer than 64 MiB"));
     }
-    decode(&bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
+    decode(&bytes).map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
 }
 
 fn decode(bytes: &[u8]) -> Result<String, String> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, odd) = rest.as_chunks();
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, remainder) = rest.as_chunks();
         let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-        text.ok().filter(|_| odd.is_empty()).ok_or("it begins as UTF-16, and does not go on so: save it as UTF-8")
+        text.ok().filter(|_| remainder.is_empty()).ok_or("it begins as UTF-16, and does not go on so: save it as UTF-8")
     };
     let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes)?,
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
         _ => {
             let text = std::str::from_utf8(bytes).map_err(|error| {
                 let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
@@ -46,13 +47,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_read_as_meant_or_the_cause_is_named() {
-        let wide = |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
-        let marked = "\u{feff}a\né";
-        for saved in [marked.into(), "a\ré".into(), wide(marked, u16::to_le_bytes), wide(marked, u16::to_be_bytes)] {
-            assert_eq!(decode(&saved).as_deref(), Ok("a\né"));
+    fn decodes_supported_encodings_and_explains_others() {
+        let utf16 = |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+        let with_bom = "\u{feff}a\né";
+        for encoded in
+            [with_bom.into(), "a\ré".into(), utf16(with_bom, u16::to_le_bytes), utf16(with_bom, u16::to_be_bytes)]
+        {
+            assert_eq!(decode(&encoded).as_deref(), Ok("a\né"));
         }
         assert!(decode(b"a\n\xe9").unwrap_err().starts_with("line 2 is not UTF-8"));
-        assert!(decode(&wide("secret", u16::to_le_bytes)).unwrap_err().contains("UTF-16"));
+        assert!(decode(&utf16("secret", u16::to_le_bytes)).unwrap_err().contains("UTF-16"));
     }
 }

@@ -1,12 +1,12 @@
-//! Who else may write a file that we act on, or put another one in its place.
+//! Checks that no other user can modify or replace the files that failoverd relies on.
 //!
-//! What decides (the configuration, authorities, programs) and what is secret must belong to root or to
-//! the user that failoverd runs as, and so must every directory and link on the way there: whoever may
-//! write one of these directories may replace the file, but where the sticky bit leaves each its own.
+//! Files that control behaviour (configuration, CA certificates, programs) and secrets must be owned by root or by the
+//! user that failoverd runs as. So must every directory and symlink on their path, because anyone who can write a
+//! directory can replace its files unless the sticky bit is set.
 //!
-//! That others may *write* is refused, at the start and at a reload. That all may *read* a secret is a
-//! warning: it changes nothing of what is done, secrets in containers are mounted so (mode 0644, root's, with
-//! nobody else in there), and a guard that stays down is worse than a password that has to be changed.
+//! A file that others can *write* is rejected at startup and on reload. A world-*readable* secret is only a warning: it
+//! does not affect behaviour, containers mount secrets that way (mode 0644, owned by root, with no other users), and a
+//! daemon that refuses to start is worse than a password that must be rotated.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsString;
@@ -14,26 +14,26 @@ use std::fs::Metadata;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Component, Path as FilePath, PathBuf};
 
-use super::fault::{Fault, Level};
+use super::fault::{ConfigDiagnostic, Level};
 use super::path::Path;
-use super::report::{Report, file_fault};
+use super::report::{Report, file_diagnostic};
 
-/// More links than this in one path are a circle (as for the kernel).
-const MOST_LINKS: usize = 40;
+/// Maximum number of symlinks in one path before it counts as a loop, as in the kernel.
+const MAX_SYMLINKS: usize = 40;
 
-/// What a file is for us.
+/// The purpose of a file, which determines the rules that apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Matter {
-    /// It decides what is done: the configuration, an authority's certificate, a program.
+pub enum FilePurpose {
+    /// The file controls behaviour: the configuration, a CA certificate or a program.
     Decision,
-    /// It holds a secret, and so also decides to whom we connect.
+    /// The file holds a secret, and so also determines where failoverd connects.
     Secret,
-    /// A directory that we keep our own files in. A group that we are in may write it: so volumes are
-    /// handed to containers.
+    /// A directory for failoverd's own files. One of its groups may have write access, as is usual for container
+    /// volumes.
     Ours,
 }
 
-impl Matter {
+impl FilePurpose {
     fn consequence(self) -> &'static str {
         match self {
             Self::Decision => "and so decide what is done in an outage",
@@ -43,101 +43,107 @@ impl Matter {
     }
 }
 
-/// Something that is wrong with a file, or with the way to it.
+/// An ownership or permission problem with a file or one of its ancestors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Is it refused?
+    /// The severity. An error rejects the file.
     pub level: Level,
-    /// A stable name.
+    /// A stable, machine-readable identifier.
     pub code: &'static str,
     /// The file or directory.
     pub path: PathBuf,
-    /// What is wrong with it: mode and owner.
+    /// A description of the problem, with the mode and owner.
     pub message: String,
-    /// The command that mends it.
+    /// The command that fixes the problem.
     pub fix: String,
 }
 
-/// Looks at a file and the way to it. `user`: the one that failoverd runs as; `None` where that is not
-/// known, since whoever checks a configuration may be another. What is not there is not told here.
-pub fn look(file: &FilePath, matter: Matter, user: Option<u32>) -> Vec<Finding> {
-    let met = way(file);
-    let last = met.len().saturating_sub(1);
-    let arrived = met.last().is_some_and(|(path, _)| std::fs::canonicalize(file).is_ok_and(|real| real == *path));
-    let judge = Judge { matter, user };
-    let each = met.iter().enumerate();
-    each.filter_map(|(place, (path, metadata))| judge.judge(path, metadata, arrived && place == last)).collect()
+/// Checks a file and its ancestors. `user` is the UID that failoverd runs as, or `None` if unknown, since a different
+/// user may be checking the configuration. Missing files are not reported.
+pub fn inspect(file: &FilePath, purpose: FilePurpose, user: Option<u32>) -> Vec<Finding> {
+    let visited = traverse(file);
+    let last = visited.len().saturating_sub(1);
+    let reached_target =
+        visited.last().is_some_and(|(path, _)| std::fs::canonicalize(file).is_ok_and(|real| real == *path));
+    let checker = PermissionChecker { purpose, user };
+    let entries = visited.iter().enumerate();
+    entries
+        .filter_map(|(index, (path, metadata))| checker.check(path, metadata, reached_target && index == last))
+        .collect()
 }
 
-/// The same, told where the configuration names the file.
-pub fn check(report: &mut Report<'_>, at: &Path, file: &FilePath, matter: Matter) {
+/// Checks a file that the configuration refers to, and reports the findings at that setting.
+pub fn validate(report: &mut Report<'_>, path: &Path, file: &FilePath, purpose: FilePurpose) {
     if !report.inspects() {
         return;
     }
-    for found in look(file, matter, report.user()) {
-        match found.level {
-            Level::Error => report.error(found.code, at, found.message, found.fix),
-            Level::Warning => report.warn(found.code, at, found.message, found.fix),
+    for finding in inspect(file, purpose, report.user()) {
+        match finding.level {
+            Level::Error => report.error(finding.code, path, finding.message, finding.fix),
+            Level::Warning => report.warn(finding.code, path, finding.message, finding.fix),
         }
     }
 }
 
-/// The same for a file of the configuration itself.
-pub fn of_the_configuration(file: &FilePath, user: Option<u32>) -> Vec<Fault> {
-    let found = look(file, Matter::Decision, user).into_iter();
-    found.map(|found| file_fault(&found.path, 1, found.code, found.level, found.message, found.fix)).collect()
+/// Checks one of the configuration files themselves.
+pub fn inspect_config_file(file: &FilePath, user: Option<u32>) -> Vec<ConfigDiagnostic> {
+    let finding = inspect(file, FilePurpose::Decision, user).into_iter();
+    finding
+        .map(|finding| file_diagnostic(&finding.path, 1, finding.code, finding.level, finding.message, finding.fix))
+        .collect()
 }
 
-/// The same for what the environment names: the credentials of AWS and Kubernetes. A kubeconfig and an AWS
-/// profile may name a program that is run for a token.
-pub fn of_the_environment(user: Option<u32>) -> Vec<Fault> {
-    let single = ["AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE"];
-    let single = single.iter().filter_map(std::env::var_os).map(PathBuf::from);
-    let several = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let files = single.chain(std::env::split_paths(&several)).filter(|file| !file.as_os_str().is_empty());
-    files.flat_map(|file| of_the_configuration(&file, user)).collect()
+/// Checks the AWS and Kubernetes credential files that the environment names. A kubeconfig or an AWS profile can name a
+/// program that is run to obtain a token.
+pub fn inspect_environment_files(user: Option<u32>) -> Vec<ConfigDiagnostic> {
+    let aws_files = ["AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE"];
+    let aws_files = aws_files.iter().filter_map(std::env::var_os).map(PathBuf::from);
+    let kubeconfigs = std::env::var_os("KUBECONFIG").unwrap_or_default();
+    let files = aws_files.chain(std::env::split_paths(&kubeconfigs)).filter(|file| !file.as_os_str().is_empty());
+    files.flat_map(|file| inspect_config_file(&file, user)).collect()
 }
 
-/// Every directory and link that is met on the way, and last the file itself, as far as one comes.
-fn way(file: &FilePath) -> Vec<(PathBuf, Metadata)> {
-    let mut met = Vec::new();
-    let Ok(whole) = std::path::absolute(file) else { return met };
-    let mut left: VecDeque<OsString> = parts(&whole).collect();
-    let mut at = PathBuf::from("/");
+/// Returns every directory and symlink traversed to reach `file`, then the file itself. Stops at the first component
+/// that cannot be resolved.
+fn traverse(file: &FilePath) -> Vec<(PathBuf, Metadata)> {
+    let mut visited = Vec::new();
+    let Ok(absolute) = std::path::absolute(file) else { return visited };
+    let mut remaining: VecDeque<OsString> = components(&absolute).collect();
+    let mut current = PathBuf::from("/");
     let mut seen = BTreeSet::new();
     let mut links = 0;
-    met.extend(std::fs::symlink_metadata(&at).ok().map(|metadata| (at.clone(), metadata)));
-    while let Some(part) = left.pop_front() {
+    visited.extend(std::fs::symlink_metadata(&current).ok().map(|metadata| (current.clone(), metadata)));
+    while let Some(part) = remaining.pop_front() {
         if part == ".." {
-            at.pop();
+            current.pop();
             continue;
         }
-        let next = at.join(&part);
+        let next = current.join(&part);
         let Ok(metadata) = std::fs::symlink_metadata(&next) else { break };
         if metadata.is_symlink() {
             links += 1;
             let Ok(target) = std::fs::read_link(&next) else { break };
-            if links > MOST_LINKS {
+            if links > MAX_SYMLINKS {
                 break;
             }
             if target.is_absolute() {
-                at = PathBuf::from("/");
+                current = PathBuf::from("/");
             }
-            for part in parts(&target).collect::<Vec<_>>().into_iter().rev() {
-                left.push_front(part);
+            for part in components(&target).collect::<Vec<_>>().into_iter().rev() {
+                remaining.push_front(part);
             }
         } else {
-            at.clone_from(&next);
+            current.clone_from(&next);
         }
-        // A directory may be passed twice; what comes last stays last.
-        if seen.insert(next.clone()) || left.is_empty() {
-            met.push((next, metadata));
+        // Skip directories that were already visited, but always keep the final component.
+        if seen.insert(next.clone()) || remaining.is_empty() {
+            visited.push((next, metadata));
         }
     }
-    met
+    visited
 }
 
-fn parts(path: &FilePath) -> impl Iterator<Item = OsString> + '_ {
+fn components(path: &FilePath) -> impl Iterator<Item = OsString> + '_ {
     path.components().filter_map(|part| match part {
         Component::Normal(name) => Some(name.to_owned()),
         Component::ParentDir => Some("..".into()),
@@ -145,71 +151,72 @@ fn parts(path: &FilePath) -> impl Iterator<Item = OsString> + '_ {
     })
 }
 
-struct Judge {
-    matter: Matter,
+struct PermissionChecker {
+    purpose: FilePurpose,
     user: Option<u32>,
 }
 
-impl Judge {
-    fn judge(&self, path: &FilePath, metadata: &Metadata, itself: bool) -> Option<Finding> {
-        let (mode, shown) = (metadata.mode() & 0o7777, path.display());
+impl PermissionChecker {
+    fn check(&self, path: &FilePath, metadata: &Metadata, is_target: bool) -> Option<Finding> {
+        let (mode, display_path) = (metadata.mode() & 0o7777, path.display());
         let owner = metadata.uid();
-        let found = |level, code, who: &str, fix: String| {
-            let what = if itself { String::new() } else { format!("{} on the way to it, ", kind(metadata)) };
-            let consequence = self.matter.consequence();
-            let message = format!("{what}{shown} (mode {mode:04o}, uid {owner}): {who}, {consequence}");
+        let finding = |level, code, problem: &str, fix: String| {
+            let prefix =
+                if is_target { String::new() } else { format!("{} on the way to it, ", describe_file_type(metadata)) };
+            let consequence = self.purpose.consequence();
+            let message = format!("{prefix}{display_path} (mode {mode:04o}, uid {owner}): {problem}, {consequence}");
             Some(Finding { level, code, path: path.to_owned(), message, fix })
         };
-        let ours = self.user.unwrap_or_else(|| rustix::process::geteuid().as_raw());
-        // Whoever checks it as root is not who runs it: its state belongs to that one.
-        let is_of_the_daemon = self.matter == Matter::Ours && self.user.is_none();
-        if owner != 0 && owner != ours && !is_of_the_daemon {
-            // Whoever checks need not be who runs it.
+        let trusted_uid = self.user.unwrap_or_else(|| rustix::process::geteuid().as_raw());
+        // When root checks the configuration, the state directory belongs to the daemon's user instead.
+        let is_daemon_state = self.purpose == FilePurpose::Ours && self.user.is_none();
+        if owner != 0 && owner != trusted_uid && !is_daemon_state {
+            // The user who runs the check may not be the user who runs the daemon.
             let level = if self.user.is_some() { Level::Error } else { Level::Warning };
-            let who = format!("it belongs to uid {owner}, neither root nor uid {ours}, who may write it");
-            return found(level, "foreign_owner", &who, format!("chown -h root {shown}"));
+            let problem = format!("it belongs to uid {owner}, neither root nor uid {trusted_uid}, who may write it");
+            return finding(level, "foreign_owner", &problem, format!("chown -h root {display_path}"));
         }
-        // What is written to it is gone: `AWS_CONFIG_FILE=/dev/null`.
+        // Writes to the null device are discarded: `AWS_CONFIG_FILE=/dev/null`.
         if metadata.file_type().is_char_device() && metadata.rdev() == rustix::fs::makedev(1, 3) {
             return None;
         }
-        // Nobody writes where nothing can be written, such as to a ConfigMap in a pod, whatever its mode is.
+        // The mode is irrelevant on a read-only mount, such as a ConfigMap in a pod.
         if is_read_only(path) {
             return None;
         }
-        // The mode of a link says nothing, and the sticky bit leaves each its own.
+        // A symlink's mode is meaningless, and in a sticky directory only the owner can replace a file.
         if metadata.is_symlink() || (metadata.is_dir() && mode & 0o1000 != 0) {
             return None;
         }
-        let secret = itself && self.matter == Matter::Secret && metadata.is_file();
-        let fix = if secret { format!("chmod 0600 {shown}") } else { format!("chmod go-w {shown}") };
-        if mode & 0o002 != 0 && self.matter == Matter::Ours && metadata.is_dir() && is_container_volume(path) {
-            let who = "every container that mounts this volume may write it";
-            return found(Level::Warning, "shared_volume", who, "mount it in no other container".to_owned());
+        let secret = is_target && self.purpose == FilePurpose::Secret && metadata.is_file();
+        let fix = if secret { format!("chmod 0600 {display_path}") } else { format!("chmod go-w {display_path}") };
+        if mode & 0o002 != 0 && self.purpose == FilePurpose::Ours && metadata.is_dir() && is_container_volume(path) {
+            let problem = "every container that mounts this volume may write it";
+            return finding(Level::Warning, "shared_volume", problem, "mount it in no other container".to_owned());
         }
         if mode & 0o002 != 0 {
-            return found(Level::Error, "writable_by_all", "everybody may write it", fix);
+            return finding(Level::Error, "writable_by_all", "everybody may write it", fix);
         }
-        if mode & 0o020 != 0 && self.is_strange(metadata) {
-            let who = format!("the group {} may write it", metadata.gid());
-            return found(Level::Error, "writable_by_group", &who, fix);
+        if mode & 0o020 != 0 && self.has_untrusted_group(metadata) {
+            let problem = format!("the group {} may write it", metadata.gid());
+            return finding(Level::Error, "writable_by_group", &problem, fix);
         }
         if secret && mode & 0o004 != 0 {
-            let message = format!("everybody may read the secret file {shown} (mode {mode:04o}, uid {owner})");
+            let message = format!("everybody may read the secret file {display_path} (mode {mode:04o}, uid {owner})");
             let path = path.to_owned();
             return Some(Finding { level: Level::Warning, code: "readable_by_all", path, message, fix });
         }
         None
     }
 
-    /// May others be in the group that may write this?
-    fn is_strange(&self, metadata: &Metadata) -> bool {
+    /// Returns true if the owning group may include other users.
+    fn has_untrusted_group(&self, metadata: &Metadata) -> bool {
         let group = metadata.gid();
-        // Who is in root's group is root's doing, as is all else.
+        // Only root can add members to root's group, and root is trusted.
         if group == 0 {
             return false;
         }
-        if self.matter == Matter::Ours && (self.user.is_none() || is_in(group)) {
+        if self.purpose == FilePurpose::Ours && (self.user.is_none() || is_member_of(group)) {
             return false;
         }
         !(group == metadata.uid() && has_no_members(group))
@@ -220,8 +227,8 @@ fn is_read_only(path: &FilePath) -> bool {
     rustix::fs::statvfs(path).is_ok_and(|mount| mount.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
 }
 
-/// True for a mount point in a container. The local-path provisioner of k3s and kind, and `emptyDir`, make volumes with
-/// mode 0777 that a container without root cannot change. The mount keeps others out, not the mode.
+/// Returns true for a mount point in a container. The local-path provisioner of k3s and kind, and `emptyDir`, create
+/// volumes with mode 0777, which a non-root container cannot change. The mount, not the mode, keeps others out.
 fn is_container_volume(path: &FilePath) -> bool {
     let in_container = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
         || ["/.dockerenv", "/run/.containerenv"].iter().any(|marker| FilePath::new(marker).exists());
@@ -231,7 +238,7 @@ fn is_container_volume(path: &FilePath) -> bool {
     in_container && mounts().lines().any(is_mounted_here)
 }
 
-fn kind(metadata: &Metadata) -> &'static str {
+fn describe_file_type(metadata: &Metadata) -> &'static str {
     if metadata.is_dir() {
         "a directory"
     } else if metadata.is_symlink() {
@@ -241,13 +248,13 @@ fn kind(metadata: &Metadata) -> &'static str {
     }
 }
 
-fn is_in(group: u32) -> bool {
+fn is_member_of(group: u32) -> bool {
     rustix::process::getegid().as_raw() == group
-        || rustix::process::getgroups().is_ok_and(|groups| groups.iter().any(|of| of.as_raw() == group))
+        || rustix::process::getgroups().is_ok_and(|groups| groups.iter().any(|gid| gid.as_raw() == group))
 }
 
-/// The group that many systems make for each user, and give new files to: is there nobody in it beside
-/// the user?
+/// Returns true if `group` has no members other than the user of the same name. Many systems create such a private
+/// group per user and assign new files to it.
 fn has_no_members(group: u32) -> bool {
     let text = std::fs::read_to_string("/etc/group").unwrap_or_default();
     text.lines().any(|line| match line.split(':').collect::<Vec<_>>().as_slice() {

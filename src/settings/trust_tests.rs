@@ -2,178 +2,177 @@ use std::os::unix::fs::{PermissionsExt, chown, lchown, symlink};
 
 use super::*;
 
-/// A directory that nobody else may write, whatever the umask.
-fn folder() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    mode(folder.path(), 0o755);
-    folder
+/// Creates a directory that only its owner can write, regardless of the umask.
+fn private_dir() -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    set_mode(dir.path(), 0o755);
+    dir
 }
 
-fn mode(path: &FilePath, mode: u32) {
+fn set_mode(path: &FilePath, mode: u32) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
 }
 
-fn file(path: &FilePath, bits: u32) {
+fn create_file(path: &FilePath, bits: u32) {
     std::fs::write(path, "x").unwrap();
-    mode(path, bits);
+    set_mode(path, bits);
 }
 
-fn codes(path: &FilePath, matter: Matter) -> Vec<(Level, &'static str)> {
-    let own = rustix::process::geteuid().as_raw();
-    look(path, matter, Some(own)).into_iter().map(|found| (found.level, found.code)).collect()
+fn finding_codes(path: &FilePath, purpose: FilePurpose) -> Vec<(Level, &'static str)> {
+    let uid = rustix::process::geteuid().as_raw();
+    inspect(path, purpose, Some(uid)).into_iter().map(|finding| (finding.level, finding.code)).collect()
 }
 
-const ALL: (Level, &str) = (Level::Error, "writable_by_all");
-const GROUP: (Level, &str) = (Level::Error, "writable_by_group");
-const READ: (Level, &str) = (Level::Warning, "readable_by_all");
-const OWNER: (Level, &str) = (Level::Error, "foreign_owner");
+const WRITABLE_BY_ALL: (Level, &str) = (Level::Error, "writable_by_all");
+const WRITABLE_BY_GROUP: (Level, &str) = (Level::Error, "writable_by_group");
+const READABLE_BY_ALL: (Level, &str) = (Level::Warning, "readable_by_all");
+const FOREIGN_OWNER: (Level, &str) = (Level::Error, "foreign_owner");
 
 #[test]
-fn what_others_may_write_is_refused_and_what_they_may_read_is_told() {
-    let folder = folder();
-    let path = folder.path().join("file");
+fn world_writable_is_error_and_world_readable_is_warning() {
+    let dir = private_dir();
+    let path = dir.path().join("file");
     for (bits, decision, secret) in [
         (0o600, vec![], vec![]),
         (0o640, vec![], vec![]),
-        (0o644, vec![], vec![READ]),
-        (0o666, vec![ALL], vec![ALL]),
-        (0o602, vec![ALL], vec![ALL]),
+        (0o644, vec![], vec![READABLE_BY_ALL]),
+        (0o666, vec![WRITABLE_BY_ALL], vec![WRITABLE_BY_ALL]),
+        (0o602, vec![WRITABLE_BY_ALL], vec![WRITABLE_BY_ALL]),
     ] {
-        file(&path, bits);
-        assert_eq!(codes(&path, Matter::Decision), decision, "{bits:o}");
-        assert_eq!(codes(&path, Matter::Secret), secret, "{bits:o}");
+        create_file(&path, bits);
+        assert_eq!(finding_codes(&path, FilePurpose::Decision), decision, "{bits:o}");
+        assert_eq!(finding_codes(&path, FilePurpose::Secret), secret, "{bits:o}");
     }
-    mode(&path, 0o666);
-    let found = &look(&path, Matter::Secret, None)[0];
-    assert_eq!(found.fix, format!("chmod 0600 {}", path.display()));
+    set_mode(&path, 0o666);
+    let finding = &inspect(&path, FilePurpose::Secret, None)[0];
+    assert_eq!(finding.fix, format!("chmod 0600 {}", path.display()));
     for part in ["(mode 0666, uid ", "everybody may write it", &path.display().to_string()] {
-        assert!(found.message.contains(part), "{}", found.message);
+        assert!(finding.message.contains(part), "{}", finding.message);
     }
 }
 
-/// As root checks the configuration of a daemon that runs as somebody else.
+/// Root checks the configuration of a daemon that runs as another user.
 #[test]
-fn the_state_of_the_daemon_may_belong_to_the_daemon() {
-    let folder = folder();
-    chown(folder.path(), Some(998), Some(998)).expect("the tests run as root");
-    mode(folder.path(), 0o770);
-    assert!(look(folder.path(), Matter::Ours, None).is_empty());
-    assert_eq!(codes(folder.path(), Matter::Ours), [OWNER]);
-    mode(folder.path(), 0o777);
-    assert_eq!(look(folder.path(), Matter::Ours, None)[0].code, "writable_by_all");
+fn state_directory_may_be_owned_by_daemon_user() {
+    let dir = private_dir();
+    chown(dir.path(), Some(998), Some(998)).expect("the tests run as root");
+    set_mode(dir.path(), 0o770);
+    assert!(inspect(dir.path(), FilePurpose::Ours, None).is_empty());
+    assert_eq!(finding_codes(dir.path(), FilePurpose::Ours), [FOREIGN_OWNER]);
+    set_mode(dir.path(), 0o777);
+    assert_eq!(inspect(dir.path(), FilePurpose::Ours, None)[0].code, "writable_by_all");
 }
 
 #[test]
-fn a_group_may_write_only_where_nobody_else_can_be_in_it() {
-    let folder = folder();
-    let path = folder.path().join("file");
-    file(&path, 0o660);
-    // 100 is `users` nearly everywhere; nobody's own group.
+fn group_write_requires_trusted_group() {
+    let dir = private_dir();
+    let path = dir.path().join("file");
+    create_file(&path, 0o660);
+    // GID 100 is `users` on most systems, not a private group.
     chown(&path, None, Some(100)).expect("the tests run as root");
-    assert_eq!(codes(&path, Matter::Decision), [GROUP]);
+    assert_eq!(finding_codes(&path, FilePurpose::Decision), [WRITABLE_BY_GROUP]);
     chown(&path, None, Some(0)).unwrap();
-    assert!(codes(&path, Matter::Decision).is_empty(), "root's group");
+    assert!(finding_codes(&path, FilePurpose::Decision).is_empty(), "root's group");
 }
 
 #[test]
-fn a_directory_in_which_others_may_replace_the_file_is_refused() {
-    let folder = folder();
-    let inner = folder.path().join("inner");
+fn writable_ancestor_is_rejected() {
+    let dir = private_dir();
+    let inner = dir.path().join("inner");
     std::fs::create_dir(&inner).unwrap();
     let path = inner.join("file");
-    file(&path, 0o600);
-    mode(&inner, 0o777);
-    assert_eq!(codes(&path, Matter::Secret), [ALL]);
-    let found = &look(&path, Matter::Secret, None)[0];
-    assert_eq!(found.path, inner);
-    assert!(found.message.starts_with("a directory on the way to it, "), "{}", found.message);
-    assert_eq!(found.fix, format!("chmod go-w {}", inner.display()));
-    mode(&inner, 0o1777);
-    assert!(codes(&path, Matter::Secret).is_empty(), "the sticky bit leaves each its own");
-    mode(&inner, 0o755);
-    mode(folder.path(), 0o777);
-    assert_eq!(codes(&path, Matter::Secret), [ALL], "also further up");
+    create_file(&path, 0o600);
+    set_mode(&inner, 0o777);
+    assert_eq!(finding_codes(&path, FilePurpose::Secret), [WRITABLE_BY_ALL]);
+    let finding = &inspect(&path, FilePurpose::Secret, None)[0];
+    assert_eq!(finding.path, inner);
+    assert!(finding.message.starts_with("a directory on the way to it, "), "{}", finding.message);
+    assert_eq!(finding.fix, format!("chmod go-w {}", inner.display()));
+    set_mode(&inner, 0o1777);
+    assert!(finding_codes(&path, FilePurpose::Secret).is_empty(), "the sticky bit leaves each its own");
+    set_mode(&inner, 0o755);
+    set_mode(dir.path(), 0o777);
+    assert_eq!(finding_codes(&path, FilePurpose::Secret), [WRITABLE_BY_ALL], "also further up");
 }
 
 #[test]
-fn another_owner_is_refused_at_the_start_and_told_in_a_check() {
-    let folder = folder();
-    let path = folder.path().join("file");
-    file(&path, 0o600);
+fn foreign_owner_is_error_at_startup_and_warning_in_check() {
+    let dir = private_dir();
+    let path = dir.path().join("file");
+    create_file(&path, 0o600);
     chown(&path, Some(4242), None).expect("the tests run as root");
-    assert_eq!(codes(&path, Matter::Decision), [OWNER]);
-    assert!(look(&path, Matter::Decision, Some(4242)).is_empty(), "the daemon's own");
-    let found = &look(&path, Matter::Decision, None)[0];
-    assert_eq!((found.level, found.code), (Level::Warning, "foreign_owner"));
-    assert_eq!(found.fix, format!("chown -h root {}", path.display()));
-    // Whoever owns the directory may replace what is in it.
+    assert_eq!(finding_codes(&path, FilePurpose::Decision), [FOREIGN_OWNER]);
+    assert!(inspect(&path, FilePurpose::Decision, Some(4242)).is_empty(), "the daemon's own");
+    let finding = &inspect(&path, FilePurpose::Decision, None)[0];
+    assert_eq!((finding.level, finding.code), (Level::Warning, "foreign_owner"));
+    assert_eq!(finding.fix, format!("chown -h root {}", path.display()));
+    // The owner of a directory can replace its files.
     chown(&path, Some(0), None).unwrap();
-    chown(folder.path(), Some(4242), None).unwrap();
-    assert_eq!(codes(&path, Matter::Decision), [OWNER]);
+    chown(dir.path(), Some(4242), None).unwrap();
+    assert_eq!(finding_codes(&path, FilePurpose::Decision), [FOREIGN_OWNER]);
 }
 
-/// As kubelet mounts a secret: `url → ..data/url`, `..data → ..2026_07_30`, in a directory that all may
-/// write and that is sticky.
+/// Mimics a kubelet secret mount: `url → ..data/url`, `..data → ..2026_07_30`, in a sticky, world-writable directory.
 #[test]
-fn a_secret_of_kubernetes_is_as_good_as_one_of_ours() {
-    let folder = folder();
-    let mount = folder.path().join("mount");
+fn accepts_kubernetes_secret_mount() {
+    let dir = private_dir();
+    let mount = dir.path().join("mount");
     let version = mount.join("..2026_07_30");
     std::fs::create_dir_all(&version).unwrap();
-    mode(&mount, 0o1777);
-    mode(&version, 0o755);
-    file(&version.join("url"), 0o644);
+    set_mode(&mount, 0o1777);
+    set_mode(&version, 0o755);
+    create_file(&version.join("url"), 0o644);
     symlink("..2026_07_30", mount.join("..data")).unwrap();
     symlink("..data/url", mount.join("url")).unwrap();
-    assert_eq!(codes(&mount.join("url"), Matter::Secret), [READ]);
-    assert!(codes(&mount.join("url"), Matter::Decision).is_empty());
-    // A link that somebody else has put there leads where they like.
-    let stranger = mount.join("theirs");
-    symlink("..data/url", &stranger).unwrap();
-    lchown(&stranger, Some(4242), None).expect("the tests run as root");
-    assert_eq!(codes(&stranger, Matter::Decision), [OWNER]);
-    // And what the link leads to is looked at, too.
-    mode(&version, 0o777);
-    assert_eq!(codes(&mount.join("url"), Matter::Decision), [ALL]);
+    assert_eq!(finding_codes(&mount.join("url"), FilePurpose::Secret), [READABLE_BY_ALL]);
+    assert!(finding_codes(&mount.join("url"), FilePurpose::Decision).is_empty());
+    // A symlink owned by another user could point anywhere.
+    let foreign_link = mount.join("theirs");
+    symlink("..data/url", &foreign_link).unwrap();
+    lchown(&foreign_link, Some(4242), None).expect("the tests run as root");
+    assert_eq!(finding_codes(&foreign_link, FilePurpose::Decision), [FOREIGN_OWNER]);
+    // The target of a symlink is checked too.
+    set_mode(&version, 0o777);
+    assert_eq!(finding_codes(&mount.join("url"), FilePurpose::Decision), [WRITABLE_BY_ALL]);
 }
 
-/// As systemd hands out credentials: a directory and files that only the user may read.
+/// Mimics systemd credentials: a directory and files that only the owner can read.
 #[test]
-fn a_credential_of_systemd_is_good() {
-    let folder = folder();
-    let inner = folder.path().join("credentials");
+fn accepts_systemd_credential() {
+    let dir = private_dir();
+    let inner = dir.path().join("credentials");
     std::fs::create_dir(&inner).unwrap();
-    file(&inner.join("url"), 0o400);
-    mode(&inner, 0o500);
-    assert!(codes(&inner.join("url"), Matter::Secret).is_empty());
-    mode(&inner, 0o700);
+    create_file(&inner.join("url"), 0o400);
+    set_mode(&inner, 0o500);
+    assert!(finding_codes(&inner.join("url"), FilePurpose::Secret).is_empty());
+    set_mode(&inner, 0o700);
 }
 
-/// A volume in Kubernetes belongs to root, and the pod's group may write it.
+/// A Kubernetes volume is owned by root and writable by the pod's group.
 #[test]
-fn a_group_of_our_own_may_write_where_we_keep_our_files() {
-    let folder = folder();
+fn own_group_may_write_state_directory() {
+    let dir = private_dir();
     let group = rustix::process::getgroups().unwrap_or_default().into_iter().map(|group| group.as_raw());
-    let own = group.chain([rustix::process::getegid().as_raw()]).max().unwrap_or_default();
-    mode(folder.path(), 0o2775);
-    chown(folder.path(), None, Some(own)).unwrap();
-    assert!(codes(folder.path(), Matter::Ours).is_empty());
-    chown(folder.path(), None, Some(4243)).expect("the tests run as root");
-    assert_eq!(codes(folder.path(), Matter::Ours), [GROUP]);
-    mode(folder.path(), 0o777);
-    assert_eq!(codes(folder.path(), Matter::Ours), [ALL]);
+    let gid = group.chain([rustix::process::getegid().as_raw()]).max().unwrap_or_default();
+    set_mode(dir.path(), 0o2775);
+    chown(dir.path(), None, Some(gid)).unwrap();
+    assert!(finding_codes(dir.path(), FilePurpose::Ours).is_empty());
+    chown(dir.path(), None, Some(4243)).expect("the tests run as root");
+    assert_eq!(finding_codes(dir.path(), FilePurpose::Ours), [WRITABLE_BY_GROUP]);
+    set_mode(dir.path(), 0o777);
+    assert_eq!(finding_codes(dir.path(), FilePurpose::Ours), [WRITABLE_BY_ALL]);
 }
 
 #[test]
-fn links_in_a_circle_and_files_that_are_not_there_are_no_findings() {
-    let folder = folder();
-    let (one, two) = (folder.path().join("one"), folder.path().join("two"));
+fn symlink_loops_and_missing_files_are_ignored() {
+    let dir = private_dir();
+    let (one, two) = (dir.path().join("one"), dir.path().join("two"));
     symlink(&two, &one).unwrap();
     symlink(&one, &two).unwrap();
-    for path in [&one, &folder.path().join("nowhere/file")] {
-        assert!(codes(path, Matter::Secret).is_empty(), "{}", path.display());
+    for path in [&one, &dir.path().join("nowhere/file")] {
+        assert!(finding_codes(path, FilePurpose::Secret).is_empty(), "{}", path.display());
     }
-    // What is not there may be made by others, where they may write the directory.
-    mode(folder.path(), 0o777);
-    assert_eq!(codes(&folder.path().join("nowhere"), Matter::Decision), [ALL]);
+    // Others could create a missing file if they can write its directory.
+    set_mode(dir.path(), 0o777);
+    assert_eq!(finding_codes(&dir.path().join("nowhere"), FilePurpose::Decision), [WRITABLE_BY_ALL]);
 }

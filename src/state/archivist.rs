@@ -1,4 +1,4 @@
-//! Moves old records out of a state while it is used.
+//! Archives old records while the store is in use.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,60 +6,60 @@ use std::time::Duration;
 
 use rusqlite::TransactionBehavior;
 
-use super::archive::{self, Sealed};
+use super::archive::{self, SealedArchive};
 use super::sqlite::Shared;
 use crate::ports::JournalError;
 use kernel::model::WallTime;
 
-/// So many archived rows are removed at a time, and then others may write for a while.
-const TOGETHER: u32 = 1_000;
-/// For so long.
-const BETWEEN: Duration = Duration::from_millis(20);
+/// Number of archived rows deleted per batch. Other writers get a turn between batches.
+const DELETE_BATCH_SIZE: u32 = 1_000;
+/// Pause between batches.
+const DELETE_BATCH_PAUSE: Duration = Duration::from_millis(20);
 
-/// See above. Blocks on the disk.
+/// Moves old records from a live store to archive files. Its methods block on disk I/O.
 #[derive(Clone)]
-pub struct Archivist {
+pub struct Archiver {
     shared: Arc<Shared>,
 }
 
-impl Archivist {
+impl Archiver {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self { shared }
     }
 
-    /// The state.
+    /// Returns the path of the state database.
     pub fn path(&self) -> &Path {
         &self.shared.path
     }
 
-    /// Writes what was recorded before this moment into files of this folder; the state stays as it is. `None` where
-    /// there is nothing.
+    /// Writes the records older than `until` to files in `dir`, without modifying the database. Returns `None` if there
+    /// is nothing to archive.
     ///
     /// # Errors
-    /// [`JournalError`], where the state cannot be read, or the folder not be written.
-    pub fn seal(&self, until: WallTime, folder: &Path) -> Result<Option<Sealed>, JournalError> {
-        archive::seal(&self.shared.path, until, folder)
+    /// Returns [`JournalError`] if the database cannot be read or the directory cannot be written.
+    pub fn seal(&self, until: WallTime, dir: &Path) -> Result<Option<SealedArchive>, JournalError> {
+        archive::seal(&self.shared.path, until, dir)
     }
 
-    /// Makes the files part of the state, which forgets their records.
+    /// Registers the files in the database, which stops using its own copies of their records.
     ///
     /// # Errors
-    /// [`JournalError::Write`].
-    pub fn take_in(&self, sealed: &Sealed) -> Result<(), JournalError> {
-        self.shared.write_at_leisure(|connection| {
+    /// Returns [`JournalError::Write`] if the write fails.
+    pub fn register(&self, sealed: &SealedArchive) -> Result<(), JournalError> {
+        self.shared.write_retryable(|connection| {
             let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            archive::take_in(&transaction, sealed)?;
+            archive::register(&transaction, sealed)?;
             transaction.commit()
         })
     }
 
-    /// Removes the rows that are archived, also those that a process left which was killed meanwhile.
+    /// Deletes the archived rows, including any left by a process that was killed while deleting.
     ///
     /// # Errors
-    /// [`JournalError::Write`].
-    pub fn clear(&self) -> Result<(), JournalError> {
-        while self.shared.write_at_leisure(|connection| archive::clear(connection, TOGETHER))? {
-            std::thread::sleep(BETWEEN);
+    /// Returns [`JournalError::Write`] if a write fails.
+    pub fn delete_archived_rows(&self) -> Result<(), JournalError> {
+        while self.shared.write_retryable(|connection| archive::delete_archived_rows(connection, DELETE_BATCH_SIZE))? {
+            std::thread::sleep(DELETE_BATCH_PAUSE);
         }
         Ok(())
     }

@@ -1,13 +1,14 @@
-//! The rows and files of a state, reached by the fuzzer.
+//! Fuzzing entry points for journal rows and recording segments.
 
 use serde_json::Value;
 
-use super::chain::{Row, Tail, check, link};
-use super::inputs::{Blocks, InputsError, blocks};
+use super::chain::{Row, Tail, compute_checksum, verify_row};
+use super::inputs::{Blocks, InputsError, parse_blocks};
 use kernel::model::Record;
 
-/// One row a line, `{"at": …, "entry": …, "checksum": …}`; a checksum of `null` is made right.
-pub(crate) fn rows(data: &[u8]) {
+/// Verifies rows given one per line as `{"at": …, "entry": …, "checksum": …}`. A `null` checksum is replaced by the
+/// correct one.
+pub(crate) fn verify_rows(data: &[u8]) {
     let mut tail = Tail::default();
     for line in data.split(|byte| *byte == b'\n').take(64) {
         let Ok(value) = serde_json::from_slice::<Value>(line) else { continue };
@@ -17,29 +18,29 @@ pub(crate) fn rows(data: &[u8]) {
         };
         let at = value["at"].as_i64().unwrap_or_default();
         let seq = i64::try_from(tail.seq).unwrap_or_default() + 1;
-        let right = link(&tail.checksum, seq, at, &entry);
-        let checksum = value["checksum"].as_str().map_or(right, str::to_owned);
-        if let Ok((_record, next)) = check(&tail, &Row { seq, at, entry, checksum }) {
+        let correct = compute_checksum(&tail.checksum, seq, at, &entry);
+        let checksum = value["checksum"].as_str().map_or(correct, str::to_owned);
+        if let Ok((_record, next)) = verify_row(&tail, &Row { seq, at, entry, checksum }) {
             tail = next;
         }
     }
 }
 
-/// Records with their checksums, as far as they follow from each other.
-pub(crate) fn linked(records: &[Record]) -> Vec<(Record, String)> {
+/// Pairs records with their checksums, stopping at the first record that cannot be chained.
+pub(crate) fn with_checksums(records: &[Record]) -> Vec<(Record, String)> {
     let mut tail = Tail::default();
-    let mut linked = Vec::new();
+    let mut chained = Vec::new();
     for record in records {
-        let Ok((row, next)) = tail.follow(record) else { break };
-        linked.push((record.clone(), row.checksum.clone()));
-        let read = check(&tail, &row);
-        assert!(read.is_ok_and(|(read, _)| read == *record), "it does not read what it wrote");
+        let Ok((row, next)) = tail.append(record) else { break };
+        chained.push((record.clone(), row.checksum.clone()));
+        let decoded = verify_row(&tail, &row);
+        assert!(decoded.is_ok_and(|(decoded, _)| decoded == *record), "it does not read what it wrote");
         tail = next;
     }
-    linked
+    chained
 }
 
-/// The blocks of a segment.
-pub(crate) fn segment(data: &[u8]) -> Result<Option<Blocks>, InputsError> {
-    blocks(data, std::path::Path::new("1.segment"))
+/// Parses the blocks of a segment.
+pub(crate) fn parse_segment(data: &[u8]) -> Result<Option<Blocks>, InputsError> {
+    parse_blocks(data, std::path::Path::new("1.segment"))
 }

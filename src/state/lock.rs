@@ -1,8 +1,8 @@
-//! Who owns the state: one process, by a lock of the operating system.
+//! The OS lock that gives one process ownership of a store.
 //!
-//! The lock is an `flock` on `STATE.lock`. It ends with the process, however that dies, so that a
-//! stale lock cannot exist; what is written in the file is only for people. The file itself is
-//! never deleted: deleting a lock file lets two processes lock two files of one name.
+//! The lock is an `flock` on `STATE.lock`. It is released however the process dies, so it cannot go stale. The file's
+//! contents are only informational. The file is never deleted, because two processes could then lock different files
+//! with the same name.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -15,54 +15,54 @@ use rustix::fs::{FlockOperation, flock};
 use crate::ports::JournalError;
 use kernel::model::WallTime;
 
-/// More of a lock file than this is not shown to anybody.
-const HOLDER_MAX: u64 = 256;
+/// Maximum number of bytes of a lock file to display.
+const MAX_HOLDER_BYTES: u64 = 256;
 
-/// A file as it was when we began: its name must go on meaning the very same file.
+/// The device and inode of a file at startup, used to detect that its path now refers to another file.
 #[derive(Debug)]
-pub(super) struct SameFile {
+pub(super) struct FileIdentity {
     path: PathBuf,
     device: u64,
     inode: u64,
 }
 
-impl SameFile {
-    pub(super) fn of(path: &Path) -> io::Result<Self> {
+impl FileIdentity {
+    pub(super) fn from_path(path: &Path) -> io::Result<Self> {
         let metadata = path.metadata()?;
         Ok(Self { path: path.to_owned(), device: metadata.dev(), inode: metadata.ino() })
     }
 
-    /// Why the name no longer means the same file. A stat, not an open: closing a second
-    /// descriptor of the database would drop SQLite's own locks on it.
-    pub(super) fn changed(&self) -> Option<String> {
+    /// Returns the reason if the path no longer refers to the same file. Uses stat instead of open, because closing a
+    /// second descriptor of the database would drop SQLite's own locks on it.
+    pub(super) fn detect_change(&self) -> Option<String> {
         match self.path.metadata() {
-            Ok(now) if now.dev() == self.device && now.ino() == self.inode => None,
+            Ok(metadata) if metadata.dev() == self.device && metadata.ino() == self.inode => None,
             Ok(_) => Some(format!("{} was replaced by another file", self.path.display())),
             Err(error) => Some(format!("{} is gone: {error}", self.path.display())),
         }
     }
 }
 
-/// The lock, held until it is dropped.
+/// The lock, held until dropped.
 #[derive(Debug)]
 pub(super) struct Lock {
     file: File,
-    pub(super) identity: SameFile,
-    /// What the holder before us had written, where it did not leave in order.
-    pub(super) left_behind: Option<String>,
+    pub(super) identity: FileIdentity,
+    /// The previous holder's description, if it did not shut down cleanly.
+    pub(super) unclean_holder: Option<String>,
 }
 
 impl Lock {
-    /// Takes the lock for the state at `state`.
-    pub(super) fn take(state: &Path) -> Result<Self, JournalError> {
+    /// Acquires the lock for the database at `state`.
+    pub(super) fn acquire(state: &Path) -> Result<Self, JournalError> {
         let mut name = state.as_os_str().to_owned();
         name.push(".lock");
         let path = PathBuf::from(name);
-        let open_error = |what: &str, error: &io::Error| JournalError::Open {
+        let open_error = |action: &str, error: &io::Error| JournalError::Open {
             path: state.display().to_string(),
-            reason: format!("{what} the lock file {}: {error}{}", path.display(), advice(&path, error)),
+            reason: format!("{action} the lock file {}: {error}{}", path.display(), remedy_hint(&path, error)),
         };
-        // Between our open and our lock another process may have put another file in its place.
+        // Retry, because another process may replace the file between our open and our lock.
         for _ in 0..8 {
             let mut file = OpenOptions::new()
                 .read(true)
@@ -82,14 +82,14 @@ impl Lock {
                 Err(rustix::io::Errno::INTR) => continue,
                 Err(error) => return Err(open_error("cannot lock", &io::Error::from(error))),
             }
-            let identity = SameFile::of(&path).map_err(|error| open_error("cannot look at", &error))?;
-            let ours = file.metadata().map_err(|error| open_error("cannot look at", &error))?;
-            if (ours.dev(), ours.ino()) != (identity.device, identity.inode) {
+            let identity = FileIdentity::from_path(&path).map_err(|error| open_error("cannot look at", &error))?;
+            let opened = file.metadata().map_err(|error| open_error("cannot look at", &error))?;
+            if (opened.dev(), opened.ino()) != (identity.device, identity.inode) {
                 continue;
             }
-            let left_behind = read_holder(&mut file);
+            let unclean_holder = read_holder(&mut file);
             write_holder(&mut file).map_err(|error| open_error("cannot write", &error))?;
-            return Ok(Self { file, identity, left_behind });
+            return Ok(Self { file, identity, unclean_holder });
         }
         Err(open_error("cannot keep", &io::Error::other("it is replaced again and again by another process")))
     }
@@ -97,7 +97,7 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Empty says: left in order. The lock itself ends with the descriptor.
+        // An empty file marks a clean shutdown. Closing the descriptor releases the lock.
         let _ = self.file.set_len(0);
     }
 }
@@ -105,8 +105,8 @@ impl Drop for Lock {
 fn read_holder(file: &mut File) -> Option<String> {
     let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(0)).ok()?;
-    file.take(HOLDER_MAX).read_to_end(&mut bytes).ok()?;
-    // It ends up on a terminal, and anybody in the group may have written it.
+    file.take(MAX_HOLDER_BYTES).read_to_end(&mut bytes).ok()?;
+    // Strip control characters: the text reaches a terminal, and any member of the group may have written it.
     let text: String = String::from_utf8_lossy(&bytes).chars().filter(|c| !c.is_control()).collect();
     let text = text.trim();
     (!text.is_empty()).then(|| text.to_owned())
@@ -127,7 +127,7 @@ fn write_holder(file: &mut File) -> io::Result<()> {
     )
 }
 
-fn advice(path: &Path, error: &io::Error) -> String {
+fn remedy_hint(path: &Path, error: &io::Error) -> String {
     if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
         return "; no space is left: make room, then start failoverd again".to_owned();
     }

@@ -1,12 +1,13 @@
-//! Where the journal, the outbox and the right to act are kept.
+//! Durable storage for the journal, the outbox and the authority to act.
 //!
-//! Lives here: the embedded store (SQLite, one daemon), its lock, the crash points by which its
-//! durability is tested, the state of several daemons (etcd), and, in a file of its own that may be lost, the probes' history and the recording of what the brain was told. Does not live here: what the records mean. Imports `model`, `ports`, and of `core` the lease.
+//! Contains the embedded store (SQLite, one daemon), its lock, the crash points that test its durability, and the
+//! cluster store (etcd). The probe history and the recording of engine inputs are kept in separate files that may be
+//! lost. This module does not interpret records. It imports `model`, `ports` and the lease from `core`.
 //!
-//! One process owns a state, by an OS lock; every write is on disk before it is reported; the
-//! first write that fails is the last: [`ports::JournalError::Write`](crate::ports::JournalError),
-//! once, and then every append and every [`permit`](crate::ports::Authority::permit) is refused
-//! until a new process has read the whole journal again (S2, S11, S12).
+//! One process owns a store, through an OS lock. Every write is on disk before it is acknowledged. The first failed
+//! write is also the last: it returns [`ports::JournalError::Write`](crate::ports::JournalError) once, and every later
+//! append and [`permit`](crate::ports::Authority::permit) is refused until a new process has read the whole journal
+//! again (S2, S11, S12).
 
 mod archive;
 mod archivist;
@@ -27,13 +28,14 @@ mod sqlite;
 #[cfg(test)]
 mod tests;
 
-pub use archive::{Sealed, archive_path};
-pub use archivist::Archivist;
+pub use archive::{SealedArchive, archive_path};
+pub use archivist::Archiver;
 pub use history::{HistoryError, HistoryFile, history_path, read_history};
 pub use inputs::{Blocks, InputsError, InputsWriter, Segment, inputs_path, read_segments};
 pub use outbox::SqliteOutbox;
 pub use read::{
-    Audit, audit, audit_against, read_checksums, read_ledger, read_linked, read_newest, read_part, read_records,
+    Audit, audit, audit_against, read_checksums, read_ledger, read_newest, read_range, read_records,
+    read_with_checksums,
 };
 pub use replay::{Replay, Replayed};
-pub use sqlite::{Claimed, SqliteAuthority, SqliteJournal, SqliteState};
+pub use sqlite::{LockedStore, SqliteAuthority, SqliteJournal, SqliteState};

@@ -1,4 +1,4 @@
-//! Reads a state that need not be ours: for reports, and for the command line while the daemon is down.
+//! Read-only access to a store that another process may own: for reports, and for the CLI while the daemon is down.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -12,149 +12,153 @@ use crate::ports::JournalError;
 use kernel::journal::ledger::Ledger;
 use kernel::model::{Entry, Record};
 
-/// Every record.
+/// Reads all records without taking the lock.
 ///
 /// # Errors
-/// [`JournalError`], as for [`SqliteState::open`](super::SqliteState::open); the lock is not asked for.
+/// Returns [`JournalError`], as [`SqliteState::open`](super::SqliteState::open) does.
 pub fn read_records(path: &Path) -> Result<Vec<Record>, JournalError> {
     let mut records = Vec::new();
     read_each(path, |record, _| records.push(record))?;
     Ok(records)
 }
 
-/// The newest of them, in their order; all where no number is given.
+/// Reads the newest `limit` records in order, or all records if `limit` is `None`.
 ///
 /// # Errors
-/// As there.
-pub fn read_newest(path: &Path, most: Option<usize>) -> Result<Vec<Record>, JournalError> {
+/// Same as `read_records`.
+pub fn read_newest(path: &Path, limit: Option<usize>) -> Result<Vec<Record>, JournalError> {
     let mut newest = VecDeque::new();
     read_each(path, |record, _| {
         newest.push_back(record);
-        if most.is_some_and(|most| newest.len() > most) {
+        if limit.is_some_and(|limit| newest.len() > limit) {
             newest.pop_front();
         }
     })?;
     Ok(newest.into())
 }
 
-/// The checksums of all records, in their order.
+/// Reads the checksums of all records in order.
 ///
 /// # Errors
-/// As there.
+/// Same as `read_records`.
 pub fn read_checksums(path: &Path) -> Result<Vec<String>, JournalError> {
     let mut checksums = Vec::new();
     read_each(path, |_, checksum| checksums.push(checksum.to_owned()))?;
     Ok(checksums)
 }
 
-/// As [`read_records`], each with its checksum in the chain.
+/// Like [`read_records`], but pairs each record with its checksum.
 ///
 /// # Errors
-/// As there.
-pub fn read_linked(path: &Path) -> Result<Vec<(Record, String)>, JournalError> {
+/// Same as `read_records`.
+pub fn read_with_checksums(path: &Path) -> Result<Vec<(Record, String)>, JournalError> {
     let mut records = Vec::new();
     read_each(path, |record, checksum| records.push((record, checksum.to_owned())))?;
     Ok(records)
 }
 
-/// What the records replay to; they themselves are not kept.
+/// Replays the journal into a ledger without retaining the records.
 ///
 /// # Errors
-/// As there, and [`JournalError::Corrupt`] for a record that does not follow.
+/// Same as `read_records`, and [`JournalError::Corrupt`] for a record that is illegal in its position.
 pub fn read_ledger(path: &Path) -> Result<Ledger, JournalError> {
-    let no_thread = |error: std::io::Error| schema::refuse(path, format!("there is no thread to replay it: {error}"));
-    let path = &schema::locate(path)?;
-    let (connection, shown) = (schema::open_to_read(path)?, path.display().to_string());
-    let base = archive::base(&connection, &shown)?;
-    let mut replay = Replay::begin((base.ledger, base.at)).map_err(no_thread)?;
-    let read = chain::rows(&connection, &shown, (base.tail, u64::MAX), |record, _| replay.take(record));
+    let spawn_error =
+        |error: std::io::Error| schema::open_error(path, format!("there is no thread to replay it: {error}"));
+    let path = &schema::resolve_path(path)?;
+    let (connection, display_path) = (schema::open_read_only(path)?, path.display().to_string());
+    let snapshot = archive::read_snapshot(&connection, &display_path)?;
+    let mut replay = Replay::start((snapshot.ledger, snapshot.at)).map_err(spawn_error)?;
+    let result =
+        chain::scan_rows(&connection, &display_path, (snapshot.tail, u64::MAX), |record, _| replay.push(record));
     let replayed = replay.finish();
-    read?;
+    result?;
     match replayed.illegal {
         None => Ok(replayed.ledger),
         Some(illegal) => Err(corrupt(path, illegal.seq, &illegal.reason)),
     }
 }
 
-/// The records of a part of the journal that somebody wants, with their checksums, which are verified from the one
-/// before the part.
+/// Reads the records in `range` that match `filter`, with their checksums. Verification starts from the checksum before
+/// the range.
 ///
 /// # Errors
-/// As there.
-pub fn read_part(
+/// Same as `read_records`.
+pub fn read_range(
     path: &Path,
-    part: RangeInclusive<u64>,
-    wants: impl Fn(&Entry) -> bool,
+    range: RangeInclusive<u64>,
+    filter: impl Fn(&Entry) -> bool,
 ) -> Result<Vec<(Record, String)>, JournalError> {
-    let path = schema::locate(path)?;
-    let connection = schema::open_to_read(&path)?;
+    let path = schema::resolve_path(path)?;
+    let connection = schema::open_read_only(&path)?;
     let mut records = Vec::new();
-    chain::walk_part(&connection, &path.display().to_string(), part, |record, checksum| {
-        if wants(&record.entry) {
+    chain::walk_range(&connection, &path.display().to_string(), range, |record, checksum| {
+        if filter(&record.entry) {
             records.push((record, checksum.to_owned()));
         }
     })?;
     Ok(records)
 }
 
-/// What the audit chain comes to.
+/// The result of verifying the audit chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Audit {
-    /// How many records there are.
+    /// Number of records.
     pub records: u64,
-    /// The checksum of the last one, in hexadecimal: kept elsewhere, it proves later that nothing
-    /// before it was changed or cut off.
+    /// Checksum of the last record, in hexadecimal. Stored elsewhere, it later proves that no earlier record was
+    /// changed or truncated.
     pub head: String,
 }
 
-/// Verifies the audit chain of a state that need not be ours (S13), without keeping it in memory.
+/// Verifies the audit chain (S13) without taking the lock or holding the records in memory.
 ///
 /// # Errors
-/// [`JournalError::Corrupt`] at the first record that is not what was written.
+/// Returns [`JournalError::Corrupt`] at the first record that was altered.
 pub fn audit(path: &Path) -> Result<Audit, JournalError> {
-    let path = schema::locate(path)?;
-    let (connection, shown) = (schema::open_to_read(&path)?, path.display().to_string());
-    let base = archive::base(&connection, &shown)?;
-    // What a start begins with has to be what the archived records come to.
+    let path = schema::resolve_path(path)?;
+    let (connection, display_path) = (schema::open_read_only(&path)?, path.display().to_string());
+    let snapshot = archive::read_snapshot(&connection, &display_path)?;
+    // The snapshot used at startup must equal a replay of the archived records.
     let mut replayed = Ledger::default();
-    let tail = chain::walk(&connection, &shown, |record, _| {
-        if record.seq <= base.tail.seq {
-            // One that does not follow leaves it behind, which shows below.
+    let tail = chain::walk(&connection, &display_path, |record, _| {
+        if record.seq <= snapshot.tail.seq {
+            // An illegal record is not applied, which the comparison below detects.
             let _illegal = replayed.apply(&record);
         }
     })?;
-    if replayed != base.ledger {
+    if replayed != snapshot.ledger {
         let reason = "what the state says that its archived records came to is not what they come to";
-        return Err(corrupt(&path, base.tail.seq, reason));
+        return Err(corrupt(&path, snapshot.tail.seq, reason));
     }
     Ok(Audit { records: tail.seq, head: tail.checksum })
 }
 
-/// As [`audit`], and the record of this number still has the checksum that was kept elsewhere: so it
-/// shows, too, where the end was cut off, or all was written anew.
+/// Like [`audit`], and also checks that record `seq` still has an externally stored checksum. This detects a truncated
+/// or fully rewritten journal.
 ///
 /// # Errors
-/// As there.
+/// Same as `audit`.
 pub fn audit_against(path: &Path, seq: u64, checksum: &str) -> Result<Audit, JournalError> {
-    let mut found = None;
-    let tail = read_each(path, |record, of_record| {
+    let mut is_match = None;
+    let tail = read_each(path, |record, actual| {
         if record.seq == seq {
-            found = Some(of_record == checksum);
+            is_match = Some(actual == checksum);
         }
     })?;
-    let wrong = |reason| corrupt(path, seq, reason);
-    match found {
+    let mismatch = |reason| corrupt(path, seq, reason);
+    match is_match {
         Some(true) => Ok(Audit { records: tail.seq, head: tail.checksum }),
-        Some(false) => Err(wrong("its checksum is not the one that was kept: it, or one before it, was written anew")),
-        None => Err(wrong("it was there when its checksum was kept, and is not any more: the end was cut off")),
+        Some(false) => {
+            Err(mismatch("its checksum is not the one that was kept: it, or one before it, was written anew"))
+        }
+        None => Err(mismatch("it was there when its checksum was kept, and is not any more: the end was cut off")),
     }
 }
 
-/// Hands every record on as it is read and verified, with its checksum.
-fn read_each(path: &Path, each: impl FnMut(Record, &str)) -> Result<Tail, JournalError> {
-    let path = schema::locate(path)?;
-    let connection = schema::open_to_read(&path)?;
-    chain::walk(&connection, &path.display().to_string(), each)
+/// Calls `visit` with each verified record and its checksum.
+fn read_each(path: &Path, visit: impl FnMut(Record, &str)) -> Result<Tail, JournalError> {
+    let path = schema::resolve_path(path)?;
+    let connection = schema::open_read_only(&path)?;
+    chain::walk(&connection, &path.display().to_string(), visit)
 }
 
 fn corrupt(path: &Path, seq: u64, reason: &str) -> JournalError {

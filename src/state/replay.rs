@@ -1,5 +1,5 @@
-//! Replays a journal while it is read: one thread reads and verifies, this one applies what is verified. Each takes
-//! about as long as the other.
+//! Replays a journal while it is being read. The caller's thread reads and verifies records, and a second thread
+//! applies them. Both take about equally long.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{Builder, JoinHandle};
@@ -7,23 +7,23 @@ use std::thread::{Builder, JoinHandle};
 use kernel::journal::ledger::{IllegalRecord, Ledger};
 use kernel::model::{Record, WallTime};
 
-/// So many records are handed over at a time.
-const TOGETHER: usize = 1_024;
-/// So many times that may wait.
-const WAITING: usize = 4;
+/// Number of records sent to the replay thread at a time.
+const BATCH_SIZE: usize = 1_024;
+/// Maximum number of batches waiting to be applied.
+const MAX_QUEUED_BATCHES: usize = 4;
 
-/// What the records came to.
+/// The result of a replay.
 #[derive(Debug, Default)]
 pub struct Replayed {
     /// The durable state.
     pub ledger: Ledger,
-    /// When the last record was written.
+    /// Time of the last record.
     pub last: Option<WallTime>,
-    /// The first record that does not follow; the ledger ends before it.
+    /// The first illegal record. The ledger ends just before it.
     pub illegal: Option<IllegalRecord>,
 }
 
-/// See above.
+/// A replay in progress on a background thread.
 pub struct Replay {
     batch: Vec<Record>,
     sender: SyncSender<Vec<Record>>,
@@ -31,33 +31,33 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Begins one behind what earlier records came to, and the time of the last of them.
+    /// Starts a replay from the ledger of earlier records and the time of the last of them.
     ///
     /// # Errors
-    /// Where the system gives no thread.
-    pub fn begin((ledger, last): (Ledger, Option<WallTime>)) -> std::io::Result<Self> {
-        let (sender, receiver) = sync_channel(WAITING);
+    /// Returns an error if the thread cannot be spawned.
+    pub fn start((ledger, last): (Ledger, Option<WallTime>)) -> std::io::Result<Self> {
+        let (sender, receiver) = sync_channel(MAX_QUEUED_BATCHES);
         let replayed = Replayed { ledger, last, illegal: None };
         let thread = Builder::new().name("replay".into()).spawn(move || apply(replayed, &receiver))?;
-        Ok(Self { batch: Vec::with_capacity(TOGETHER), sender, thread })
+        Ok(Self { batch: Vec::with_capacity(BATCH_SIZE), sender, thread })
     }
 
-    /// The next record.
-    pub fn take(&mut self, record: Record) {
+    /// Queues the next record.
+    pub fn push(&mut self, record: Record) {
         self.batch.push(record);
-        if self.batch.len() == TOGETHER {
-            self.hand_over();
+        if self.batch.len() == BATCH_SIZE {
+            self.flush();
         }
     }
 
-    fn hand_over(&mut self) {
-        // Nobody takes it only where the thread has panicked, which `finish` passes on.
-        let _gone = self.sender.send(std::mem::replace(&mut self.batch, Vec::with_capacity(TOGETHER)));
+    fn flush(&mut self) {
+        // Sending fails only if the thread has panicked, which `finish` propagates.
+        let _disconnected = self.sender.send(std::mem::replace(&mut self.batch, Vec::with_capacity(BATCH_SIZE)));
     }
 
-    /// There is no other.
+    /// Waits until all queued records are applied and returns the result.
     pub fn finish(mut self) -> Replayed {
-        self.hand_over();
+        self.flush();
         drop(self.sender);
         self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }

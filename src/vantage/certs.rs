@@ -1,4 +1,4 @@
-//! The authority of the vantages, and the certificates that it signs.
+//! The vantages' certificate authority and the certificates that it issues.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -12,70 +12,70 @@ use rcgen::{
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 
-use super::identity::mark;
+use super::identity::identity_uri;
 use kernel::model::{FailureDomain, VantageId};
 
-/// The authority's certificate, in its folder.
+/// File name of the CA certificate.
 pub const CA_CERTIFICATE: &str = "ca.pem";
-/// The authority's key: needed to sign only, so it is kept away from every vantage.
+/// File name of the CA key. It is needed only for signing, so no vantage should have it.
 pub const CA_KEY: &str = "ca.key";
 
-/// Why there is no certificate.
+/// An error creating a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum CertsError {
-    /// A file.
+    /// A file could not be read or written.
     #[error("{path}: {reason}")]
     File {
-        /// Which.
+        /// Path of the file.
         path: PathBuf,
-        /// Why.
+        /// Description of the failure.
         reason: String,
     },
-    /// What was asked for.
+    /// The request is invalid.
     #[error("{0}")]
     Wrong(String),
-    /// The making.
+    /// Certificate generation failed.
     #[error("the certificate cannot be made: {0}")]
     Make(#[from] rcgen::Error),
 }
 
-/// What was written.
+/// The paths of a written certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Written {
-    /// The certificate.
+pub struct CertificateFiles {
+    /// Path of the certificate.
     pub certificate: PathBuf,
-    /// Its key, readable by its owner only.
+    /// Path of the key, which only its owner can read.
     pub key: PathBuf,
 }
 
-/// Makes an authority in a folder. One that is there already stays.
+/// Creates a CA in `dir`. An existing CA is never replaced.
 ///
 /// # Errors
-/// [`CertsError`], where a file is there already or cannot be written.
-pub fn authority(folder: &Path, days: u16) -> Result<Written, CertsError> {
+/// Returns [`CertsError`] if a file already exists or cannot be written.
+pub fn create_ca(dir: &Path, days: u16) -> Result<CertificateFiles, CertsError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::default();
-    params.distinguished_name = named("failoverd vantages");
+    params.distinguished_name = common_name("failoverd vantages");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    valid_for(&mut params, days)?;
+    set_validity(&mut params, days)?;
     let certificate = params.self_signed(&key)?;
-    write(folder, CA_CERTIFICATE, CA_KEY, &certificate.pem(), &key.serialize_pem())
+    write_pair(dir, CA_CERTIFICATE, CA_KEY, &certificate.pem(), &key.serialize_pem())
 }
 
-/// Makes a vantage's certificate, for the hosts at which it is asked.
+/// Issues a vantage's certificate, valid for the hosts at which it is polled.
 ///
 /// # Errors
-/// [`CertsError`], where the authority cannot be read, or a file is there already.
+/// Returns [`CertsError`] if the CA cannot be read or a file already exists.
 pub fn issue(
-    folder: &Path,
+    dir: &Path,
     vantage: &VantageId,
     domain: &FailureDomain,
     hosts: &[String],
     days: u16,
-) -> Result<Written, CertsError> {
+) -> Result<CertificateFiles, CertsError> {
     let read = |name: &str| {
-        let path = folder.join(name);
+        let path = dir.join(name);
         std::fs::read_to_string(&path).map_err(|error| CertsError::File {
             path,
             reason: format!("{error}; `failoverd certs init` makes the authority"),
@@ -84,43 +84,49 @@ pub fn issue(
     let issuer = Issuer::from_ca_cert_pem(&read(CA_CERTIFICATE)?, KeyPair::from_pem(&read(CA_KEY)?)?)?;
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new(hosts.to_vec())?;
-    params.distinguished_name = named(vantage.as_str());
-    let mark = Ia5String::try_from(mark(vantage, domain))?;
-    params.subject_alt_names.push(SanType::URI(mark));
+    params.distinguished_name = common_name(vantage.as_str());
+    let identity_uri = Ia5String::try_from(identity_uri(vantage, domain))?;
+    params.subject_alt_names.push(SanType::URI(identity_uri));
     params.is_ca = IsCa::NoCa;
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    // Each vantage asks and is asked.
+    // Each vantage is both a client and a server.
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    valid_for(&mut params, days)?;
+    set_validity(&mut params, days)?;
     let certificate = params.signed_by(&key, &issuer)?;
     let file = |suffix: &str| format!("{vantage}.{suffix}");
-    write(folder, &file("pem"), &file("key"), &certificate.pem(), &key.serialize_pem())
+    write_pair(dir, &file("pem"), &file("key"), &certificate.pem(), &key.serialize_pem())
 }
 
-fn named(name: &str) -> DistinguishedName {
+fn common_name(name: &str) -> DistinguishedName {
     let mut names = DistinguishedName::new();
     names.push(DnType::CommonName, name);
     names
 }
 
-/// From yesterday, so that a clock that is behind by hours does not refuse it.
-fn valid_for(params: &mut CertificateParams, days: u16) -> Result<(), CertsError> {
+/// Sets the validity period, starting yesterday so that a clock that is hours behind accepts the certificate.
+fn set_validity(params: &mut CertificateParams, days: u16) -> Result<(), CertsError> {
     let today = Zoned::now().date();
-    let moved = |by: i64| {
-        let date = today.checked_add(Span::new().days(by));
+    let date_in = |offset_days: i64| {
+        let date = today.checked_add(Span::new().days(offset_days));
         let date = date.map_err(|error| CertsError::Wrong(format!("{days} days: {error}")))?;
-        let number = |part: i8| u8::try_from(part).unwrap_or(1);
-        Ok::<_, CertsError>(rcgen::date_time_ymd(i32::from(date.year()), number(date.month()), number(date.day())))
+        let to_u8 = |part: i8| u8::try_from(part).unwrap_or(1);
+        Ok::<_, CertsError>(rcgen::date_time_ymd(i32::from(date.year()), to_u8(date.month()), to_u8(date.day())))
     };
-    params.not_before = moved(-1)?;
-    params.not_after = moved(i64::from(days))?;
+    params.not_before = date_in(-1)?;
+    params.not_after = date_in(i64::from(days))?;
     Ok(())
 }
 
-/// Both files or none; neither replaces one that is there.
-fn write(folder: &Path, certificate: &str, key: &str, pem: &str, secret: &str) -> Result<Written, CertsError> {
-    let failed = |path: &Path| {
+/// Writes both files or neither, and never replaces an existing file.
+fn write_pair(
+    dir: &Path,
+    certificate: &str,
+    key: &str,
+    pem: &str,
+    secret: &str,
+) -> Result<CertificateFiles, CertsError> {
+    let file_error = |path: &Path| {
         let path = path.to_owned();
         move |error: std::io::Error| CertsError::File {
             reason: if error.kind() == std::io::ErrorKind::AlreadyExists {
@@ -131,13 +137,14 @@ fn write(folder: &Path, certificate: &str, key: &str, pem: &str, secret: &str) -
             path,
         }
     };
-    std::fs::create_dir_all(folder).map_err(failed(folder))?;
-    let written = Written { certificate: folder.join(certificate), key: folder.join(key) };
+    std::fs::create_dir_all(dir).map_err(file_error(dir))?;
+    let files = CertificateFiles { certificate: dir.join(certificate), key: dir.join(key) };
     let create = |path: &Path, mode: u32, text: &str| {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path).map_err(failed(path))?;
-        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed(path))
+        let mut file =
+            OpenOptions::new().write(true).create_new(true).mode(mode).open(path).map_err(file_error(path))?;
+        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(file_error(path))
     };
-    create(&written.key, 0o600, secret)?;
-    create(&written.certificate, 0o644, pem).inspect_err(|_| drop(std::fs::remove_file(&written.key)))?;
-    Ok(written)
+    create(&files.key, 0o600, secret)?;
+    create(&files.certificate, 0o644, pem).inspect_err(|_| drop(std::fs::remove_file(&files.key)))?;
+    Ok(files)
 }

@@ -1,4 +1,4 @@
-//! Who a vantage is: its certificate, its key, and the authority that it trusts.
+//! A vantage's identity: its certificate, its key and the CA that it trusts.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use crate::config::shape::VantageTls;
 use crate::settings::text_file;
 use kernel::model::{FailureDomain, VantageId};
 
-/// Why a vantage has no identity. Never holds a key.
+/// An error loading a vantage's identity. Never contains a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("vantage_tls.{field}: {reason}")]
 pub struct IdentityError {
-    /// The key of the file.
+    /// The configuration key that names the file.
     pub field: &'static str,
-    /// What is wrong, and what to do.
+    /// The problem and its remedy.
     pub reason: String,
 }
 
@@ -33,41 +33,41 @@ impl IdentityError {
     }
 }
 
-/// A certificate, its key, and the authority.
+/// A vantage's certificate, its key and the CA.
 pub struct Identity {
     /// The vantage that the certificate names.
     pub vantage: VantageId,
-    /// The failure domain that it names.
+    /// The failure domain that the certificate names.
     pub domain: FailureDomain,
-    /// When it ends, in seconds since 1970.
+    /// Expiry of the certificate, in Unix seconds.
     pub not_after: i64,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-    signing: EcdsaKeyPair,
+    signing_key: EcdsaKeyPair,
     roots: Arc<RootCertStore>,
-    /// As read, for the client.
+    /// The certificate chain and key in PEM form, for the HTTP client.
     pub(super) pem: Vec<u8>,
     pub(super) ca_pem: Vec<u8>,
 }
 
-/// What a certificate says of its vantage.
+/// The identity stated in a vantage's certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Named {
-    /// The vantage.
+pub struct CertificateSubject {
+    /// The vantage's name.
     pub vantage: VantageId,
-    /// Its failure domain.
+    /// The vantage's failure domain.
     pub domain: FailureDomain,
-    /// When it ends, in seconds since 1970.
+    /// Expiry of the certificate, in Unix seconds.
     pub not_after: i64,
 }
 
-/// How a certificate names a vantage and its domain, as a URI among its names.
-pub(super) fn mark(vantage: &VantageId, domain: &FailureDomain) -> String {
+/// Returns the URI that names a vantage and its domain among a certificate's subject alternative names.
+pub(super) fn identity_uri(vantage: &VantageId, domain: &FailureDomain) -> String {
     format!("failoverd://{domain}/{vantage}")
 }
 
-/// Reads what a certificate says; `None` where it is no vantage's.
-pub fn named(der: &[u8]) -> Option<Named> {
+/// Parses the identity from a certificate. Returns `None` if it is not a vantage certificate.
+pub fn parse_subject(der: &[u8]) -> Option<CertificateSubject> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
     let (domain, vantage) = names.value.general_names.iter().find_map(|name| match name {
@@ -75,21 +75,21 @@ pub fn named(der: &[u8]) -> Option<Named> {
         _ => None,
     })?;
     let not_after = certificate.validity().not_after.timestamp();
-    Some(Named { vantage: vantage.into(), domain: domain.into(), not_after })
+    Some(CertificateSubject { vantage: vantage.into(), domain: domain.into(), not_after })
 }
 
-/// Is this text signed by the key of the certificate?
-pub(super) fn is_signed(der: &[u8], text: &[u8], signature: &[u8]) -> bool {
+/// Returns true if `message` is signed with the certificate's key.
+pub(super) fn is_signed(der: &[u8], message: &[u8], signature: &[u8]) -> bool {
     let Ok((_, certificate)) = X509Certificate::from_der(der) else { return false };
     let key = &certificate.public_key().subject_public_key.data;
-    UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key).verify(text, signature).is_ok()
+    UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key).verify(message, signature).is_ok()
 }
 
 impl Identity {
-    /// Reads the files.
+    /// Loads the identity from its files.
     ///
     /// # Errors
-    /// [`IdentityError`], which names the file and says what to do.
+    /// Returns an [`IdentityError`] that names the file and the remedy.
     pub fn load(files: &VantageTls) -> Result<Self, IdentityError> {
         let read = |field: &'static str, path: &Path| {
             text_file::read(path)
@@ -99,50 +99,50 @@ impl Identity {
         let ca_pem = read("ca_file", &files.ca_file)?;
         let chain_pem = read("certificate_file", &files.certificate_file)?;
         let key_pem = read("key_file", &files.key_file)?;
-        let chain = certificates("certificate_file", &chain_pem)?;
-        let first = chain.first().ok_or_else(|| IdentityError::new("certificate_file", "holds no certificate"))?;
-        let Named { vantage, domain, not_after } = named(first).ok_or_else(|| {
+        let chain = parse_certificates("certificate_file", &chain_pem)?;
+        let leaf = chain.first().ok_or_else(|| IdentityError::new("certificate_file", "holds no certificate"))?;
+        let CertificateSubject { vantage, domain, not_after } = parse_subject(leaf).ok_or_else(|| {
             IdentityError::new("certificate_file", "names no vantage; make one with `failoverd certs issue`")
         })?;
-        let no_key = |_| IdentityError::new("key_file", "holds no key in PEM (PKCS #8)");
-        let key = PrivateKeyDer::from_pem_slice(&key_pem).map_err(no_key)?;
-        let signing = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, key.secret_der())
+        let missing_key = |_| IdentityError::new("key_file", "holds no key in PEM (PKCS #8)");
+        let key = PrivateKeyDer::from_pem_slice(&key_pem).map_err(missing_key)?;
+        let signing_key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, key.secret_der())
             .map_err(|_| IdentityError::new("key_file", "is no ECDSA P-256 key; `failoverd certs issue` makes one"))?;
         let mut roots = RootCertStore::empty();
-        for certificate in certificates("ca_file", &ca_pem)? {
+        for certificate in parse_certificates("ca_file", &ca_pem)? {
             roots.add(certificate).map_err(|error| IdentityError::new("ca_file", error.to_string()))?;
         }
         let pem = [chain_pem.as_slice(), b"\n", &key_pem].concat();
-        Ok(Self { vantage, domain, not_after, chain, key, signing, roots: Arc::new(roots), pem, ca_pem })
+        Ok(Self { vantage, domain, not_after, chain, key, signing_key, roots: Arc::new(roots), pem, ca_pem })
     }
 
-    /// The server's side: whoever asks has to have a certificate of the same authority.
+    /// Builds the TLS server configuration, which requires a client certificate from the same CA.
     ///
     /// # Errors
-    /// Where certificate and key do not belong together.
-    pub fn server(&self) -> Result<Arc<ServerConfig>, IdentityError> {
-        let clients = self.verifier()?;
+    /// Returns an error if the certificate and key do not match.
+    pub fn server_config(&self) -> Result<Arc<ServerConfig>, IdentityError> {
+        let verifier = self.verifier()?;
         let config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(|error| IdentityError::new("key_file", error.to_string()))?
-            .with_client_cert_verifier(clients)
+            .with_client_cert_verifier(verifier)
             .with_single_cert(self.chain.clone(), self.key.clone_key())
             .map_err(|error| IdentityError::new("key_file", error.to_string()))?;
         Ok(Arc::new(config))
     }
 
-    /// What looks whether a certificate is of this authority, and of now.
+    /// Builds a verifier that accepts only currently valid certificates from this CA.
     fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, IdentityError> {
         WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider())
             .build()
             .map_err(|error| IdentityError::new("ca_file", error.to_string()))
     }
 
-    /// Is it the certificate of this vantage, in this domain?
+    /// Checks that the certificate names this vantage and domain.
     ///
     /// # Errors
-    /// Whose it is, and how to make the right one.
-    pub fn is_of(&self, vantage: &VantageId, domain: &FailureDomain) -> Result<(), IdentityError> {
+    /// Returns an error that names the actual owner and the command that issues the right certificate.
+    pub fn check_subject(&self, vantage: &VantageId, domain: &FailureDomain) -> Result<(), IdentityError> {
         if (&self.vantage, &self.domain) == (vantage, domain) {
             return Ok(());
         }
@@ -153,32 +153,33 @@ impl Identity {
         Err(IdentityError::new("certificate_file", reason))
     }
 
-    /// Does it take the place of the one that was used before? `false` where it is the same one.
+    /// Returns true if this identity should replace `previous`, and `false` if they are identical.
     ///
     /// # Errors
-    /// Where nobody would accept it: what works must not end for one that has run out, or is of another authority.
-    pub fn replaces(&self, before: &Self, now: UnixTime) -> Result<bool, IdentityError> {
-        if (&self.pem, &self.ca_pem) == (&before.pem, &before.ca_pem) {
+    /// Returns an error if other vantages would reject it, so that a working certificate is never replaced by one that
+    /// has expired or comes from another CA.
+    pub fn replaces(&self, previous: &Self, now: UnixTime) -> Result<bool, IdentityError> {
+        if (&self.pem, &self.ca_pem) == (&previous.pem, &previous.ca_pem) {
             return Ok(false);
         }
-        let (first, others) =
+        let (leaf, intermediates) =
             self.chain.split_first().ok_or_else(|| IdentityError::new("certificate_file", "holds no certificate"))?;
-        self.verifier()?.verify_client_cert(first, others, now).map_err(|error| {
+        self.verifier()?.verify_client_cert(leaf, intermediates, now).map_err(|error| {
             let reason = format!("no other vantage would accept it ({error}); make one with `failoverd certs issue`");
             IdentityError::new("certificate_file", reason)
         })?;
         Ok(true)
     }
 
-    /// Its certificate, DER.
+    /// Returns the certificate in DER form.
     #[cfg(test)]
     pub(super) fn certificate(&self) -> &[u8] {
         self.chain.first().map_or(&[], |certificate| certificate.as_ref())
     }
 
-    /// Signs a text; `None` where the system gives no randomness.
-    pub(super) fn sign(&self, text: &[u8]) -> Option<Vec<u8>> {
-        self.signing.sign(&SystemRandom::new(), text).ok().map(|signature| signature.as_ref().to_vec())
+    /// Signs a message. Returns `None` if the system provides no randomness.
+    pub(super) fn sign(&self, message: &[u8]) -> Option<Vec<u8>> {
+        self.signing_key.sign(&SystemRandom::new(), message).ok().map(|signature| signature.as_ref().to_vec())
     }
 }
 
@@ -186,11 +187,11 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
-fn certificates(field: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let read = read.map_err(|error| IdentityError::new(field, error.to_string()))?;
-    if read.is_empty() {
+fn parse_certificates(field: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let certificates = certificates.map_err(|error| IdentityError::new(field, error.to_string()))?;
+    if certificates.is_empty() {
         return Err(IdentityError::new(field, "holds no certificate in PEM"));
     }
-    Ok(read)
+    Ok(certificates)
 }

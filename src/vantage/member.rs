@@ -1,4 +1,4 @@
-//! Members ask each other how they stand, beside the store: it may be the store that is gone.
+//! Members poll each other's status directly, because the store itself may be unavailable.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,52 +9,57 @@ use reqwest::tls::TlsInfo;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
-use super::identity::{Named, named};
-use crate::clients::failure::causes;
-use crate::state::etcd::{MemberReport, Others};
+use super::identity::{CertificateSubject, parse_subject};
+use crate::clients::failure::format_error_chain;
+use crate::state::etcd::{MemberReport, PeerState};
 use kernel::model::VantageId;
 
 const PATH: &str = "/v1/member";
-const LONGEST: u64 = 64 << 10;
-const PATIENCE: Duration = Duration::from_secs(2);
-const EVERY: Duration = Duration::from_millis(500);
+const MAX_RESPONSE_BYTES: u64 = 64 << 10;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Answers whoever has a certificate of the vantages. It changes nothing.
-pub fn router(others: Others) -> Router {
-    Router::new().route(PATH, get(move || std::future::ready(Json(others.report()))))
+/// Builds the read-only status route, open to any holder of a vantage certificate.
+pub fn router(peers: PeerState) -> Router {
+    Router::new().route(PATH, get(move || std::future::ready(Json(peers.report()))))
 }
 
-/// Asks one member, and gives what its certificate says too.
+/// Fetches one member's status, together with the identity in its certificate.
 ///
 /// # Errors
-/// Why there is no answer of that member.
-pub async fn ask(client: &reqwest::Client, name: &VantageId, mut url: Url) -> Result<(MemberReport, Named), String> {
+/// Returns the reason why that member gave no valid response.
+pub async fn fetch_report(
+    client: &reqwest::Client,
+    name: &VantageId,
+    mut url: Url,
+) -> Result<(MemberReport, CertificateSubject), String> {
     url.set_path(PATH);
-    let silent = |error: reqwest::Error| causes(&error.without_url());
-    let response = client.get(url).timeout(PATIENCE).send().await.map_err(silent)?;
-    let who = response.extensions().get::<TlsInfo>().and_then(TlsInfo::peer_certificate).and_then(named);
-    let who =
-        who.filter(|who| who.vantage == *name).ok_or("what answers there has the certificate of another vantage")?;
-    if !response.status().is_success() || response.content_length().is_none_or(|length| length > LONGEST) {
+    let transport_error = |error: reqwest::Error| format_error_chain(&error.without_url());
+    let response = client.get(url).timeout(REQUEST_TIMEOUT).send().await.map_err(transport_error)?;
+    let subject = response.extensions().get::<TlsInfo>().and_then(TlsInfo::peer_certificate).and_then(parse_subject);
+    let subject = subject
+        .filter(|subject| subject.vantage == *name)
+        .ok_or("what answers there has the certificate of another vantage")?;
+    if !response.status().is_success() || response.content_length().is_none_or(|length| length > MAX_RESPONSE_BYTES) {
         return Err(format!("it does not say how it stands (status {}): upgrade it", response.status().as_u16()));
     }
-    Ok((response.json().await.map_err(silent)?, who))
+    Ok((response.json().await.map_err(transport_error)?, subject))
 }
 
-/// Asks again and again.
-pub async fn keep_asking(
+/// Polls a member until `stop` is cancelled.
+pub async fn poll_loop(
     (name, url): (VantageId, Url),
     client: Arc<reqwest::Client>,
-    others: Others,
+    peers: PeerState,
     stop: CancellationToken,
 ) {
-    let asking = async {
+    let polling = async {
         loop {
-            let asked = Instant::now();
-            let answer = ask(&client, &name, url.clone()).await;
-            others.heard(&name, asked.elapsed(), answer.ok().map(|(report, _)| report.standing));
-            tokio::time::sleep_until((asked + EVERY).into()).await;
+            let sent_at = Instant::now();
+            let result = fetch_report(&client, &name, url.clone()).await;
+            peers.record_response(&name, sent_at.elapsed(), result.ok().map(|(report, _)| report.standing));
+            tokio::time::sleep_until((sent_at + POLL_INTERVAL).into()).await;
         }
     };
-    tokio::select! { () = stop.cancelled() => {} () = asking => {} }
+    tokio::select! { () = stop.cancelled() => {} () = polling => {} }
 }

@@ -1,14 +1,13 @@
-//! How vantages talk to each other.
+//! The protocol between vantages.
 //!
-//! Lives here: the authority of their own and its certificates ([`certs`]), who a vantage is
-//! ([`identity`]), ballots on the wire ([`wire`]), their server ([`serve`]) and the questions to it
-//! ([`ask`]). Does not live here: whether a ballot counts (`core::ballot`), and the loops that probe and
-//! decide (`daemon`). Imports `model`, `core`, `config`,
-//! `clients` (what errors say) and `control` (the accept loop).
+//! Contains their private CA and its certificates ([`run`]), a vantage's identity ([`identity`]), the wire format of
+//! ballots ([`wire`]), the ballot server ([`serve`]) and its client ([`ask`]). Ballot validation is in `core::ballot`,
+//! and the loops that probe and decide are in `daemon`. Imports `model`, `core`, `config`, `clients` (error formatting)
+//! and `control` (the accept loop).
 //!
-//! A vote is believed because of three things: the connection is mutual TLS by an authority that signs
-//! nothing else; the answer is signed with the key of the certificate that names vantage and failure
-//! domain; and it repeats a nonce that was made for this question.
+//! A vote is trusted for three reasons: the connection uses mutual TLS with a CA that signs nothing else; the response
+//! is signed with the key of the certificate that names the vantage and its failure domain; and it repeats a nonce
+//! generated for this request.
 
 pub mod ask;
 pub mod certs;

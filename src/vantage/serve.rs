@@ -1,4 +1,4 @@
-//! Answers with this vantage's votes, to whoever has a certificate of the same authority.
+//! Serves this vantage's votes to any client with a certificate from the same CA.
 
 use std::future::Future;
 use std::io;
@@ -23,12 +23,12 @@ use tokio::sync::watch;
 use tokio_rustls::{Accept, TlsAcceptor};
 
 use super::identity::Identity;
-use super::wire::{LONGEST_QUESTION, PATH, SIGNATURE, seal};
-use crate::control::serve::{Bounds, Source};
+use super::wire::{MAX_REQUEST_BYTES, PATH, SIGNATURE_HEADER, sign_ballot};
+use crate::control::serve::{ConnectionLimits, Source};
 use kernel::model::{Ballot, BallotRequest, BallotVote, BootId};
 
-/// Askers are few.
-pub const BOUNDS: Bounds = Bounds {
+/// Connection limits, which are low because few vantages poll.
+pub const LIMITS: ConnectionLimits = ConnectionLimits {
     connections: 64,
     per_caller: 8,
     head: Duration::from_secs(10),
@@ -36,88 +36,87 @@ pub const BOUNDS: Bounds = Bounds {
     grace: Duration::from_millis(200),
 };
 
-/// No question waits longer for a change.
-const LONGEST_WAIT: Duration = Duration::from_secs(5);
+/// Maximum time that a request is held waiting for a change.
+const MAX_WAIT: Duration = Duration::from_secs(5);
 
-/// Where the votes are.
+/// A source of this vantage's votes.
 #[async_trait]
 pub trait Votes: Send + Sync {
-    /// The votes of now; `None` at the end.
+    /// Returns the current votes, or `None` during shutdown.
     async fn votes(&self) -> Option<Vec<BallotVote>>;
-    /// Grows with each change of a vote.
+    /// Subscribes to a counter that increases whenever a vote changes.
     fn changes(&self) -> watch::Receiver<u64>;
 }
 
-/// What answers.
+/// State of the ballot route.
 #[derive(Clone)]
-struct Teller {
+struct BallotServer {
     identity: Arc<Identity>,
     votes: Arc<dyn Votes>,
     boot: BootId,
     sequence: Arc<AtomicU64>,
 }
 
-/// The one route. `boot` is new at each start.
+/// Builds the router with the ballot route. `boot` must be new at each start.
 pub fn router(identity: Arc<Identity>, votes: Arc<dyn Votes>, boot: BootId) -> Router {
-    let teller = Teller { identity, votes, boot, sequence: Arc::default() };
-    Router::new().route(PATH, post(tell)).layer(DefaultBodyLimit::max(LONGEST_QUESTION)).with_state(teller)
+    let server = BallotServer { identity, votes, boot, sequence: Arc::default() };
+    Router::new().route(PATH, post(serve_ballot)).layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES)).with_state(server)
 }
 
-async fn tell(State(teller): State<Teller>, body: Bytes) -> Response {
+async fn serve_ballot(State(server): State<BallotServer>, body: Bytes) -> Response {
     let Ok(request) = serde_json::from_slice::<BallotRequest>(&body) else {
         return (StatusCode::BAD_REQUEST, "this is not a question for votes\n").into_response();
     };
-    let came = Instant::now();
-    let mut changes = teller.votes.changes();
-    let wait = Duration::from_millis(request.wait_ms).min(LONGEST_WAIT);
-    if let Some(known) = request.known {
-        // The sender lives as long as the loop does; at its end there is nothing to wait for.
-        let _changed = tokio::time::timeout(wait, changes.wait_for(|change| *change != known)).await;
+    let received_at = Instant::now();
+    let mut changes = server.votes.changes();
+    let wait = Duration::from_millis(request.wait_ms).min(MAX_WAIT);
+    if let Some(last_change) = request.known {
+        // The sender lives as long as the event loop, and after that there is nothing to wait for.
+        let _changed = tokio::time::timeout(wait, changes.wait_for(|change| *change != last_change)).await;
     }
     let change = *changes.borrow();
-    let Some(votes) = teller.votes.votes().await else {
+    let Some(votes) = server.votes.votes().await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "ending\n").into_response();
     };
     let ballot = Ballot {
-        vantage: teller.identity.vantage.clone(),
-        domain: teller.identity.domain.clone(),
+        vantage: server.identity.vantage.clone(),
+        domain: server.identity.domain.clone(),
         asker: request.asker,
         nonce: request.nonce,
-        boot: teller.boot.clone(),
-        sequence: teller.sequence.fetch_add(1, Ordering::Relaxed) + 1,
+        boot: server.boot.clone(),
+        sequence: server.sequence.fetch_add(1, Ordering::Relaxed) + 1,
         change,
-        waited_ms: u64::try_from(came.elapsed().as_millis()).unwrap_or(u64::MAX),
+        waited_ms: u64::try_from(received_at.elapsed().as_millis()).unwrap_or(u64::MAX),
         votes,
     };
-    match seal(&ballot, &teller.identity) {
+    match sign_ballot(&ballot, &server.identity) {
         Some((body, signature)) => {
-            ([(header::CONTENT_TYPE.as_str(), "application/json"), (SIGNATURE, signature.as_str())], body)
+            ([(header::CONTENT_TYPE.as_str(), "application/json"), (SIGNATURE_HEADER, signature.as_str())], body)
                 .into_response()
         }
         None => (StatusCode::INTERNAL_SERVER_ERROR, "the ballot cannot be signed\n").into_response(),
     }
 }
 
-/// Connections over TLS. The handshake is made by the connection's own task: whoever stalls it holds up
-/// nobody else's.
+/// TLS connections. The handshake runs on the connection's own task, so a stalled one blocks no other client.
 pub struct TlsSource {
-    /// The socket; another source may go on with it.
+    /// The listening socket, shared so that another source can take it over.
     pub listener: Arc<TcpListener>,
-    /// The server's side of each handshake that begins from then on.
+    /// The server configuration for new handshakes.
     pub config: watch::Receiver<Arc<ServerConfig>>,
 }
 
 impl Source for TlsSource {
-    type Io = Handshaking;
+    type Io = LazyTlsStream;
     type Caller = SocketAddr;
     type Key = IpAddr;
 
-    async fn accept(&mut self) -> io::Result<(Handshaking, SocketAddr)> {
+    async fn accept(&mut self) -> io::Result<(LazyTlsStream, SocketAddr)> {
         let (stream, caller) = self.listener.accept().await?;
-        // An answer is one small packet after another.
+        // Responses are sequences of small packets, which must not be delayed.
         stream.set_nodelay(true)?;
         let accept = TlsAcceptor::from(Arc::clone(&self.config.borrow())).accept(stream);
-        Ok((Handshaking::Greets(Box::new(accept)), caller))
+        Ok((LazyTlsStream::Greets(Box::new(accept)), caller))
     }
 
     fn key(&self, caller: &SocketAddr) -> Option<IpAddr> {
@@ -125,18 +124,18 @@ impl Source for TlsSource {
     }
 }
 
-/// A connection whose handshake is made when it is first used.
-pub enum Handshaking {
-    /// Not done yet.
+/// A TLS connection that performs its handshake on first use.
+pub enum LazyTlsStream {
+    /// The handshake is in progress.
     Greets(Box<Accept<TcpStream>>),
-    /// Done.
+    /// The handshake is complete.
     Stands(Box<tokio_rustls::server::TlsStream<TcpStream>>),
-    /// It came to nothing, and is not to be asked again: whoever serves the connection still shuts it down.
+    /// The handshake failed. Its future must not be polled again when the server shuts the connection down.
     Failed,
 }
 
-impl Handshaking {
-    fn stands(
+impl LazyTlsStream {
+    fn poll_handshake(
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<Pin<&mut tokio_rustls::server::TlsStream<TcpStream>>>> {
@@ -158,20 +157,20 @@ impl Handshaking {
     }
 }
 
-impl AsyncRead for Handshaking {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        std::task::ready!(self.stands(context))?.poll_read(context, into)
+impl AsyncRead for LazyTlsStream {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        std::task::ready!(self.poll_handshake(context))?.poll_read(context, buf)
     }
 }
 
-impl AsyncWrite for Handshaking {
+impl AsyncWrite for LazyTlsStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        std::task::ready!(self.stands(context))?.poll_write(context, bytes)
+        std::task::ready!(self.poll_handshake(context))?.poll_write(context, bytes)
     }
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        std::task::ready!(self.stands(context))?.poll_flush(context)
+        std::task::ready!(self.poll_handshake(context))?.poll_flush(context)
     }
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        std::task::ready!(self.stands(context))?.poll_shutdown(context)
+        std::task::ready!(self.poll_handshake(context))?.poll_shutdown(context)
     }
 }

@@ -1,8 +1,8 @@
 //! `make demo`: a regional outage and its failover, on real servers.
 //!
-//! Starts a two-region world on loopback and failoverd on `config/examples/demo.toml`, writes to the
-//! primary, kills the primary region with SIGKILL, and then looks from outside at what became of
-//! it. Ends with one line that says how long it took and what was lost, or with what differs.
+//! Starts two regions on loopback and runs failoverd with `config/examples/demo.toml`. Writes to the primary, kills the
+//! primary region with SIGKILL, and then checks the result externally. Prints the recovery time and the lost writes in
+//! one line, or else the differences from the expected state.
 
 #[path = "../fleet/mod.rs"]
 mod fleet;
@@ -16,13 +16,13 @@ use crate::fleet::load::{self, WriteLoad};
 use anyhow::{Context, Result, bail, ensure};
 use failoverd::control::client::Client;
 use fleet::kube::Kube;
-use fleet::process::{Failoverd, Running};
+use fleet::process::{Failoverd, RunningProcess};
 use fleet::world::World;
 use kernel::model::{HumanDuration, RunResult, WallTime};
 use kernel::report::view::RunView;
 
-/// A failover that has not ended by then has failed: the RTO of the demo's scenario is a minute.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// Time after which an unfinished failover counts as failed. The demo scenario's RTO is one minute.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
 
 fn main() -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // Whatever way it ends, the world is dropped, and its servers with it.
+    // On any exit the world is dropped, which stops its servers.
     runtime.block_on(async {
         let interrupted = async {
             let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
@@ -59,55 +59,59 @@ fn main() -> ExitCode {
 }
 
 async fn demo() -> Result<()> {
-    let binary = binary()?;
-    let began = Instant::now();
-    say(
+    let binary = daemon_binary()?;
+    let start = Instant::now();
+    print_progress(
         "starting two regions: applications, PostgreSQL with a synchronous standby, Redis, the AWS and Kubernetes APIs",
     );
-    let mut world = World::start(kubernetes().await?).await?;
+    let mut world = World::start(start_kubernetes().await?).await?;
     let inbox = world.inbox().await?;
-    say(&format!("the world stands ({:.1} s)", began.elapsed().as_secs_f64()));
+    print_progress(&format!("the world stands ({:.1} s)", start.elapsed().as_secs_f64()));
 
-    let services = region::wanted()?;
-    let config = if services == 0 { World::config() } else { region::config(&world, services)? };
+    let services = region::requested_services()?;
+    let config = if services == 0 { World::config_path() } else { region::write_config(&world, services)? };
     let mut daemon = Failoverd::new(&binary).args(["run", "--config"]).arg(&config).envs(world.env()).start()?;
     let client = Client::new(&world.socket())?;
-    ready(&mut daemon, &client).await?;
-    say("failoverd watches; everything is up");
-    say(&format!("  failoverd run --config {}", relative(&config)));
+    wait_until_ready(&mut daemon, &client).await?;
+    print_progress("failoverd watches; everything is up");
+    print_progress(&format!("  failoverd run --config {}", relative_path(&config)));
 
     let load = WriteLoad::start(&world.primary.db.url()).await?;
-    load.reaches(500, Duration::from_secs(20)).await?;
-    say(&format!("write load: {} writes acknowledged so far by {}", load.acknowledged(), fleet::world::PRIMARY));
+    load.wait_for_writes(500, Duration::from_secs(20)).await?;
+    print_progress(&format!(
+        "write load: {} writes acknowledged so far by {}",
+        load.acknowledged(),
+        fleet::world::PRIMARY
+    ));
 
     if services > 0 {
-        say(&format!("{services} more services are in {}", fleet::world::PRIMARY));
+        print_progress(&format!("{services} more services are in {}", fleet::world::PRIMARY));
     }
-    let mut watch = watch(&binary, &world, services == 0)?;
-    say(&format!("killing {} now: kill -9 of its application, database and cache", fleet::world::PRIMARY));
-    let killed = wall();
+    let mut watch = spawn_watch(&binary, &world, services == 0)?;
+    print_progress(&format!("killing {} now: kill -9 of its application, database and cache", fleet::world::PRIMARY));
+    let killed_at = wall_now();
     drop(inbox);
     world.kill_primary();
-    let run = ended(&mut daemon, &client).await?;
-    let all = all_ended(&client, services + 1).await?;
-    let _its_last_frame = tokio::time::timeout(Duration::from_secs(3), watch.wait()).await;
+    let run = wait_for_run(&mut daemon, &client).await?;
+    let runs = wait_for_all_runs(&client, services + 1).await?;
+    let _final_frame = tokio::time::timeout(Duration::from_secs(3), watch.wait()).await;
     watch.kill().await?;
 
     let writes = load.stop().await;
-    let differences = look(&world, &run, &writes).await?;
-    let stopped = daemon.terminate(Duration::from_secs(15)).await?;
-    ensure!(stopped.success(), "failoverd ended with {stopped}:\n{}", daemon.stderr());
-    conclude(&run, killed, &writes, &differences)?;
-    if services > 0 { region::conclude(&all, killed) } else { Ok(()) }
+    let differences = verify_failover(&world, &run, &writes).await?;
+    let exit_status = daemon.terminate(Duration::from_secs(15)).await?;
+    ensure!(exit_status.success(), "failoverd ended with {exit_status}:\n{}", daemon.stderr());
+    print_summary(&run, killed_at, &writes, &differences)?;
+    if services > 0 { region::print_summary(&runs, killed_at) } else { Ok(()) }
 }
 
-/// Everything that is to be seen from outside.
-async fn look(world: &World, run: &RunView, writes: &load::Writes) -> Result<Vec<String>> {
+/// Checks the result externally and returns the differences from the expected state.
+async fn verify_failover(world: &World, run: &RunView, writes: &load::AckedWrites) -> Result<Vec<String>> {
     let mut differences = world.differences().await?;
     if run.result != Some(RunResult::Done) {
-        differences.push(format!("the run ended as {:?}: {}", run.result, steps(run)));
+        differences.push(format!("the run ended as {:?}: {}", run.result, describe_steps(run)));
     }
-    // The topic and the queue stand already; this only finds them again.
+    // The topic and the queue already exist. This only reconnects to them.
     let inbox = world.inbox().await?;
     if let Err(error) = inbox.wait_for(Duration::from_secs(10), "failed over to us-west-2").await {
         differences.push(format!("the SNS message did not arrive: {error:#}"));
@@ -119,18 +123,20 @@ async fn look(world: &World, run: &RunView, writes: &load::Writes) -> Result<Vec
     Ok(differences)
 }
 
-fn conclude(run: &RunView, killed: WallTime, writes: &load::Writes, differences: &[String]) -> Result<()> {
+fn print_summary(run: &RunView, killed_at: WallTime, writes: &load::AckedWrites, differences: &[String]) -> Result<()> {
     if !differences.is_empty() {
         for difference in differences {
             println!("  differs: {difference}");
         }
         bail!("{} things are not as they should be", differences.len());
     }
-    say("seen from outside: the standby is promoted and takes writes, the cache is primary, the alias points to");
-    say("  the backup, the deployment is scaled and ready, the SNS message arrived");
+    print_progress(
+        "seen from outside: the standby is promoted and takes writes, the cache is primary, the alias points to",
+    );
+    print_progress("  the backup, the deployment is scaled and ready, the SNS message arrived");
     let ended = run.ended.context("the run has no end")?;
     let seconds = |duration: HumanDuration| duration.get().as_secs_f64();
-    let total = ended.since(killed).as_secs_f64();
+    let total = ended.since(killed_at).as_secs_f64();
     let split = run.split;
     let detect = total - seconds(split.decide) - seconds(split.execute) - seconds(split.verify);
     println!(
@@ -144,24 +150,24 @@ fn conclude(run: &RunView, killed: WallTime, writes: &load::Writes, differences:
     Ok(())
 }
 
-/// A real API server where there is one, else the stand-in, which is said.
-async fn kubernetes() -> Result<Kube> {
+/// Starts a real API server if one is available, or else the test double, and prints which one is used.
+async fn start_kubernetes() -> Result<Kube> {
     match Kube::real().await {
         Ok(kube) => {
-            say("Kubernetes: a real API server");
+            print_progress("Kubernetes: a real API server");
             Ok(kube)
         }
         Err(error) => {
-            say("Kubernetes: a stand-in for the API (the same contract tests hold for it);");
-            say(&format!("  no real API server, since {}", first_line(&error)));
-            Kube::stand_in().await
+            print_progress("Kubernetes: a stand-in for the API (the same contract tests hold for it);");
+            print_progress(&format!("  no real API server, since {}", first_line(&error)));
+            Kube::fake().await
         }
     }
 }
 
-async fn ready(daemon: &mut Running, client: &Client) -> Result<()> {
+async fn wait_until_ready(daemon: &mut RunningProcess, client: &Client) -> Result<()> {
     daemon
-        .ready(Duration::from_secs(20), "failoverd to see everything up", async || {
+        .wait_ready(Duration::from_secs(20), "failoverd to see everything up", async || {
             let status = client.status().await?;
             let down: Vec<String> = status
                 .probes
@@ -170,25 +176,25 @@ async fn ready(daemon: &mut Running, client: &Client) -> Result<()> {
                 .map(|probe| format!("{} is {} {}", probe.name, probe.health, probe.why))
                 .collect();
             ensure!(down.is_empty(), "{}", down.join(", "));
-            // The start-up grace of the demo.
-            ensure!(wall().since(status.started) > Duration::from_millis(1200), "still in the start-up grace");
+            // Wait for the demo's startup grace period.
+            ensure!(wall_now().since(status.started) > Duration::from_millis(1200), "still in the start-up grace");
             Ok(())
         })
         .await
 }
 
-async fn ended(daemon: &mut Running, client: &Client) -> Result<RunView> {
+async fn wait_for_run(daemon: &mut RunningProcess, client: &Client) -> Result<RunView> {
     let last = std::cell::RefCell::new(None);
     let result = daemon
-        .ready(PATIENCE, "the run to end", async || {
+        .wait_ready(FAILOVER_TIMEOUT, "the run to end", async || {
             let runs = client.runs().await?;
             let run = runs.into_iter().find(|run| run.scenario.as_str() == "regional-outage");
             let run = run.context("there is no run yet")?;
-            let parked = run.steps.iter().any(|s| s.state == kernel::report::view::StepStateView::Parked);
-            let over = run.ended.is_some() || parked;
-            let text = steps(&run);
+            let is_stopped = run.steps.iter().any(|s| s.state == kernel::report::view::StepStateView::Parked);
+            let is_finished = run.ended.is_some() || is_stopped;
+            let text = describe_steps(&run);
             last.replace(Some(run));
-            ensure!(over, "{text}");
+            ensure!(is_finished, "{text}");
             Ok(())
         })
         .await;
@@ -196,9 +202,9 @@ async fn ended(daemon: &mut Running, client: &Client) -> Result<RunView> {
     last.into_inner().context("there is no run")
 }
 
-/// Every service has had its run.
-async fn all_ended(client: &Client, services: usize) -> Result<Vec<RunView>> {
-    fleet::eventually(PATIENCE, "every service to be back", async || {
+/// Waits until the run of every service has ended.
+async fn wait_for_all_runs(client: &Client, services: usize) -> Result<Vec<RunView>> {
+    fleet::eventually(FAILOVER_TIMEOUT, "every service to be back", async || {
         let runs = client.runs().await?;
         let ended = runs.iter().filter(|run| run.ended.is_some()).count();
         ensure!(ended == services, "{ended} of {services} have ended their runs");
@@ -207,14 +213,14 @@ async fn all_ended(client: &Client, services: usize) -> Result<Vec<RunView>> {
     .await
 }
 
-fn steps(run: &RunView) -> String {
+fn describe_steps(run: &RunView) -> String {
     let steps: Vec<String> =
         run.steps.iter().map(|step| format!("{} {:?} {}", step.name, step.state, step.detail)).collect();
     steps.join("; ")
 }
 
-/// `failoverd watch`, on our terminal.
-fn watch(binary: &Path, world: &World, one_run: bool) -> Result<tokio::process::Child> {
+/// Starts `failoverd watch` on the demo's terminal.
+fn spawn_watch(binary: &Path, world: &World, one_run: bool) -> Result<tokio::process::Child> {
     let mut command = tokio::process::Command::new(binary);
     command
         .arg("watch")
@@ -222,21 +228,21 @@ fn watch(binary: &Path, world: &World, one_run: bool) -> Result<tokio::process::
         .arg("--socket")
         .arg(world.socket())
         .arg("--config")
-        .arg(World::config());
+        .arg(World::config_path());
     command.envs(world.env()).stdin(Stdio::null()).kill_on_drop(true);
     command.spawn().context("failoverd watch cannot be started")
 }
 
-/// The binary beside this example: target/PROFILE/examples/demo → target/PROFILE/failoverd.
-fn binary() -> Result<PathBuf> {
-    let own = std::env::current_exe()?;
-    let profile = own.parent().and_then(Path::parent).context("no target folder")?;
+/// Returns the path of the daemon binary: target/PROFILE/examples/demo → target/PROFILE/failoverd.
+fn daemon_binary() -> Result<PathBuf> {
+    let current_exe = std::env::current_exe()?;
+    let profile = current_exe.parent().and_then(Path::parent).context("no target folder")?;
     let binary = profile.join("failoverd");
     ensure!(binary.exists(), "{} is not built: cargo build --release --bin failoverd", binary.display());
     Ok(binary)
 }
 
-fn relative(path: &Path) -> String {
+fn relative_path(path: &Path) -> String {
     path.strip_prefix(env!("CARGO_MANIFEST_DIR")).unwrap_or(path).display().to_string()
 }
 
@@ -244,11 +250,11 @@ fn first_line(error: &anyhow::Error) -> String {
     format!("{error:#}").lines().next().unwrap_or_default().to_owned()
 }
 
-fn say(line: &str) {
+fn print_progress(line: &str) {
     println!("demo: {line}");
 }
 
-fn wall() -> WallTime {
+fn wall_now() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(i64::try_from(since.as_millis()).unwrap_or_default())
 }

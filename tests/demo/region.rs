@@ -1,5 +1,5 @@
-//! `make demo SERVICES=12`: more services in the region that is lost, each with a plan of its own, some of which need
-//! others.
+//! `make demo SERVICES=12`: additional services in the failing region, each with its own plan and some with
+//! dependencies.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -10,35 +10,36 @@ use kernel::report::view::RunView;
 
 use crate::fleet::world::{BACKUP_TARGET, PRIMARY, TARGET_ZONE, World};
 
-/// The first ones; after these they have numbers.
+/// Names of the first services. The rest are numbered.
 const NAMES: &[&str] =
     &["auth", "catalog", "cart", "pay", "ship", "mail", "search", "prices", "stock", "reviews", "orders", "web"];
 
-/// How many there are, beside the demo's own one.
-pub fn wanted() -> Result<usize> {
+/// Returns the number of additional services requested with `SERVICES`.
+pub fn requested_services() -> Result<usize> {
     match std::env::var("SERVICES").unwrap_or_default().as_str() {
         "" => Ok(0),
-        many => {
-            let many = many.parse().with_context(|| format!("SERVICES={many} is no number"))?;
-            ensure!(many <= 500, "SERVICES={many}: at most 500 fit into this demo");
-            Ok(many)
+        count => {
+            let count = count.parse().with_context(|| format!("SERVICES={count} is no number"))?;
+            ensure!(count <= 500, "SERVICES={count}: at most 500 fit into this demo");
+            Ok(count)
         }
     }
 }
 
-fn name(place: usize) -> String {
-    NAMES.get(place).map_or_else(|| format!("service-{place}"), |name| (*name).to_owned())
+fn service_name(index: usize) -> String {
+    NAMES.get(index).map_or_else(|| format!("service-{index}"), |name| (*name).to_owned())
 }
 
-/// The demo's configuration with these services. Every third one needs `auth`, and every fifth what is before it.
-pub fn config(world: &World, many: usize) -> Result<PathBuf> {
-    let mut text = std::fs::read_to_string(World::config())? + "\n[severities.P1]\nrespond_within = \"10m\"\n";
-    for place in 0..many {
-        let service = name(place);
-        let after = match place {
+/// Writes the demo's configuration with `count` additional services. Every third depends on `auth`, and every fifth on
+/// its predecessor.
+pub fn write_config(world: &World, count: usize) -> Result<PathBuf> {
+    let mut text = std::fs::read_to_string(World::config_path())? + "\n[severities.P1]\nrespond_within = \"10m\"\n";
+    for index in 0..count {
+        let service = service_name(index);
+        let after = match index {
             0 => None,
-            _ if place % 5 == 4 => Some(name(place - 1)),
-            _ if place % 3 == 2 => Some(name(0)),
+            _ if index % 5 == 4 => Some(service_name(index - 1)),
+            _ if index % 3 == 2 => Some(service_name(0)),
             _ => None,
         };
         if let Some(after) = after {
@@ -76,19 +77,19 @@ estimate = "500ms"
     Ok(path)
 }
 
-/// The line at the end: the slowest service against its objective.
-pub fn conclude(runs: &[RunView], killed: WallTime) -> Result<()> {
+/// Prints the recovery time of the slowest service against its RTO.
+pub fn print_summary(runs: &[RunView], killed_at: WallTime) -> Result<()> {
     if let Some(run) = runs.iter().find(|run| run.result != Some(RunResult::Done)) {
         bail!("run {} of {} ended as {:?}", run.id, run.scenario, run.result);
     }
-    let took = |run: &RunView| run.ended.map(|ended| ended.since(killed)).unwrap_or_default();
-    let slowest = runs.iter().max_by_key(|run| took(run)).context("there is no run")?;
+    let recovery_time = |run: &RunView| run.ended.map(|ended| ended.since(killed_at)).unwrap_or_default();
+    let slowest = runs.iter().max_by_key(|run| recovery_time(run)).context("there is no run")?;
     let rto = slowest.deadline.since(slowest.outage_start);
     println!(
         "demo: {} services of {PRIMARY} are back; the slowest, {}, after {:.2} s of its RTO of {:.0} s",
         runs.len(),
         slowest.scenario,
-        took(slowest).as_secs_f64(),
+        recovery_time(slowest).as_secs_f64(),
         rto.as_secs_f64()
     );
     Ok(())

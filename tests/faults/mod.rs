@@ -1,30 +1,30 @@
-//! What goes wrong on the worst day, on real servers and real processes. `README.md` beside this file is the
-//! table: each fault, what has to come of it, and the test that shows it.
+//! Fault injection tests on real servers and processes. `README.md` in this directory lists each fault, the required
+//! behavior and its test.
 //!
-//! `alone`: one daemon on the whole world. `several`: three daemons on an etcd cluster of three.
+//! `alone` tests one daemon in the full environment. `several` tests three daemons on a three-node etcd cluster.
 //!
-//! A test that is marked `#[ignore = "make faults"]`, here or elsewhere, is one of many that show the same
-//! mechanism. `make faults` runs it; `make test` runs those of the same file that have no mark.
+//! A test marked `#[ignore = "make faults"]`, here or elsewhere, is one of many that cover the same mechanism.
+//! `make faults` runs it. `make test` runs the unmarked tests of the same file.
 
 mod alone;
 mod several;
 
 use std::path::{Path, PathBuf};
 
-const MARK: &str = "#[ignore = \"make faults\"]";
+const IGNORE_ATTRIBUTE: &str = "#[ignore = \"make faults\"]";
 
-fn folder() -> PathBuf {
+fn tests_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests")
 }
 
-/// All sources of tests, by their path.
-fn sources() -> Vec<(PathBuf, String)> {
-    let (mut sources, mut folders) = (Vec::new(), vec![folder()]);
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).unwrap() {
+/// Returns the path and text of every test source file.
+fn test_sources() -> Vec<(PathBuf, String)> {
+    let (mut sources, mut pending_dirs) = (Vec::new(), vec![tests_dir()]);
+    while let Some(dir) = pending_dirs.pop() {
+        for entry in std::fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                folders.push(path);
+                pending_dirs.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = std::fs::read_to_string(&path).unwrap();
                 sources.push((path, text));
@@ -34,9 +34,9 @@ fn sources() -> Vec<(PathBuf, String)> {
     sources
 }
 
-/// The test and the last result of each row.
-fn rows() -> Vec<(String, String)> {
-    let table = std::fs::read_to_string(folder().join("faults/README.md")).unwrap();
+/// Returns the test name and last result of each row of the fault matrix.
+fn matrix_rows() -> Vec<(String, String)> {
+    let table = std::fs::read_to_string(tests_dir().join("faults/README.md")).unwrap();
     let is_row = |line: &&str| line.strip_prefix("| ").is_some_and(|row| row.starts_with(|c: char| c.is_ascii_digit()));
     let row = |row: &str| {
         // Number, fault, safe behaviour, test, last result.
@@ -47,8 +47,8 @@ fn rows() -> Vec<(String, String)> {
     table.lines().filter(is_row).map(row).collect()
 }
 
-/// Does this line begin the test of that name: a function, or a row of a macro that makes some?
-fn begins(line: &str, name: &str) -> bool {
+/// Returns true if the line declares the named test, as a function or as a row of a test-generating macro.
+fn declares_test(line: &str, name: &str) -> bool {
     let line = line.trim_start();
     let rest = line.strip_prefix("async fn ").or_else(|| line.strip_prefix("fn ")).unwrap_or(line);
     rest.strip_prefix(name).is_some_and(|rest| rest.starts_with(['(', ':']))
@@ -56,31 +56,31 @@ fn begins(line: &str, name: &str) -> bool {
 
 #[test]
 fn each_row_of_the_matrix_has_its_test() {
-    let (sources, rows) = (sources(), rows());
+    let (sources, rows) = (test_sources(), matrix_rows());
     assert!(rows.len() >= 60, "{} rows", rows.len());
     for (name, result) in rows {
         assert!(!result.contains("FAILED"), "{name}: {result}");
         let mut lines = sources.iter().flat_map(|(_, text)| text.lines());
-        assert!(lines.any(|line| begins(line, &name)), "there is no test {name}");
+        assert!(lines.any(|line| declares_test(line, &name)), "there is no test {name}");
     }
 }
 
-/// `make faults` runs the test of each row, so that what only it runs needs one.
+/// `make faults` runs the tests listed in the matrix, so every test that `make test` skips needs a row.
 #[test]
-fn what_make_test_leaves_out_has_its_row_and_one_of_its_kind_that_stays() {
-    let rows = rows();
-    for (path, text) in sources() {
+fn ignored_tests_have_a_row_and_an_unignored_sibling() {
+    let rows = matrix_rows();
+    for (path, text) in test_sources() {
         let lines: Vec<&str> = text.lines().collect();
-        let (mut marked, mut stay) = (0, 0);
+        let (mut marked, mut unmarked) = (0, 0);
         for (name, _) in &rows {
-            match lines.iter().position(|line| begins(line, name)) {
-                Some(place) if lines[place - 1].trim() == MARK => marked += 1,
-                Some(_) => stay += 1,
+            match lines.iter().position(|line| declares_test(line, name)) {
+                Some(index) if lines[index - 1].trim() == IGNORE_ATTRIBUTE => marked += 1,
+                Some(_) => unmarked += 1,
                 None => {}
             }
         }
-        let (path, marks) = (path.display(), lines.iter().filter(|line| line.trim() == MARK).count());
+        let (path, marks) = (path.display(), lines.iter().filter(|line| line.trim() == IGNORE_ATTRIBUTE).count());
         assert_eq!(marks, marked, "{path}: a test with the mark has no row in tests/faults/README.md");
-        assert!(marks == 0 || stay > 0, "{path}: `make test` runs none of its rows");
+        assert!(marks == 0 || unmarked > 0, "{path}: `make test` runs none of its rows");
     }
 }

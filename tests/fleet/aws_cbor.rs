@@ -1,7 +1,6 @@
-//! A double of the services of AWS that are asked in CBOR (CloudWatch, AWS Health), and no more than that:
-//! it answers what the test says, and keeps what it was asked. moto answers such requests with 404, and
-//! nothing else that runs here knows them, so that what CloudWatch computes is not tested by it.
-//! <https://smithy.io/2.0/additional-specs/protocols/smithy-rpc-v2.html>
+//! A minimal mock of the AWS services that use CBOR (CloudWatch, AWS Health). It returns canned responses and records
+//! requests. moto answers such requests with 404 and no other fixture supports them, so CloudWatch's own computations
+//! are not tested. <https://smithy.io/2.0/additional-specs/protocols/smithy-rpc-v2.html>
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -11,7 +10,7 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::{Map, Value, json};
 
-/// A running double; gone when dropped.
+/// A running mock server. Stops on drop.
 pub struct AwsCbor {
     port: u16,
     shared: Arc<Mutex<Shared>>,
@@ -20,14 +19,14 @@ pub struct AwsCbor {
 
 #[derive(Default)]
 struct Shared {
-    /// What an operation answers: its status and its body.
-    answers: HashMap<String, (u16, Value)>,
-    /// What was asked: the operation, and its input.
-    asked: VecDeque<(String, Value)>,
+    /// The status and body to return, by operation.
+    responses: HashMap<String, (u16, Value)>,
+    /// The operation and input of each request received.
+    requests: VecDeque<(String, Value)>,
 }
 
 impl AwsCbor {
-    /// Starts it; what it has no answer for it refuses with `UnknownOperationException`.
+    /// Starts the server. Operations without a canned response fail with `UnknownOperationException`.
     pub async fn start() -> Result<Self> {
         let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
         let port = listener.local_addr()?.port();
@@ -35,10 +34,10 @@ impl AwsCbor {
         let state = shared.clone();
         let app = axum::Router::new().fallback(move |request: axum::extract::Request| {
             let state = state.clone();
-            async move { answer(&state, request).await }
+            async move { handle_request(&state, request).await }
         });
         let server = tokio::spawn(async move {
-            // It ends when the task is aborted.
+            // Runs until the task is aborted.
             let _ = axum::serve(listener, app).await;
         });
         Ok(Self { port, shared, server })
@@ -49,25 +48,25 @@ impl AwsCbor {
         self.port
     }
 
-    /// What an operation answers from now on. `{"$time": seconds}` stands for a time.
+    /// Sets the response to an operation. `{"$time": seconds}` encodes a timestamp.
     pub fn set(&self, operation: &str, body: Value) {
-        lock(&self.shared).answers.insert(operation.to_owned(), (200, body));
+        lock(&self.shared).responses.insert(operation.to_owned(), (200, body));
     }
 
-    /// Which error an operation answers from now on.
+    /// Makes an operation fail with this status and error code.
     pub fn fail(&self, operation: &str, status: u16, code: &str) {
         let body = json!({ "__type": format!("com.amazonaws.double#{code}"), "message": "the double says so" });
-        lock(&self.shared).answers.insert(operation.to_owned(), (status, body));
+        lock(&self.shared).responses.insert(operation.to_owned(), (status, body));
     }
 
-    /// The input of the newest request, and which operation it was for.
-    pub fn last(&self) -> Result<(String, Value)> {
-        lock(&self.shared).asked.back().cloned().context("nothing was asked")
+    /// Returns the operation and input of the latest request.
+    pub fn last_request(&self) -> Result<(String, Value)> {
+        lock(&self.shared).requests.back().cloned().context("nothing was asked")
     }
 
-    /// How many requests came.
-    pub fn requests(&self) -> usize {
-        lock(&self.shared).asked.len()
+    /// Returns the number of requests received.
+    pub fn request_count(&self) -> usize {
+        lock(&self.shared).requests.len()
     }
 }
 
@@ -81,87 +80,87 @@ fn lock(shared: &Mutex<Shared>) -> std::sync::MutexGuard<'_, Shared> {
     shared.lock().unwrap_or_else(|e| e.into_inner())
 }
 
-async fn answer(state: &Mutex<Shared>, request: axum::extract::Request) -> impl IntoResponse + use<> {
+async fn handle_request(state: &Mutex<Shared>, request: axum::extract::Request) -> impl IntoResponse + use<> {
     let (head, body) = request.into_parts();
     let body = axum::body::to_bytes(body, 1 << 20).await.unwrap_or_default();
     let operation = head.uri.path().rsplit('/').next().unwrap_or_default().to_owned();
-    let asked = decode(&mut &body[..]).unwrap_or_else(|why| json!({ "not CBOR": why.to_string() }));
+    let input = decode(&mut &body[..]).unwrap_or_else(|reason| json!({ "not CBOR": reason.to_string() }));
     let mut shared = lock(state);
-    shared.asked.push_back((operation.clone(), asked));
+    shared.requests.push_back((operation.clone(), input));
     let unknown = (404, json!({ "__type": "com.amazonaws.double#UnknownOperationException" }));
-    let (status, body) = shared.answers.get(&operation).cloned().unwrap_or(unknown);
+    let (status, body) = shared.responses.get(&operation).cloned().unwrap_or(unknown);
     let mut bytes = Vec::new();
     encode(&body, &mut bytes);
     let headers = [("content-type", "application/cbor"), ("smithy-protocol", "rpc-v2-cbor")];
     (StatusCode::from_u16(status).unwrap_or_default(), headers, bytes)
 }
 
-/// Only what the answers above need: RFC 8949 with lengths of four bytes.
-fn encode(value: &Value, to: &mut Vec<u8>) {
-    let mut head = |major: u8, length: usize| {
-        to.push((major << 5) | 26);
-        to.extend_from_slice(&u32::try_from(length).expect("a small answer").to_be_bytes());
+/// Encodes the subset of RFC 8949 that the responses need, with four-byte lengths.
+fn encode(value: &Value, out: &mut Vec<u8>) {
+    let mut write_head = |major: u8, length: usize| {
+        out.push((major << 5) | 26);
+        out.extend_from_slice(&u32::try_from(length).expect("a small answer").to_be_bytes());
     };
     match value {
-        Value::Null => to.push(0xf6),
-        Value::Bool(yes) => to.push(0xf4 + u8::from(*yes)),
+        Value::Null => out.push(0xf6),
+        Value::Bool(flag) => out.push(0xf4 + u8::from(*flag)),
         Value::Number(number) => {
-            to.push(0xfb);
-            to.extend_from_slice(&number.as_f64().unwrap_or(f64::NAN).to_be_bytes());
+            out.push(0xfb);
+            out.extend_from_slice(&number.as_f64().unwrap_or(f64::NAN).to_be_bytes());
         }
         Value::String(text) => {
-            head(3, text.len());
-            to.extend_from_slice(text.as_bytes());
+            write_head(3, text.len());
+            out.extend_from_slice(text.as_bytes());
         }
         Value::Array(items) => {
-            head(4, items.len());
-            items.iter().for_each(|item| encode(item, to));
+            write_head(4, items.len());
+            items.iter().for_each(|item| encode(item, out));
         }
         Value::Object(map) if map.contains_key("$time") => {
-            to.push(0xc1);
-            encode(&map["$time"], to);
+            out.push(0xc1);
+            encode(&map["$time"], out);
         }
         Value::Object(map) => {
-            head(5, map.len());
+            write_head(5, map.len());
             for (key, value) in map {
-                encode(&json!(key), to);
-                encode(value, to);
+                encode(&json!(key), out);
+                encode(value, out);
             }
         }
     }
 }
 
-/// What the SDK sends; a time becomes its seconds.
-fn decode(from: &mut &[u8]) -> Result<Value> {
-    let byte = take(from, 1)?[0];
+/// Decodes the subset of CBOR that the SDK sends. Timestamps become seconds.
+fn decode(input: &mut &[u8]) -> Result<Value> {
+    let byte = take_bytes(input, 1)?[0];
     let (major, info) = (byte >> 5, byte & 0x1f);
     if major == 7 {
         return Ok(match info {
             20 | 21 => json!(info == 21),
             22 => Value::Null,
-            26 => json!(f32::from_be_bytes(take(from, 4)?.try_into()?)),
-            27 => json!(f64::from_be_bytes(take(from, 8)?.try_into()?)),
+            26 => json!(f32::from_be_bytes(take_bytes(input, 4)?.try_into()?)),
+            27 => json!(f64::from_be_bytes(take_bytes(input, 8)?.try_into()?)),
             _ => bail!("the simple value {info}"),
         });
     }
     let length = match info {
         0..=23 => Some(u64::from(info)),
         24..=27 => {
-            let bytes = take(from, 1 << (info - 24))?;
+            let bytes = take_bytes(input, 1 << (info - 24))?;
             Some(bytes.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte)))
         }
         31 => None,
         _ => bail!("a length of {info}"),
     };
-    let mut left = length;
-    let mut more = |from: &mut &[u8]| match &mut left {
+    let mut remaining = length;
+    let mut has_next = |input: &mut &[u8]| match &mut remaining {
         Some(0) => false,
         Some(count) => {
             *count -= 1;
             true
         }
-        None if from.first() == Some(&0xff) => {
-            *from = &from[1..];
+        None if input.first() == Some(&0xff) => {
+            *input = &input[1..];
             false
         }
         None => true,
@@ -169,29 +168,31 @@ fn decode(from: &mut &[u8]) -> Result<Value> {
     Ok(match major {
         0 => json!(length),
         1 => json!(-1 - i64::try_from(length.context("a number")?)?),
-        3 => json!(std::str::from_utf8(take(from, usize::try_from(length.context("a text of known length")?)?)?)?),
+        3 => {
+            json!(std::str::from_utf8(take_bytes(input, usize::try_from(length.context("a text of known length")?)?)?)?)
+        }
         4 => {
             let mut items = Vec::new();
-            while more(from) {
-                items.push(decode(from)?);
+            while has_next(input) {
+                items.push(decode(input)?);
             }
             Value::Array(items)
         }
         5 => {
             let mut map = Map::new();
-            while more(from) {
-                let key = decode(from)?;
-                map.insert(key.as_str().context("a key")?.to_owned(), decode(from)?);
+            while has_next(input) {
+                let key = decode(input)?;
+                map.insert(key.as_str().context("a key")?.to_owned(), decode(input)?);
             }
             Value::Object(map)
         }
-        6 => decode(from)?,
+        6 => decode(input)?,
         _ => bail!("bytes"),
     })
 }
 
-fn take<'b>(from: &mut &'b [u8], count: usize) -> Result<&'b [u8]> {
-    let (taken, rest) = from.split_at_checked(count).context("it ends too early")?;
-    *from = rest;
+fn take_bytes<'b>(input: &mut &'b [u8], count: usize) -> Result<&'b [u8]> {
+    let (taken, rest) = input.split_at_checked(count).context("it ends too early")?;
+    *input = rest;
     Ok(taken)
 }

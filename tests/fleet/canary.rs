@@ -1,55 +1,55 @@
-//! Every secret of the tests begins with one word, which no output of failoverd may ever hold: not its
-//! standard output and log, not its state, its recordings and histories, and not what it tells others (but
-//! where the secret itself belongs, such as a header).
+//! Detects leaked secrets. Every test secret starts with the same marker, which must never appear in failoverd's
+//! output: stdout, logs, state, recordings, histories or outgoing messages (except where the secret belongs, such as a
+//! header).
 //!
-//! What is started as a process is looked at when it ends, what it left behind when its world ends: a test
-//! that leaks fails there, whatever it was about.
+//! A process's output is scanned when the process exits, and its files when its `World` is dropped, so any test that
+//! leaks a secret fails.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use regex::bytes::Regex;
 
-/// What every secret begins with.
-pub const MARK: &str = "canary-";
+/// The prefix of every test secret.
+pub const SECRET_PREFIX: &str = "canary-";
 
-/// As it is, and as it looks in base64, wherever it begins in the text that is encoded.
-static LOOKS: LazyLock<Regex> =
+/// Matches the marker in plain text, and in base64 at each of the three alignments.
+static SECRET_PATTERN: LazyLock<Regex> =
     LazyLock::new(|| Regex::new("canary-|Y2FuYXJ5L|NhbmFyeS|YW5hcnkt").expect("a good pattern"));
 
-/// Where a secret is in these bytes: what stands around it, on one line.
-pub fn found(bytes: &[u8]) -> Option<String> {
-    let at = LOOKS.find(bytes)?;
-    let around = &bytes[at.start().saturating_sub(120)..bytes.len().min(at.end() + 60)];
-    Some(String::from_utf8_lossy(around).replace(['\n', '\r'], " "))
+/// Returns the text around the first secret in `bytes`, as a single line.
+pub fn find_secret(bytes: &[u8]) -> Option<String> {
+    let hit = SECRET_PATTERN.find(bytes)?;
+    let excerpt = &bytes[hit.start().saturating_sub(120)..bytes.len().min(hit.end() + 60)];
+    Some(String::from_utf8_lossy(excerpt).replace(['\n', '\r'], " "))
 }
 
-/// Fails the test where a secret is in there.
-pub fn look(what: &str, bytes: &[u8]) {
-    // One reason is enough, and a second panic would end the process.
+/// Panics if `bytes` contains a secret.
+pub fn assert_no_secret(source: &str, bytes: &[u8]) {
+    // Do not panic while panicking, which would abort the process.
     if !std::thread::panicking()
-        && let Some(around) = found(bytes)
+        && let Some(excerpt) = find_secret(bytes)
     {
-        panic!("a secret is in {what}: …{around}…");
+        panic!("a secret is in {source}: …{excerpt}…");
     }
 }
 
-/// The same for every file below a directory.
-pub fn look_below(directory: &Path) {
-    for path in files(directory) {
-        look(&path.display().to_string(), &std::fs::read(&path).unwrap_or_default());
+/// Panics if any file under `directory` contains a secret.
+pub fn assert_no_secret_in_dir(directory: &Path) {
+    for path in list_files(directory) {
+        assert_no_secret(&path.display().to_string(), &std::fs::read(&path).unwrap_or_default());
     }
 }
 
-fn files(directory: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
+fn list_files(directory: &Path) -> Vec<PathBuf> {
+    let mut paths = Vec::new();
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let Ok(kind) = entry.file_type() else { continue };
         if kind.is_dir() {
-            found.extend(files(&entry.path()));
+            paths.extend(list_files(&entry.path()));
         } else if kind.is_file() {
-            found.push(entry.path());
+            paths.push(entry.path());
         }
     }
-    found
+    paths
 }

@@ -1,4 +1,4 @@
-//! A child process that cannot outlive us, and whose words are shown when it fails.
+//! Child processes that cannot outlive the test, and whose output is shown when they fail.
 #![allow(unsafe_code)] // `pre_exec` is unsafe; see the comment where it is called.
 
 use std::fs::OpenOptions;
@@ -13,22 +13,21 @@ use rustix::process::{Pid, Signal};
 
 use super::eventually;
 
-/// A command whose environment holds nothing that could lead a child to a real account, proxy or
-/// cluster.
+/// Returns a command without the environment variables that could point it at a real account, proxy or cluster.
 pub fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         let Some(text) = name.to_str() else { continue };
         let upper = text.to_ascii_uppercase();
-        let ours = ["AWS_", "BOTO", "FAILOVERD", "PG", "KUBE", "NOTIFY_SOCKET"];
-        if upper.ends_with("_PROXY") || ours.iter().any(|p| upper.starts_with(p)) {
+        let blocked_prefixes = ["AWS_", "BOTO", "FAILOVERD", "PG", "KUBE", "NOTIFY_SOCKET"];
+        if upper.ends_with("_PROXY") || blocked_prefixes.iter().any(|p| upper.starts_with(p)) {
             command.env_remove(&name);
         }
     }
     command
 }
 
-/// A running child in its own process group. Dropping it kills it and everything below it.
+/// A running child in its own process group. Dropping it kills the child and its descendants.
 pub struct Proc {
     name: String,
     child: Child,
@@ -42,7 +41,7 @@ impl Proc {
         Self::start_split(name, command, log, log)
     }
 
-    /// Starts `command` with stdout and stderr in files of their own.
+    /// Starts `command` with stdout and stderr in separate files.
     pub fn start_split(name: &str, mut command: Command, out: &Path, err: &Path) -> Result<Self> {
         let file = |path: &Path| {
             OpenOptions::new()
@@ -55,7 +54,7 @@ impl Proc {
             .stdin(Stdio::null())
             .stdout(file(out)?)
             .stderr(file(err)?)
-            // Ctrl-C in the terminal is for us; we end our children in our own order.
+            // Ctrl-C in the terminal goes to the test only, which stops its children in its own order.
             .process_group(0);
         let program = command.get_program().to_string_lossy().into_owned();
         let child = spawn(command)
@@ -68,30 +67,29 @@ impl Proc {
         self.child.id() as i32
     }
 
-    /// Its exit status, once it has one.
-    pub fn exited(&mut self) -> Option<ExitStatus> {
+    /// Returns the exit status, or `None` if the process is still running.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         if self.exit.is_none() {
             self.exit = self.child.try_wait().ok().flatten();
         }
         self.exit
     }
 
-    /// True while it runs (a stopped process runs too).
+    /// Returns true if the process has not exited. A stopped process counts as running.
     pub fn is_running(&mut self) -> bool {
-        self.exited().is_none()
+        self.exit_status().is_none()
     }
 
     /// Sends a signal to the process itself.
     pub fn signal(&mut self, signal: Signal) -> Result<()> {
-        if let Some(status) = self.exited() {
+        if let Some(status) = self.exit_status() {
             bail!("{} has already ended: {status}", self.name);
         }
         let pid = Pid::from_raw(self.pid()).context("a pid is not zero")?;
         rustix::process::kill_process(pid, signal).context("sending a signal")
     }
 
-    /// Sends a signal to it and all its descendants, parents first, so that none can fork another
-    /// unseen.
+    /// Signals the process and all its descendants, parents first, so that none can fork a child that is missed.
     pub fn signal_tree(&mut self, signal: Signal) -> Result<()> {
         self.signal(signal)?;
         for pid in descendants(self.pid()) {
@@ -100,49 +98,50 @@ impl Proc {
         Ok(())
     }
 
-    /// SIGKILL for it and all below it, as when the machine loses power; returns when they are
-    /// gone.
+    /// Kills the process and its descendants with SIGKILL, like a power loss, and waits until they are gone.
     pub fn kill9(&mut self) {
-        if self.exited().is_some() {
+        if self.exit_status().is_some() {
             return;
         }
-        // Frozen first: what it forks between the look and the kill would outlive it.
+        // Stop it first: a child forked between the listing and the kill would survive.
         let _ = self.signal(Signal::STOP);
-        let below = descendants(self.pid());
+        let descendant_pids = descendants(self.pid());
         let _ = self.child.kill();
         if let Some(group) = Pid::from_raw(self.pid()) {
             let _ = rustix::process::kill_process_group(group, Signal::KILL);
         }
-        for pid in &below {
+        for pid in &descendant_pids {
             let _ = rustix::process::kill_process(*pid, Signal::KILL);
         }
         self.exit = self.child.wait().ok();
-        // A server that is started again must find nobody on its memory and its ports.
-        let began = Instant::now();
-        while below.iter().any(|pid| is_alive(*pid)) && began.elapsed() < Duration::from_secs(5) {
+        // A restarted server must not find its shared memory or ports still in use.
+        let started = Instant::now();
+        while descendant_pids.iter().any(|pid| is_alive(*pid)) && started.elapsed() < Duration::from_secs(5) {
             std::thread::sleep(Duration::from_millis(2));
         }
     }
 
-    /// Waits until it has ended by itself or by a signal sent before.
+    /// Waits for the process to exit, by itself or from an earlier signal.
     pub async fn wait_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
-        let what = format!("{} to end", self.name);
+        let description = format!("{} to end", self.name);
         let log = self.log.clone();
-        eventually(timeout, &what, async || self.exited().context("it still runs")).await.with_context(|| tail(&log))
+        eventually(timeout, &description, async || self.exit_status().context("it still runs"))
+            .await
+            .with_context(|| tail(&log))
     }
 
-    /// Polls `check` until it succeeds; gives up at once when the child ends before that. Either
-    /// way the error shows the end of the child's log.
-    pub async fn ready<T>(
+    /// Polls `check` until it succeeds, and fails at once if the child exits first. Errors include the tail of the
+    /// child's log.
+    pub async fn wait_ready<T>(
         &mut self,
         timeout: Duration,
-        what: &str,
+        description: &str,
         mut check: impl AsyncFnMut() -> Result<T>,
     ) -> Result<T> {
         let log = self.log.clone();
         let name = self.name.clone();
-        let outcome = eventually(timeout, what, async || {
-            if let Some(status) = self.exited() {
+        let outcome = eventually(timeout, description, async || {
+            if let Some(status) = self.exit_status() {
                 return Ok(Err(status));
             }
             check().await.map(Ok)
@@ -151,11 +150,11 @@ impl Proc {
         .with_context(|| tail(&log))?;
         match outcome {
             Ok(value) => Ok(value),
-            Err(status) => bail!("{name} ended ({status}) while we waited for {what}\n{}", tail(&log)),
+            Err(status) => bail!("{name} ended ({status}) while we waited for {description}\n{}", tail(&log)),
         }
     }
 
-    /// Everything it has written to its log so far.
+    /// Returns the contents of the child's log.
     pub fn log(&self) -> String {
         read_lossy(&self.log)
     }
@@ -167,7 +166,7 @@ impl Drop for Proc {
     }
 }
 
-/// Runs a short command to its end and returns its stdout; the error carries its stderr.
+/// Runs a short command to completion and returns its stdout. The error includes its stderr.
 pub async fn run(command: Command, timeout: Duration) -> Result<String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let dir = super::scratch_dir("run")?;
@@ -187,16 +186,16 @@ pub(super) fn read_lossy(path: &Path) -> String {
 pub(super) fn tail(log: &Path) -> String {
     let text = read_lossy(log);
     let lines: Vec<&str> = text.lines().collect();
-    let from = lines.len().saturating_sub(60);
-    format!("last lines of {}:\n{}", log.display(), lines[from..].join("\n"))
+    let start = lines.len().saturating_sub(60);
+    format!("last lines of {}:\n{}", log.display(), lines[start..].join("\n"))
 }
 
-type Request = (Command, mpsc::Sender<std::io::Result<Child>>);
+type SpawnRequest = (Command, mpsc::Sender<std::io::Result<Child>>);
 
-/// Spawns on one thread that lives as long as the process: the kernel sends the parent-death
-/// signal when the *thread* that forked ends, and a runtime's threads come and go.
+/// Spawns from a thread that lives as long as the process. The kernel sends the parent-death signal when the forking
+/// *thread* exits, and runtime threads are short-lived.
 fn spawn(mut command: Command) -> std::io::Result<Child> {
-    static SPAWNER: OnceLock<mpsc::Sender<Request>> = OnceLock::new();
+    static SPAWNER: OnceLock<mpsc::Sender<SpawnRequest>> = OnceLock::new();
     let parent = Pid::from_raw(std::process::id() as i32);
     // SAFETY: the closure makes two system calls and touches no memory that other threads may
     // have locked; both are safe between fork and exec. It runs after std has changed the user
@@ -211,30 +210,30 @@ fn spawn(mut command: Command) -> std::io::Result<Child> {
         });
     }
     let spawner = SPAWNER.get_or_init(|| {
-        let (sender, requests) = mpsc::channel::<Request>();
+        let (sender, requests) = mpsc::channel::<SpawnRequest>();
         std::thread::Builder::new()
             .name("fleet-spawner".into())
             .spawn(move || {
-                for (mut command, answer) in requests {
-                    let _ = answer.send(command.spawn());
+                for (mut command, reply_tx) in requests {
+                    let _ = reply_tx.send(command.spawn());
                 }
             })
             .expect("a thread can be started");
         sender
     });
-    let (answer, result) = mpsc::channel();
+    let (reply_tx, result) = mpsc::channel();
     let gone = |_| std::io::Error::other("the spawner thread is gone");
-    spawner.send((command, answer)).map_err(|_| gone(mpsc::RecvError))?;
+    spawner.send((command, reply_tx)).map_err(|_| gone(mpsc::RecvError))?;
     result.recv().map_err(gone)?
 }
 
-/// Does it still run? Who has ended and waits to be reaped does not.
+/// Returns true if the process exists and is not a zombie.
 pub(super) fn is_alive(pid: Pid) -> bool {
     let stat = read_lossy(Path::new(&format!("/proc/{}/stat", pid.as_raw_nonzero())));
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with(['Z', 'X']))
 }
 
-/// All processes below `root`, parents before children.
+/// Returns all descendants of `root`, parents before children.
 fn descendants(root: i32) -> Vec<Pid> {
     let mut parents = Vec::new();
     for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -242,23 +241,23 @@ fn descendants(root: i32) -> Vec<Pid> {
             continue;
         };
         let stat = read_lossy(&entry.path().join("stat"));
-        // The name in parentheses may hold anything; the fields count from its end.
+        // The command name in parentheses may contain any character, so count fields from the closing parenthesis.
         let parent = stat.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(1)?.parse::<i32>().ok());
         if let Some(parent) = parent {
             parents.push((pid, parent));
         }
     }
-    let mut found = vec![root];
+    let mut pids = vec![root];
     let mut next = 0;
-    while let Some(&parent) = found.get(next) {
-        found.extend(parents.iter().filter(|(_, p)| *p == parent).map(|(pid, _)| *pid));
+    while let Some(&parent) = pids.get(next) {
+        pids.extend(parents.iter().filter(|(_, p)| *p == parent).map(|(pid, _)| *pid));
         next += 1;
     }
-    found[1..].iter().filter_map(|pid| Pid::from_raw(*pid)).collect()
+    pids[1..].iter().filter_map(|pid| Pid::from_raw(*pid)).collect()
 }
 
-/// The ids of a system user, where we may become one: some servers refuse to run as root.
-pub fn drop_root(user: &str) -> Result<Option<(u32, u32)>> {
+/// Returns the uid and gid of a system user, or `None` if this process is not root. Some servers refuse to run as root.
+pub fn unprivileged_ids(user: &str) -> Result<Option<(u32, u32)>> {
     if !rustix::process::geteuid().is_root() {
         return Ok(None);
     }

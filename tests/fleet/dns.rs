@@ -1,4 +1,4 @@
-//! An authoritative name server (BIND 9) with one zone, open to signed dynamic updates.
+//! An authoritative name server (BIND 9) with one zone that accepts signed dynamic updates.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -10,12 +10,12 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::child::{Proc, command, run};
-use super::{START, port, scratch_dir};
+use super::{START_TIMEOUT, port, scratch_dir};
 
 /// The key that may update and transfer the zone (RFC 8945).
 #[derive(Clone, Debug)]
 pub struct TsigKey {
-    /// Its name, which both sides must know it by.
+    /// The key name, which client and server must agree on.
     pub name: String,
     /// The algorithm's name.
     pub algorithm: String,
@@ -28,7 +28,7 @@ impl Default for TsigKey {
         Self {
             name: "failoverd-key".into(),
             algorithm: "hmac-sha256".into(),
-            // Fixed, so that a search for leaked secrets knows what to look for.
+            // Fixed, so that leak checks can search for it.
             secret: "Zm9yIHRlc3RzIG9ubHk6IG5vdCBhIHJlYWwgc2VjcmV0IQ==".into(),
         }
     }
@@ -44,8 +44,7 @@ pub struct Dns {
 }
 
 impl Dns {
-    /// A primary for `zone` (no dot at the end) with `records` in zone-file syntax, e.g.
-    /// `api 60 IN A 127.0.0.1`.
+    /// Starts a primary for `zone` (no trailing dot) with `records` in zone-file syntax, e.g. `api 60 IN A 127.0.0.1`.
     pub async fn start(zone: &str, records: &[&str]) -> Result<Self> {
         let this = Self::new(zone)?;
         let mut text = format!(
@@ -61,8 +60,8 @@ impl Dns {
         this.launch(&body).await
     }
 
-    /// A secondary of this server that asks for changes after this many seconds: until then its
-    /// answers are honestly stale, as a remote authoritative server's are.
+    /// Starts a secondary of this server that refreshes every `refresh` seconds. In between it serves stale answers, as
+    /// a remote authoritative server does.
     pub async fn secondary(&self, refresh: u32) -> Result<Self> {
         let this = Self::new(&self.zone)?;
         let (port, key) = (self.port, &self.key.name);
@@ -109,7 +108,7 @@ impl Dns {
         let addr = self.addr();
         let server = self.server.as_mut().context("just set")?;
         server
-            .ready(START, "named to answer for its zone", async || {
+            .wait_ready(START_TIMEOUT, "named to answer for its zone", async || {
                 let soa = dig(addr, &zone, "SOA").await?;
                 ensure!(!soa.is_empty(), "no SOA yet");
                 Ok(())
@@ -117,12 +116,12 @@ impl Dns {
             .await
     }
 
-    /// Where it listens, UDP and TCP.
+    /// Returns the listen address, for both UDP and TCP.
     pub fn addr(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port).into()
     }
 
-    /// The zone's name, without a dot at the end.
+    /// Returns the zone name, without the trailing dot.
     pub fn zone(&self) -> &str {
         &self.zone
     }
@@ -132,7 +131,7 @@ impl Dns {
         &self.key
     }
 
-    /// What `dig` sees here: the data of the answers, one string each.
+    /// Queries this server with `dig` and returns the data of each answer record.
     pub async fn dig(&self, name: &str, record_type: &str) -> Result<Vec<String>> {
         dig(self.addr(), name, record_type).await
     }
@@ -150,23 +149,23 @@ impl Dns {
         run(nsupdate, Duration::from_secs(10)).await.map(drop)
     }
 
-    /// Power loss.
+    /// Kills the server with SIGKILL, like a power loss.
     pub fn kill9(&mut self) {
         self.server = None;
     }
 
-    /// Starts it again on the same port, with the zone as it was.
+    /// Restarts the server on the same port, keeping the zone.
     pub async fn restart(&mut self) -> Result<()> {
         self.kill9();
         self.start_server().await
     }
 
-    /// It keeps its socket but answers nothing: queries time out.
+    /// Freezes the server. Its socket stays open, so queries time out.
     pub fn sigstop(&mut self) -> Result<()> {
         self.proc()?.signal_tree(Signal::STOP)
     }
 
-    /// It answers again.
+    /// Resumes a frozen server.
     pub fn sigcont(&mut self) -> Result<()> {
         self.proc()?.signal_tree(Signal::CONT)
     }
@@ -176,7 +175,7 @@ impl Dns {
     }
 }
 
-/// Asks one server once, without recursion.
+/// Sends one non-recursive query to `server`.
 pub async fn dig(server: SocketAddr, name: &str, record_type: &str) -> Result<Vec<String>> {
     let mut dig: Command = command("dig");
     dig.args(["+short", "+norecurse", "+tries=1", "+time=2"]).arg(format!("@{}", server.ip())).args([
@@ -189,8 +188,9 @@ pub async fn dig(server: SocketAddr, name: &str, record_type: &str) -> Result<Ve
     Ok(out.lines().map(str::to_owned).collect())
 }
 
-/// Debian confines `/usr/sbin/named` with AppArmor to its own directories. The profile goes by
-/// the path, so where AppArmor is on, a copy in the scratch directory may read its files there.
+/// Returns the `named` binary to run. Debian's AppArmor profile confines `/usr/sbin/named` to its own directories. The
+/// profile is attached by path, so with AppArmor enabled a copy in the scratch directory is used, which can read the
+/// files there.
 fn named_binary(scratch: &Path) -> Result<PathBuf> {
     let installed = PathBuf::from("/usr/sbin/named");
     let confined = std::fs::read_to_string("/sys/module/apparmor/parameters/enabled").is_ok_and(|v| v.starts_with('Y'));

@@ -1,4 +1,4 @@
-//! A small application with a health endpoint: as a real process, or inside the test.
+//! A small application with a health endpoint, as a separate process or in-process.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::child::{Proc, command};
-use super::{START, fleet_dir, http, port, scratch_dir};
+use super::{START_TIMEOUT, fleet_dir, http_client, port, scratch_dir};
 
-/// A process of its own, so that SIGKILL (connection refused, reset) and SIGSTOP (accepts and
-/// never answers) are what a client really sees.
+/// The application as a separate process, so that clients see the real effects of SIGKILL (connection refused or reset)
+/// and SIGSTOP (accepted but never answered).
 pub struct HttpApp {
     region: String,
     port: u16,
@@ -22,24 +22,24 @@ pub struct HttpApp {
 }
 
 impl HttpApp {
-    /// Starts it; it answers `{"status":"ok","region":REGION}` on every path.
+    /// Starts the application. It returns `{"status":"ok","region":REGION}` on every path.
     pub async fn start(region: &str) -> Result<Self> {
         let mut this = Self { region: region.to_owned(), port: port()?, server: None, dir: scratch_dir("app")? };
         this.restart().await?;
         Ok(this)
     }
 
-    /// Starts it again on the same port, healthy; kills it first where it still runs.
+    /// Restarts the application, healthy and on the same port. Kills it first if it is running.
     pub async fn restart(&mut self) -> Result<()> {
         self.kill9();
         let mut app = command("/usr/bin/python3");
         app.arg(fleet_dir().join("http_app.py")).args([&self.port.to_string(), &self.region]);
         let log = self.dir.path().join("app.log");
-        let seen = self.at("/_seen");
+        let stats_url = self.url_for("/_seen");
         let server = self.server.insert(Proc::start("the application", app, &log)?);
         server
-            .ready(START, "the application to answer", async || {
-                http().get(&seen).send().await?.error_for_status()?;
+            .wait_ready(START_TIMEOUT, "the application to answer", async || {
+                http_client().get(&stats_url).send().await?.error_for_status()?;
                 Ok(())
             })
             .await
@@ -52,39 +52,38 @@ impl HttpApp {
 
     /// The URL of its health endpoint.
     pub fn url(&self) -> String {
-        self.at("/health")
+        self.url_for("/health")
     }
 
-    fn at(&self, path: &str) -> String {
+    fn url_for(&self, path: &str) -> String {
         format!("http://127.0.0.1:{}{path}", self.port)
     }
 
-    /// Changes what it answers: any of `status`, `body`, `content_type`, `delay` (seconds),
-    /// `reset`.
+    /// Changes the response: any of `status`, `body`, `content_type`, `delay` (seconds), `reset`.
     pub async fn set(&self, change: Value) -> Result<()> {
-        let answer = http().post(self.at("/_control")).json(&change).send();
-        answer.await?.error_for_status()?;
+        let response = http_client().post(self.url_for("/_control")).json(&change).send();
+        response.await?.error_for_status()?;
         Ok(())
     }
 
-    /// Answers with this status and body from now on.
-    pub async fn answer(&self, status: u16, body: &str) -> Result<()> {
+    /// Sets the response status and body.
+    pub async fn respond_with(&self, status: u16, body: &str) -> Result<()> {
         self.set(json!({ "status": status, "body": body })).await
     }
 
-    /// Healthy again.
+    /// Restores the healthy response.
     pub async fn heal(&self) -> Result<()> {
         self.set(json!({ "reset": true })).await
     }
 
-    /// How many requests it has seen.
-    pub async fn requests(&self) -> Result<u64> {
-        let seen: Value = http().get(self.at("/_seen")).send().await?.json().await?;
-        seen["requests"].as_u64().context("a count")
+    /// Returns the number of requests received.
+    pub async fn request_count(&self) -> Result<u64> {
+        let stats: Value = http_client().get(self.url_for("/_seen")).send().await?.json().await?;
+        stats["requests"].as_u64().context("a count")
     }
 
-    /// Was it started, and not killed since?
-    pub fn runs(&self) -> bool {
+    /// Returns true if the application was started and has not been killed since.
+    pub fn is_running(&self) -> bool {
         self.server.is_some()
     }
 
@@ -93,12 +92,12 @@ impl HttpApp {
         self.server = None;
     }
 
-    /// It accepts connections (the kernel does) and never answers.
+    /// Freezes the process. The kernel still accepts connections, but they get no response.
     pub fn sigstop(&mut self) -> Result<()> {
         self.proc()?.signal(Signal::STOP)
     }
 
-    /// It goes on where it was.
+    /// Resumes a frozen process.
     pub fn sigcont(&mut self) -> Result<()> {
         self.proc()?.signal(Signal::CONT)
     }
@@ -108,20 +107,20 @@ impl HttpApp {
     }
 }
 
-/// What an in-process application answers.
+/// A canned response of the in-process application.
 #[derive(Clone)]
-pub struct Answer {
+pub struct MockResponse {
     /// The status code.
     pub status: u16,
     /// The body.
     pub body: String,
-    /// How long it waits first.
+    /// The delay before responding.
     pub delay: Duration,
 }
 
-/// A request as it came.
+/// A request received by the in-process application.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub struct RecordedRequest {
     /// The path.
     pub path: String,
     /// The headers.
@@ -130,36 +129,37 @@ pub struct Seen {
     pub body: String,
 }
 
-/// So many requests are remembered with all that was in them.
-const REMEMBERED: usize = 1000;
+/// Maximum number of requests that are recorded in full.
+const MAX_RECORDED_REQUESTS: usize = 1000;
 
 #[derive(Default)]
 struct Shared {
-    answer: Option<Answer>,
-    /// What a path answers, where it is not what all do.
-    paths: HashMap<String, Answer>,
-    /// The paths that do not answer until they are released.
-    held: HashSet<String>,
-    /// Is every second answer a 503?
+    default_response: Option<MockResponse>,
+    /// Responses that override the default for specific paths.
+    path_responses: HashMap<String, MockResponse>,
+    /// Paths whose requests block until they are released.
+    held_paths: HashSet<String>,
+    /// True if every second response is a 503.
     flapping: bool,
-    requests: u64,
-    seen: VecDeque<Seen>,
+    request_count: u64,
+    recorded: VecDeque<RecordedRequest>,
 }
 
 impl Shared {
-    fn take(&mut self, seen: Seen) -> Option<Answer> {
-        self.requests += 1;
-        let flapped = (self.flapping && self.requests.is_multiple_of(2)).then(|| Answer::status(503));
-        let answer = flapped.or_else(|| self.paths.get(&seen.path).or(self.answer.as_ref()).cloned());
-        self.seen.push_back(seen);
-        if self.seen.len() > REMEMBERED {
-            self.seen.pop_front();
+    fn record_request(&mut self, request: RecordedRequest) -> Option<MockResponse> {
+        self.request_count += 1;
+        let flap_response = (self.flapping && self.request_count.is_multiple_of(2)).then(|| MockResponse::status(503));
+        let response = flap_response
+            .or_else(|| self.path_responses.get(&request.path).or(self.default_response.as_ref()).cloned());
+        self.recorded.push_back(request);
+        if self.recorded.len() > MAX_RECORDED_REQUESTS {
+            self.recorded.pop_front();
         }
-        answer
+        response
     }
 }
 
-/// The same application inside the test, for when no process needs to die.
+/// The in-process variant of the application, for tests that do not need to kill it.
 pub struct LocalApp {
     port: u16,
     shared: Arc<Mutex<Shared>>,
@@ -167,19 +167,19 @@ pub struct LocalApp {
 }
 
 impl LocalApp {
-    /// Starts it with the answer that [`HttpApp`] gives.
+    /// Starts the application with the same default response as [`HttpApp`].
     pub async fn start(region: &str) -> Result<Self> {
         let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
         let port = listener.local_addr()?.port();
         let shared = Arc::new(Mutex::new(Shared::default()));
-        let healthy = json!({ "status": "ok", "region": region }).to_string();
+        let healthy_body = json!({ "status": "ok", "region": region }).to_string();
         let state = shared.clone();
         let app = axum::Router::new().fallback(move |request: axum::extract::Request| {
-            let (state, healthy) = (state.clone(), healthy.clone());
-            async move { answer(&state, healthy, request).await }
+            let (state, healthy_body) = (state.clone(), healthy_body.clone());
+            async move { handle_request(&state, healthy_body, request).await }
         });
         let server = tokio::spawn(async move {
-            // It ends when the task is aborted.
+            // Runs until the task is aborted.
             let _ = axum::serve(listener, app).await;
         });
         Ok(Self { port, shared, server })
@@ -195,63 +195,63 @@ impl LocalApp {
         self.port
     }
 
-    /// Changes what it answers; `None` is healthy.
-    pub fn set(&self, answer: Option<Answer>) {
-        lock(&self.shared).answer = answer;
+    /// Sets the default response. `None` restores the healthy one.
+    pub fn set(&self, response: Option<MockResponse>) {
+        lock(&self.shared).default_response = response;
     }
 
-    /// Changes what one path answers; `None`: what all do.
-    pub fn set_path(&self, path: &str, answer: Option<Answer>) {
+    /// Sets the response for one path. `None` restores the default.
+    pub fn set_path(&self, path: &str, response: Option<MockResponse>) {
         let mut shared = lock(&self.shared);
-        match answer {
-            Some(answer) => shared.paths.insert(path.to_owned(), answer),
-            None => shared.paths.remove(path),
+        match response {
+            Some(response) => shared.path_responses.insert(path.to_owned(), response),
+            None => shared.path_responses.remove(path),
         };
     }
 
-    /// Every second answer is a 503.
-    pub fn flap(&self, flapping: bool) {
+    /// Enables or disables flapping, in which every second response is a 503.
+    pub fn set_flapping(&self, flapping: bool) {
         lock(&self.shared).flapping = flapping;
     }
 
-    /// A path that takes requests and does not answer them before [`LocalApp::release`].
+    /// Blocks requests to `path` until [`LocalApp::release`] is called.
     pub fn hold(&self, path: &str) {
-        lock(&self.shared).held.insert(path.to_owned());
+        lock(&self.shared).held_paths.insert(path.to_owned());
     }
 
-    /// Lets a held path answer.
+    /// Unblocks requests to a held path.
     pub fn release(&self, path: &str) {
-        lock(&self.shared).held.remove(path);
+        lock(&self.shared).held_paths.remove(path);
     }
 
     /// The URL of a path.
-    pub fn at(&self, path: &str) -> String {
+    pub fn url_for(&self, path: &str) -> String {
         format!("http://127.0.0.1:{}{path}", self.port)
     }
 
-    /// How many requests it has seen.
-    pub fn requests(&self) -> u64 {
-        lock(&self.shared).requests
+    /// Returns the number of requests received.
+    pub fn request_count(&self) -> u64 {
+        lock(&self.shared).request_count
     }
 
-    /// The newest requests, the oldest of them first.
-    pub fn seen(&self) -> Vec<Seen> {
-        lock(&self.shared).seen.iter().cloned().collect()
+    /// Returns the recorded requests, oldest first.
+    pub fn recorded_requests(&self) -> Vec<RecordedRequest> {
+        lock(&self.shared).recorded.iter().cloned().collect()
     }
 
-    /// Forgets the requests so far.
-    pub fn forget(&self) {
-        lock(&self.shared).seen.clear();
+    /// Clears the recorded requests.
+    pub fn clear_requests(&self) {
+        lock(&self.shared).recorded.clear();
     }
 
-    /// How many of the newest requests went to a path.
-    pub fn seen_at(&self, path: &str) -> usize {
-        lock(&self.shared).seen.iter().filter(|seen| seen.path == path).count()
+    /// Returns the number of recorded requests to `path`.
+    pub fn request_count_for(&self, path: &str) -> usize {
+        lock(&self.shared).recorded.iter().filter(|request| request.path == path).count()
     }
 }
 
-impl Answer {
-    /// This status, at once.
+impl MockResponse {
+    /// Returns an immediate response with this status.
     pub fn status(status: u16) -> Self {
         Self { status, body: "{}".into(), delay: Duration::ZERO }
     }
@@ -260,32 +260,32 @@ impl Answer {
 impl Drop for LocalApp {
     fn drop(&mut self) {
         self.server.abort();
-        // A header, or the path of a webhook, may be the secret's own place; what is said is not.
-        for seen in self.seen() {
-            super::canary::look(&format!("what was sent to {}", seen.path), seen.body.as_bytes());
+        // Only bodies are scanned: a header or a webhook path may legitimately hold a secret.
+        for request in self.recorded_requests() {
+            super::canary::assert_no_secret(&format!("what was sent to {}", request.path), request.body.as_bytes());
         }
     }
 }
 
-async fn answer(
+async fn handle_request(
     state: &Mutex<Shared>,
-    healthy: String,
+    healthy_body: String,
     request: axum::extract::Request,
 ) -> impl axum::response::IntoResponse + use<> {
     let (head, body) = request.into_parts();
     let body = axum::body::to_bytes(body, 1 << 20).await.unwrap_or_default();
     let path = head.uri.path().to_owned();
     let body = String::from_utf8_lossy(&body).into_owned();
-    let answer = lock(state).take(Seen { path: path.clone(), headers: head.headers, body });
-    while lock(state).held.contains(&path) {
+    let response = lock(state).record_request(RecordedRequest { path: path.clone(), headers: head.headers, body });
+    while lock(state).held_paths.contains(&path) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let answer = answer.unwrap_or(Answer { status: 200, body: healthy, delay: Duration::ZERO });
-    if !answer.delay.is_zero() {
-        tokio::time::sleep(answer.delay).await;
+    let response = response.unwrap_or(MockResponse { status: 200, body: healthy_body, delay: Duration::ZERO });
+    if !response.delay.is_zero() {
+        tokio::time::sleep(response.delay).await;
     }
-    let status = axum::http::StatusCode::from_u16(answer.status).unwrap_or_default();
-    (status, [(axum::http::header::CONTENT_TYPE, "application/json")], answer.body)
+    let status = axum::http::StatusCode::from_u16(response.status).unwrap_or_default();
+    (status, [(axum::http::header::CONTENT_TYPE, "application/json")], response.body)
 }
 
 fn lock(shared: &Mutex<Shared>) -> std::sync::MutexGuard<'_, Shared> {

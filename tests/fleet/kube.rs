@@ -1,7 +1,7 @@
-//! Kubernetes for tests and the demo: the real API server, or the stand-in where that one is not at hand.
+//! Kubernetes for tests and the demo: the real API server, or a fake if the real one is not installed.
 //!
-//! Both write a kubeconfig with the same contexts and users, so that a caller need not know which one it talks to.
-//! `tests/it/kube_contract.rs` runs the same checks against both: that is what keeps the stand-in honest.
+//! Both write a kubeconfig with the same contexts and users, so callers need not know which one they use.
+//! `tests/it/kube_contract.rs` runs the same checks against both to keep the fake accurate.
 
 use std::future::Future;
 use std::path::{Path, PathBuf};
@@ -18,64 +18,64 @@ use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::kube_real::KubeReal;
-use super::kube_standin::KubeStandIn;
-use super::{START, eventually};
+use super::kube_real::RealCluster;
+use super::kube_standin::FakeApiServer;
+use super::{START_TIMEOUT, eventually};
 
-/// The context of the user that may do everything.
+/// The context of the user with full permissions.
 pub const BACKUP_CONTEXT: &str = "backup-cluster";
-/// The context of the user that may only look (see [`READER_RULES`]).
+/// The context of the read-only user (see [`READER_RULES`]).
 pub const RESTRICTED_CONTEXT: &str = "restricted";
 /// The user behind [`BACKUP_CONTEXT`], and its token.
 pub const ADMIN: (&str, &str) = ("failoverd-admin", "canary-admin-token-of-a-test");
 /// The user behind [`RESTRICTED_CONTEXT`], and its token.
 pub(super) const READER: (&str, &str) = ("failoverd-reader", "canary-reader-token-of-a-test");
-/// What the restricted user may do, as (API group, resource, verbs). The real server gets it as a ClusterRole, the
-/// stand-in reads it directly.
+/// Permissions of the restricted user, as (API group, resource, verbs). The real server gets them as a ClusterRole; the
+/// fake reads them directly.
 pub(super) const READER_RULES: &[(&str, &str, &[&str])] = &[
     ("apps", "deployments", &["get", "list", "watch"]),
     ("apps", "deployments/scale", &["get"]),
     ("", "pods", &["get", "list", "watch"]),
 ];
 
-/// A Kubernetes API that listens on loopback; gone when dropped.
+/// A Kubernetes API that listens on loopback. Stops on drop.
 pub enum Kube {
     /// etcd, kube-apiserver and kube-controller-manager.
-    Real(KubeReal),
-    /// Our own imitation, in this process.
-    StandIn(KubeStandIn),
+    Real(RealCluster),
+    /// An in-process fake.
+    Fake(FakeApiServer),
 }
 
 impl Kube {
-    /// The real API server. Fails, and says how to get it, where it is not at hand: whoever goes on with the stand-in
-    /// then decides so, and a test that means the real one cannot pass against an imitation.
+    /// Starts the real API server, or fails with installation instructions. There is no automatic fallback, so a test
+    /// that needs the real server cannot pass against the fake.
     pub async fn real() -> Result<Self> {
-        KubeReal::start().await.map(Self::Real)
+        RealCluster::start().await.map(Self::Real)
     }
 
-    /// The stand-in.
-    pub async fn stand_in() -> Result<Self> {
-        KubeStandIn::start().await.map(Self::StandIn)
+    /// Starts the fake API server.
+    pub async fn fake() -> Result<Self> {
+        FakeApiServer::start().await.map(Self::Fake)
     }
 
     /// The kubeconfig file with [`BACKUP_CONTEXT`] (current) and [`RESTRICTED_CONTEXT`].
     pub fn kubeconfig(&self) -> &Path {
         match self {
             Self::Real(real) => real.kubeconfig(),
-            Self::StandIn(stand_in) => stand_in.kubeconfig(),
+            Self::Fake(fake) => fake.kubeconfig(),
         }
     }
 
-    /// How long a new pod takes until it is ready, none at first; `Duration::MAX` for never. It holds for the pods that
-    /// are not ready yet too, so that a test can hold a rollout back and then let it go.
+    /// Sets the time that a new pod takes to become ready: zero by default, `Duration::MAX` for never. It also applies
+    /// to pods that are not ready yet, so a test can stall a rollout and then release it.
     pub fn set_ready_delay(&self, delay: Duration) {
         match self {
             Self::Real(real) => real.set_ready_delay(delay),
-            Self::StandIn(stand_in) => stand_in.set_ready_delay(delay),
+            Self::Fake(fake) => fake.set_ready_delay(delay),
         }
     }
 
-    /// A client for one of the kubeconfig's contexts. It never retries, so that a test sees each single answer.
+    /// Returns a client for one of the kubeconfig's contexts. It never retries, so a test sees every response.
     pub async fn client(&self, context: &str) -> Result<Client> {
         client(self.kubeconfig(), context).await
     }
@@ -84,21 +84,22 @@ impl Kube {
     pub async fn api_version(&self, group: &str, resource: &str) -> Result<String> {
         let group = ::kube::discovery::group(&self.client(BACKUP_CONTEXT).await?, group).await?;
         let mut served = group.versions().flat_map(|version| group.versioned_resources(version));
-        let (found, _) = served.find(|(one, _)| one.plural == resource).with_context(|| format!("no {resource}"))?;
-        Ok(found.api_version)
+        let (api_resource, _) =
+            served.find(|(candidate, _)| candidate.plural == resource).with_context(|| format!("no {resource}"))?;
+        Ok(api_resource.api_version)
     }
 
     /// Waits until a new custom resource can be listed. Newer servers answer 429 until its cache is filled.
-    pub async fn wait_listed(&self, api_version: &str, resource: &str) -> Result<()> {
+    pub async fn wait_until_listable(&self, api_version: &str, resource: &str) -> Result<()> {
         let client = self.client(BACKUP_CONTEXT).await?;
-        eventually(START, &format!("{resource} to be listed"), async || {
+        eventually(START_TIMEOUT, &format!("{resource} to be listed"), async || {
             let list = hyper::Request::get(format!("/apis/{api_version}/{resource}")).body(Vec::new())?;
             Ok(client.request_text(list).await.map(drop)?)
         })
         .await
     }
 
-    /// Creates a deployment, and its namespace where missing. It does not wait for pods.
+    /// Creates a deployment, and its namespace if missing. Does not wait for pods.
     pub async fn create_deployment(&self, namespace: &str, name: &str, replicas: i32) -> Result<Deployment> {
         let client = self.client(BACKUP_CONTEXT).await?;
         create_namespace(&client, namespace).await?;
@@ -106,28 +107,28 @@ impl Kube {
         Ok(api.create(&PostParams::default(), &deployment(name, replicas)).await?)
     }
 
-    /// The replicas that the deployment asks for.
+    /// Returns the deployment's desired number of replicas.
     pub async fn replicas(&self, namespace: &str, name: &str) -> Result<i32> {
-        let found = self.get(namespace, name).await?;
-        found.spec.and_then(|spec| spec.replicas).context("the deployment has no spec.replicas")
+        let current = self.get(namespace, name).await?;
+        current.spec.and_then(|spec| spec.replicas).context("the deployment has no spec.replicas")
     }
 
-    /// The replicas that are ready now.
+    /// Returns the number of ready replicas.
     pub async fn ready_replicas(&self, namespace: &str, name: &str) -> Result<i32> {
-        Ok(ready(&self.get(namespace, name).await?))
+        Ok(ready_count(&self.get(namespace, name).await?))
     }
 
     /// Waits until exactly `replicas` are ready.
-    pub async fn wait_ready(&self, namespace: &str, name: &str, replicas: i32, within: Duration) -> Result<()> {
+    pub async fn wait_ready(&self, namespace: &str, name: &str, replicas: i32, timeout: Duration) -> Result<()> {
         let api: Api<Deployment> = Api::namespaced(self.client(BACKUP_CONTEXT).await?, namespace);
-        let deadline = Instant::now() + within;
+        let deadline = Instant::now() + timeout;
         loop {
-            let seen = ready(&api.get(name).await?);
-            if seen == replicas {
+            let ready_now = ready_count(&api.get(name).await?);
+            if ready_now == replicas {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                bail!("{namespace}/{name}: {seen} of {replicas} replicas are ready after {within:?}");
+                bail!("{namespace}/{name}: {ready_now} of {replicas} replicas are ready after {timeout:?}");
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -146,7 +147,7 @@ impl Kube {
     }
 }
 
-fn ready(deployment: &Deployment) -> i32 {
+fn ready_count(deployment: &Deployment) -> i32 {
     deployment.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0)
 }
 
@@ -169,8 +170,8 @@ pub fn deployment(name: &str, replicas: i32) -> Deployment {
 
 async fn create_namespace(client: &Client, name: &str) -> Result<()> {
     let api: Api<Namespace> = Api::all(client.clone());
-    let wanted = serde_json::from_value(json!({ "metadata": { "name": name } }))?;
-    match api.create(&PostParams::default(), &wanted).await {
+    let namespace = serde_json::from_value(json!({ "metadata": { "name": name } }))?;
+    match api.create(&PostParams::default(), &namespace).await {
         Ok(_) => Ok(()),
         Err(::kube::Error::Api(status)) if status.reason == "AlreadyExists" => Ok(()),
         Err(other) => Err(other.into()),
@@ -183,28 +184,28 @@ pub(super) async fn client(kubeconfig: &Path, context: &str) -> Result<Client> {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let options = KubeConfigOptions { context: Some(context.to_owned()), ..Default::default() };
     let mut config = Config::from_custom_kubeconfig(Kubeconfig::read_from(kubeconfig)?, &options).await?;
-    // kube would repeat a PATCH after 429, 503 and 504, up to 15 times: a test could not see the first answer.
+    // kube would retry a PATCH up to 15 times after 429, 503 and 504, hiding the first response from the test.
     config.default_retry = false;
     if config.cluster_url.scheme_str() == Some("http") {
-        // Else kube would read the system's whole CA store, a third of a second, for a TLS that is never used.
+        // Otherwise kube spends a third of a second reading the system CA store, although TLS is not used.
         config.root_cert = Some(Vec::new());
     }
     Ok(Client::try_from(config)?)
 }
 
-/// Lists the pods of `namespace` that carry `app=<name>`: how many there are, and how many are ready.
-pub async fn pods(client: Client, namespace: &str, name: &str) -> Result<(usize, usize)> {
+/// Returns the total and the ready number of pods in `namespace` with the label `app=<name>`.
+pub async fn count_pods(client: Client, namespace: &str, name: &str) -> Result<(usize, usize)> {
     let api: Api<k8s_openapi::api::core::v1::Pod> = Api::namespaced(client, namespace);
-    let found = api.list(&ListParams::default().labels(&format!("app={name}"))).await?.items;
+    let items = api.list(&ListParams::default().labels(&format!("app={name}"))).await?.items;
     let is_ready = |pod: &&k8s_openapi::api::core::v1::Pod| {
         let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
         conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
     };
-    Ok((found.len(), found.iter().filter(is_ready).count()))
+    Ok((items.len(), items.iter().filter(is_ready).count()))
 }
 
-/// Writes the kubeconfig that both counterparts share, and returns its path.
-pub(super) fn write_kubeconfig(folder: &Path, server: &str, ca: Option<&Path>) -> Result<PathBuf> {
+/// Writes the kubeconfig used for both the real and the fake server, and returns its path.
+pub(super) fn write_kubeconfig(dir: &Path, server: &str, ca: Option<&Path>) -> Result<PathBuf> {
     let ca = ca.map(|path| format!(", certificate-authority: {}", path.display())).unwrap_or_default();
     let mut text = format!(
         "apiVersion: v1\nkind: Config\ncurrent-context: {BACKUP_CONTEXT}\n\
@@ -217,22 +218,23 @@ pub(super) fn write_kubeconfig(folder: &Path, server: &str, ca: Option<&Path>) -
     for (user, token) in [ADMIN, READER] {
         text += &format!("- name: {user}\n  user: {{ token: \"{token}\" }}\n");
     }
-    let path = folder.join("kubeconfig");
+    let path = dir.join("kubeconfig");
     std::fs::write(&path, text).with_context(|| format!("writing {}", path.display()))?;
     Ok(path)
 }
 
-/// Work on a thread and runtime of its own, stopped and joined when dropped.
+/// A task on its own thread and runtime, stopped and joined on drop.
 ///
-/// Its own thread, because a test may block its runtime while it waits for a child process that talks to us, and
-/// because children that are to die with their parent die in truth with the thread that started them.
-pub(super) struct Background {
+/// It needs its own thread because a test may block its runtime while waiting for a child process that calls this task,
+/// and because the parent-death signal fires when the thread that started a child exits.
+pub(super) struct BackgroundTask {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<thread::JoinHandle<()>>,
 }
 
-impl Background {
-    /// Starts `work` and waits until it reports that it is ready. `work` gets where to report, and what ends it.
+impl BackgroundTask {
+    /// Starts `work` and waits until it reports readiness. `work` receives the readiness sender and the shutdown
+    /// receiver.
     pub async fn start<T, F, W>(name: &str, work: F) -> Result<(Self, T)>
     where
         T: Send + 'static,
@@ -251,7 +253,7 @@ impl Background {
     }
 }
 
-impl Drop for Background {
+impl Drop for BackgroundTask {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {

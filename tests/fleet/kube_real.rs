@@ -1,7 +1,7 @@
 //! A real Kubernetes control plane: etcd, kube-apiserver and kube-controller-manager on loopback.
 //!
-//! There is no kubelet and no scheduler. [`Kubelet`] stands in for both: it marks each new pod Running and Ready
-//! through the status subresource, and the real controllers do the rest, so rollouts and readyReplicas are real.
+//! There is no kubelet and no scheduler. [`Kubelet`] replaces both: it marks each new pod Running and Ready through the
+//! status subresource. The real controllers do the rest, so rollouts and readyReplicas are real.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -22,32 +22,31 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use super::kube::{ADMIN, BACKUP_CONTEXT, Background, READER, READER_RULES, client, write_kubeconfig};
+use super::kube::{ADMIN, BACKUP_CONTEXT, BackgroundTask, READER, READER_RULES, client, write_kubeconfig};
 
-/// How often a state that we wait for is looked at.
-const POLL: Duration = Duration::from_millis(50);
-/// Twenty times what is usual, for a machine that compiles meanwhile.
-const START_WITHIN: Duration = Duration::from_secs(90);
-/// What our folders are called, before the number of the process that they belong to.
-const FOLDER: &str = "failoverd-kubernetes-";
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Twenty times the usual startup time, to allow for a machine that is busy compiling.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(90);
+/// Prefix of the temporary directories. It is followed by the owner's pid.
+const TEMP_DIR_PREFIX: &str = "failoverd-kubernetes-";
 
-/// A running control plane; killed when dropped, and when this process dies.
-pub struct KubeReal {
+/// A running control plane. Killed on drop, and when this process dies.
+pub struct RealCluster {
     kubeconfig: PathBuf,
     url: String,
     ready_delay: Arc<AtomicU64>,
-    _background: Background,
+    _background: BackgroundTask,
 }
 
-impl KubeReal {
-    /// Starts the control plane and waits until it serves.
+impl RealCluster {
+    /// Starts the control plane and waits until it serves requests.
     ///
-    /// Fails where the binaries are not at hand, with what to do about it; it never builds them.
+    /// Fails with installation instructions if the binaries are missing. It never builds them.
     pub async fn start() -> Result<Self> {
         let ready_delay = Arc::new(AtomicU64::new(0));
         let delay = Arc::clone(&ready_delay);
         let (background, (kubeconfig, url)) =
-            Background::start("kubernetes", move |report, stopped| run(delay, report, stopped)).await?;
+            BackgroundTask::start("kubernetes", move |report, stopped| run(delay, report, stopped)).await?;
         Ok(Self { kubeconfig, url, ready_delay, _background: background })
     }
 
@@ -56,18 +55,19 @@ impl KubeReal {
         &self.kubeconfig
     }
 
-    /// Where the API server listens.
+    /// Returns the URL of the API server.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// How long a new pod takes until it is ready.
+    /// Sets the time that a new pod takes to become ready.
     pub fn set_ready_delay(&self, delay: Duration) {
         self.ready_delay.store(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 }
 
-/// The life of the background thread: start, report, play kubelet until stopped, kill.
+/// Runs the background thread: starts the control plane, reports readiness, acts as the kubelet until stopped, then
+/// kills the processes.
 async fn run(
     delay: Arc<AtomicU64>,
     report: oneshot::Sender<Result<(PathBuf, String)>>,
@@ -79,8 +79,8 @@ async fn run(
     };
     let mut plane = match started {
         Ok(plane) => plane,
-        Err(why) => {
-            let _ = report.send(Err(why));
+        Err(reason) => {
+            let _ = report.send(Err(reason));
             return;
         }
     };
@@ -89,14 +89,14 @@ async fn run(
     loop {
         tokio::select! {
             _ = &mut stopped => return,
-            () = tokio::time::sleep(POLL) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
-        if let Err(why) = plane.alive() {
-            eprintln!("{why:#}");
+        if let Err(reason) = plane.check_alive() {
+            eprintln!("{reason:#}");
             return;
         }
-        // An error here is the API server being busy or on its way out: the next look will tell.
-        let _ = kubelet.look().await;
+        // An error means that the API server is busy or exiting. The next iteration detects an exit.
+        let _ = kubelet.sync_pods().await;
     }
 }
 
@@ -104,44 +104,45 @@ struct ControlPlane {
     kubeconfig: PathBuf,
     url: String,
     client: Client,
-    // In this order: the children must be gone before their folder is.
+    // Field order matters: the children must be killed before their directory is removed.
     children: Vec<Process>,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl ControlPlane {
-    fn alive(&mut self) -> Result<()> {
-        self.children.iter_mut().try_for_each(Process::alive)
+    fn check_alive(&mut self) -> Result<()> {
+        self.children.iter_mut().try_for_each(Process::check_alive)
     }
 }
 
 async fn start_with_retry() -> Result<ControlPlane> {
-    let binaries = binaries()?;
-    sweep(&std::env::temp_dir());
+    let binaries = binaries_dir()?;
+    remove_stale_dirs(&std::env::temp_dir());
     let mut attempts = 3;
     loop {
         attempts -= 1;
         match start(&binaries).await {
-            // Somebody took one of the ports between our look and the child's bind.
-            Err(why) if attempts > 0 && format!("{why:#}").contains("address already in use") => {}
+            // Another process took a port between the check and the child's bind.
+            Err(reason) if attempts > 0 && format!("{reason:#}").contains("address already in use") => {}
             result => return result,
         }
     }
 }
 
-/// Removes what killed processes left behind: etcd alone allocates 120 MB.
-fn sweep(folder: &Path) {
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+/// Removes directories left behind by killed processes. etcd alone allocates 120 MB.
+fn remove_stale_dirs(dir: &Path) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        let owner = name.to_str().and_then(|name| name.strip_prefix(FOLDER)).and_then(|rest| rest.split('-').next());
+        let owner =
+            name.to_str().and_then(|name| name.strip_prefix(TEMP_DIR_PREFIX)).and_then(|rest| rest.split('-').next());
         if owner.is_some_and(|pid| pid.parse::<u32>().is_ok() && !Path::new("/proc").join(pid).exists()) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
 }
 
-/// The folder with the binaries.
-fn binaries() -> Result<PathBuf> {
+/// Returns the directory that holds the Kubernetes binaries.
+fn binaries_dir() -> Result<PathBuf> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fleet/kubernetes.sh");
     let output = Command::new(script).arg("--cached").output().with_context(|| format!("running {script}"))?;
     if !output.status.success() {
@@ -151,8 +152,8 @@ fn binaries() -> Result<PathBuf> {
 }
 
 async fn start(binaries: &Path) -> Result<ControlPlane> {
-    let folder = TempDir::with_prefix(format!("{FOLDER}{}-", std::process::id()))?;
-    let path = folder.path();
+    let dir = TempDir::with_prefix(format!("{TEMP_DIR_PREFIX}{}-", std::process::id()))?;
+    let path = dir.path();
     let [etcd_port, peer_port, api_port] = free_ports()?;
     let url = format!("https://127.0.0.1:{api_port}");
     write_credentials(path)?;
@@ -165,15 +166,15 @@ async fn start(binaries: &Path) -> Result<ControlPlane> {
     wait_until_serving(&client, &mut children).await?;
     let controllers = binaries.join("kube-controller-manager");
     children.push(Process::start(path, &controllers, &controller_arguments(&controllers)?)?);
-    grant_reading(&client).await?;
-    Ok(ControlPlane { kubeconfig, url, client, children, _folder: folder })
+    grant_read_access(&client).await?;
+    Ok(ControlPlane { kubeconfig, url, client, children, _dir: dir })
 }
 
-/// Ports that were free a moment ago; all held at once, so that they differ.
+/// Returns three currently free ports. They are bound at the same time, so they are distinct.
 fn free_ports() -> Result<[u16; 3]> {
-    let held = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0"));
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0"));
     let mut ports = [0; 3];
-    for (port, listener) in ports.iter_mut().zip(held) {
+    for (port, listener) in ports.iter_mut().zip(listeners) {
         *port = listener?.local_addr()?.port();
     }
     Ok(ports)
@@ -183,7 +184,7 @@ fn etcd_arguments(client: u16, peer: u16) -> Vec<String> {
     let (client, peer) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
     [
         "--data-dir=etcd-data",
-        // What it holds is worth nothing after the test.
+        // The data is discarded after the test.
         "--unsafe-no-fsync",
         "--logger=zap",
         &format!("--listen-client-urls={client}"),
@@ -196,7 +197,7 @@ fn etcd_arguments(client: u16, peer: u16) -> Vec<String> {
     .to_vec()
 }
 
-/// Only flags that 1.20 and today's versions share: `KUBEBUILDER_ASSETS` may name either.
+/// Uses only flags that both 1.20 and current versions support, since `KUBEBUILDER_ASSETS` may point to either.
 fn api_arguments(etcd_port: u16, port: u16) -> Vec<String> {
     [
         &format!("--etcd-servers=http://127.0.0.1:{etcd_port}"),
@@ -207,7 +208,7 @@ fn api_arguments(etcd_port: u16, port: u16) -> Vec<String> {
         "--cert-dir=apiserver",
         "--token-auth-file=tokens.csv",
         "--authorization-mode=RBAC",
-        // No controller makes service accounts here, and a pod without one would be refused.
+        // No controller creates service accounts here, and a pod without one would be rejected.
         "--disable-admission-plugins=ServiceAccount",
         "--service-account-issuer=https://kubernetes.default.svc",
         "--service-account-key-file=service-account.pub",
@@ -236,14 +237,14 @@ fn controller_arguments(binary: &Path) -> Result<Vec<String>> {
     let minor = version.trim().strip_prefix("Kubernetes v1.").and_then(|rest| rest.split('.').next());
     let minor: u32 = minor.and_then(|minor| minor.parse().ok()).with_context(|| format!("odd version {version:?}"))?;
     if minor < 24 {
-        // The plain HTTP port, on by default at 10252 then, and gone with its flag since.
+        // Older versions open a plain HTTP port (10252) by default. Newer ones removed the port and its flag.
         arguments.push("--port=0".to_owned());
     }
     Ok(arguments)
 }
 
-/// Certificates, keys and tokens, under the names that the arguments above use.
-fn write_credentials(folder: &Path) -> Result<()> {
+/// Writes the certificates, keys and tokens that the command-line arguments refer to.
+fn write_credentials(dir: &Path) -> Result<()> {
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose};
     let mut params = CertificateParams::new(vec![])?;
     params.distinguished_name.push(DnType::CommonName, "failoverd tests");
@@ -253,40 +254,40 @@ fn write_credentials(folder: &Path) -> Result<()> {
     let server_key = KeyPair::generate()?;
     let server =
         CertificateParams::new(vec!["127.0.0.1".to_owned(), "localhost".to_owned()])?.signed_by(&server_key, &ca)?;
-    let accounts = KeyPair::generate()?;
+    let service_account_key = KeyPair::generate()?;
     let mut tokens = format!("{},{},1,system:masters\n", ADMIN.1, ADMIN.0);
     tokens += &format!("{},{},2\n", READER.1, READER.0);
     for (name, content) in [
         ("ca.crt", ca.pem()),
         ("server.crt", server.pem()),
         ("server.key", server_key.serialize_pem()),
-        ("service-account.key", accounts.serialize_pem()),
-        ("service-account.pub", accounts.public_key_pem()),
+        ("service-account.key", service_account_key.serialize_pem()),
+        ("service-account.pub", service_account_key.public_key_pem()),
         ("tokens.csv", tokens),
     ] {
-        fs::write(folder.join(name), content).with_context(|| format!("writing {name}"))?;
+        fs::write(dir.join(name), content).with_context(|| format!("writing {name}"))?;
     }
     Ok(())
 }
 
 async fn wait_until_serving(client: &Client, children: &mut [Process]) -> Result<()> {
-    let deadline = Instant::now() + START_WITHIN;
+    let deadline = Instant::now() + STARTUP_TIMEOUT;
     loop {
-        children.iter_mut().try_for_each(Process::alive)?;
+        children.iter_mut().try_for_each(Process::check_alive)?;
         let request = axum::http::Request::get("/readyz").body(Vec::new())?;
-        let why = match client.request_text(request).await {
+        let reason = match client.request_text(request).await {
             Ok(_) => return Ok(()),
-            Err(why) => why,
+            Err(reason) => reason,
         };
         if Instant::now() >= deadline {
-            bail!("the API server is not ready after {START_WITHIN:?}: {why}\n{}", children[1].last_words());
+            bail!("the API server is not ready after {STARTUP_TIMEOUT:?}: {reason}\n{}", children[1].log_tail());
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Gives the restricted user its few rights.
-async fn grant_reading(client: &Client) -> Result<()> {
+/// Grants the restricted user its read-only permissions.
+async fn grant_read_access(client: &Client) -> Result<()> {
     let rules: Vec<Value> = READER_RULES
         .iter()
         .map(|(group, resource, verbs)| json!({ "apiGroups": [group], "resources": [resource], "verbs": verbs }))
@@ -302,7 +303,7 @@ async fn grant_reading(client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Marks pods Running and Ready once they are old enough.
+/// Marks pods Running and Ready once the ready delay has passed.
 struct Kubelet {
     pods: Api<Pod>,
     first_seen: HashMap<String, Instant>,
@@ -310,21 +311,21 @@ struct Kubelet {
 }
 
 impl Kubelet {
-    async fn look(&mut self) -> Result<(), kube::Error> {
-        // A pod that no node has taken is deleted at once, without grace: so ours are never given a node.
+    async fn sync_pods(&mut self) -> Result<(), kube::Error> {
+        // Pods are never assigned a node, so they are deleted at once, without a grace period.
         let pending = self.pods.list(&ListParams::default().fields("status.phase=Pending")).await?.items;
         let delay = Duration::from_millis(self.delay.load(Ordering::Relaxed));
-        let mut seen = HashMap::new();
+        let mut still_pending = HashMap::new();
         for pod in pending {
             let uid = pod.metadata.uid.clone().unwrap_or_default();
             let since = self.first_seen.get(&uid).copied().unwrap_or_else(Instant::now);
             if since.elapsed() < delay {
-                seen.insert(uid, since);
+                still_pending.insert(uid, since);
             } else {
                 self.mark_ready(&pod).await?;
             }
         }
-        self.first_seen = seen;
+        self.first_seen = still_pending;
         Ok(())
     }
 
@@ -339,14 +340,14 @@ impl Kubelet {
         let status = json!({ "status": { "phase": "Running", "conditions": conditions } });
         match api.patch_status(name, &PatchParams::default(), &Patch::Merge(status)).await {
             Ok(_) => Ok(()),
-            // Deleted between the list and now.
+            // The pod was deleted after it was listed.
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
             Err(other) => Err(other),
         }
     }
 }
 
-/// A child in a process group of its own, with its output in a file.
+/// A child in its own process group, with its output redirected to a file.
 struct Process {
     name: String,
     log: PathBuf,
@@ -354,14 +355,14 @@ struct Process {
 }
 
 impl Process {
-    fn start(folder: &Path, binary: &Path, arguments: &[String]) -> Result<Self> {
+    fn start(dir: &Path, binary: &Path, arguments: &[String]) -> Result<Self> {
         let name = binary.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let log = folder.join(format!("{name}.log"));
+        let log = dir.join(format!("{name}.log"));
         let output = File::create(&log)?;
         let mut command = Command::new(binary);
-        command.args(arguments).current_dir(folder).process_group(0);
+        command.args(arguments).current_dir(dir).process_group(0);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-        // SAFETY: prctl is async-signal-safe and touches nothing of ours.
+        // SAFETY: prctl is async-signal-safe and touches no memory of this process.
         unsafe {
             command.pre_exec(|| {
                 rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
@@ -372,14 +373,14 @@ impl Process {
         Ok(Self { name, log, child })
     }
 
-    fn alive(&mut self) -> Result<()> {
+    fn check_alive(&mut self) -> Result<()> {
         match self.child.try_wait()? {
             None => Ok(()),
-            Some(status) => Err(anyhow!("{} ended with {status}; its last words:\n{}", self.name, self.last_words())),
+            Some(status) => Err(anyhow!("{} ended with {status}; its last words:\n{}", self.name, self.log_tail())),
         }
     }
 
-    fn last_words(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&log);
         let lines: Vec<&str> = text.lines().collect();
@@ -389,7 +390,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Once reaped, its number may belong to somebody else.
+        // Once the child is reaped, its pid may be reused by another process.
         if matches!(self.child.try_wait(), Ok(None)) {
             let group = rustix::process::Pid::from_child(&self.child);
             let _ = rustix::process::kill_process_group(group, rustix::process::Signal::KILL);

@@ -1,9 +1,9 @@
-//! A stand-in for the Kubernetes API server: the calls that failoverd makes, in this process, over plain HTTP.
+//! A fake Kubernetes API server that implements the calls failoverd makes, in-process and over plain HTTP.
 //!
-//! For quick tests, for faults that a real server will not produce on request, and for the demo on a machine without
-//! the real one. It knows namespaces, deployments with their scale, pods (read only), access reviews and watches.
-//! It does not know: server-side apply's field ownership (an apply merges and never conflicts), JSON patch, field
-//! selectors other than metadata.name, bookmarks, discovery, and every other kind of object.
+//! Used for fast tests, for faults that a real server cannot produce on demand, and for the demo when the real server
+//! is not installed. It supports namespaces, deployments with their scale, pods (read-only), access reviews and
+//! watches. It does not support field ownership in server-side apply (an apply merges and never conflicts), JSON patch,
+//! field selectors other than metadata.name, bookmarks, discovery, or any other kind of object.
 
 mod api;
 mod faults;
@@ -25,30 +25,30 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-// Not every consumer breaks it.
+// Not every consumer injects faults.
 #[allow(unused_imports)]
 pub use faults::{Fault, FaultRule};
 
-use super::kube::{Background, write_kubeconfig};
+use super::kube::{BackgroundTask, write_kubeconfig};
 use store::{Key, Store};
 
-/// A running stand-in; gone when dropped.
-pub struct KubeStandIn {
+/// A running fake API server. Stops on drop.
+pub struct FakeApiServer {
     shared: Arc<Shared>,
     kubeconfig: PathBuf,
     url: String,
-    _server: Background,
-    _folder: TempDir,
+    _server: BackgroundTask,
+    _dir: TempDir,
 }
 
-/// One request that the stand-in received, faulty or not.
+/// A request received by the fake server, whether or not a fault was injected.
 #[derive(Debug, Clone)]
-pub struct Seen {
+pub struct RecordedApiRequest {
     /// The API verb: get, list, watch, create, update, patch, delete.
     pub verb: &'static str,
     /// The path without the query.
     pub path: String,
-    /// The body, `Null` where there was none.
+    /// The body, or `Null` if there was none.
     pub body: Value,
 }
 
@@ -60,16 +60,17 @@ struct Shared {
 struct State {
     store: Store,
     faults: Vec<FaultRule>,
-    seen: Vec<Seen>,
+    requests: Vec<RecordedApiRequest>,
 }
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        // No code that holds this lock can leave the state half changed.
+        // No code that holds this lock can leave the state inconsistent.
         self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// What the deployment and replica set controllers do after a change: note it at once, be ready after a while.
+    /// Simulates the deployment and replica set controllers: observes a change at once, and marks it ready after the
+    /// delay.
     fn reconcile(self: &Arc<Self>, key: Key, generation: i64) {
         let shared = Arc::clone(self);
         tokio::spawn(async move {
@@ -77,9 +78,9 @@ impl Shared {
             let since = Instant::now();
             let mut delay = shared.ready_delay.subscribe();
             loop {
-                let left = delay.borrow_and_update().saturating_sub(since.elapsed());
+                let remaining = delay.borrow_and_update().saturating_sub(since.elapsed());
                 tokio::select! {
-                    () = tokio::time::sleep(left) => break,
+                    () = tokio::time::sleep(remaining) => break,
                     _ = delay.changed() => {}
                 }
             }
@@ -88,18 +89,18 @@ impl Shared {
     }
 }
 
-impl KubeStandIn {
-    /// Starts the stand-in on a fresh loopback port, and says that it is one.
+impl FakeApiServer {
+    /// Starts the server on a fresh loopback port, and prints a notice that it is a fake.
     pub async fn start() -> Result<Self> {
         let shared = Arc::new(Shared {
-            state: Mutex::new(State { store: Store::new(), faults: Vec::new(), seen: Vec::new() }),
+            state: Mutex::new(State { store: Store::new(), faults: Vec::new(), requests: Vec::new() }),
             ready_delay: watch::Sender::new(Duration::ZERO),
         });
         let router = Router::new().fallback(api::serve).with_state(Arc::clone(&shared));
-        let (server, url) = Background::start("kubernetes-stand-in", |report, stopped| async move {
+        let (server, url) = BackgroundTask::start("kubernetes-stand-in", |report, stopped| async move {
             let listener = match TcpListener::bind("127.0.0.1:0").await {
                 Ok(listener) => listener,
-                Err(why) => return drop(report.send(Err(why.into()))),
+                Err(reason) => return drop(report.send(Err(reason.into()))),
             };
             let url = listener.local_addr().map(|address| format!("http://{address}"));
             let _ = report.send(url.map_err(Into::into));
@@ -110,9 +111,9 @@ impl KubeStandIn {
         })
         .await?;
         eprintln!("Kubernetes: a STAND-IN answers at {url}, not a real API server");
-        let folder = TempDir::with_prefix("failoverd-kubernetes-stand-in-")?;
-        let kubeconfig = write_kubeconfig(folder.path(), &url, None)?;
-        Ok(Self { shared, kubeconfig, url, _server: server, _folder: folder })
+        let dir = TempDir::with_prefix("failoverd-kubernetes-stand-in-")?;
+        let kubeconfig = write_kubeconfig(dir.path(), &url, None)?;
+        Ok(Self { shared, kubeconfig, url, _server: server, _dir: dir })
     }
 
     /// The kubeconfig file.
@@ -120,28 +121,28 @@ impl KubeStandIn {
         &self.kubeconfig
     }
 
-    /// Where the stand-in listens.
+    /// Returns the URL of the server.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// How long new replicas take until they are ready.
+    /// Sets the time that new replicas take to become ready.
     pub fn set_ready_delay(&self, delay: Duration) {
         self.shared.ready_delay.send_replace(delay);
     }
 
-    /// Adds a fault; of several that match a request, the one added first happens.
+    /// Adds a fault rule. If several rules match a request, the one added first applies.
     pub fn inject(&self, rule: FaultRule) {
         self.shared.lock().faults.push(rule);
     }
 
-    /// Removes every fault. A request that hangs already goes on hanging.
+    /// Removes all fault rules. Requests that already hang keep hanging.
     pub fn clear_faults(&self) {
         self.shared.lock().faults.clear();
     }
 
-    /// Every request so far, in the order of arrival.
-    pub fn seen(&self) -> Vec<Seen> {
-        self.shared.lock().seen.clone()
+    /// Returns all requests received so far, in order of arrival.
+    pub fn recorded_requests(&self) -> Vec<RecordedApiRequest> {
+        self.shared.lock().requests.clone()
     }
 }

@@ -1,4 +1,4 @@
-//! Write load: several clients insert numbers as fast as they are acknowledged, and remember which.
+//! A write load: several clients insert ids as fast as the server acknowledges them, and record the acknowledged ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::eventually;
 use super::postgres::Postgres;
 
-const CLIENTS: u64 = 4;
+const CLIENT_COUNT: u64 = 4;
 
 /// Running clients.
 pub struct WriteLoad {
@@ -19,92 +19,92 @@ pub struct WriteLoad {
     acknowledged: Arc<AtomicU64>,
 }
 
-/// What was acknowledged.
-pub struct Writes {
-    /// Each with the moment at which it was.
+/// The acknowledged writes of a finished load.
+pub struct AckedWrites {
+    /// Each id with the time at which it was acknowledged.
     ids: Vec<(i64, Instant)>,
 }
 
 impl WriteLoad {
-    /// Connects the clients and lets them write.
+    /// Connects the clients and starts writing.
     pub async fn start(url: &str) -> Result<Self> {
         let acknowledged = Arc::new(AtomicU64::new(0));
         let mut clients = JoinSet::new();
-        for client in 0..CLIENTS {
+        for client in 0..CLIENT_COUNT {
             let (sql, connection) = tokio_postgres::connect(url, tokio_postgres::NoTls).await?;
             tokio::spawn(connection);
-            clients.spawn(write(sql, client, Arc::clone(&acknowledged)));
+            clients.spawn(run_client(sql, client, Arc::clone(&acknowledged)));
         }
         Ok(Self { clients, acknowledged })
     }
 
-    /// How many writes were acknowledged so far.
+    /// Returns the number of writes acknowledged so far.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits until so many were.
-    pub async fn reaches(&self, writes: u64, within: Duration) -> Result<()> {
-        eventually(within, "write load", async || {
+    /// Waits until at least `writes` writes are acknowledged.
+    pub async fn wait_for_writes(&self, writes: u64, timeout: Duration) -> Result<()> {
+        eventually(timeout, "write load", async || {
             anyhow::ensure!(self.acknowledged() >= writes, "{} writes acknowledged", self.acknowledged());
             Ok(())
         })
         .await
     }
 
-    /// Every client ended when the server was killed under it; one that did not is ended here.
-    pub async fn stop(mut self) -> Writes {
+    /// Collects the acknowledged writes. Clients exit when their server is killed; any that are still running are
+    /// aborted.
+    pub async fn stop(mut self) -> AckedWrites {
         let mut ids = Vec::new();
-        while let Ok(Some(Ok(mut written))) =
-            tokio::time::timeout(Duration::from_secs(5), self.clients.join_next()).await
+        while let Ok(Some(Ok(mut acked))) = tokio::time::timeout(Duration::from_secs(5), self.clients.join_next()).await
         {
-            ids.append(&mut written);
+            ids.append(&mut acked);
         }
-        Writes { ids }
+        AckedWrites { ids }
     }
 }
 
-/// Only what the server acknowledged is remembered: a write whose answer never came may be there or
-/// not, and is nobody's loss.
-async fn write(sql: tokio_postgres::Client, client: u64, acknowledged: Arc<AtomicU64>) -> Vec<(i64, Instant)> {
-    let mut written = Vec::new();
+/// Inserts ids until a write fails, and returns the acknowledged ones. An unacknowledged write may or may not be
+/// stored, and does not count as lost.
+async fn run_client(sql: tokio_postgres::Client, client: u64, acknowledged: Arc<AtomicU64>) -> Vec<(i64, Instant)> {
+    let mut acked = Vec::new();
     for number in 0_i64.. {
-        let id = number * CLIENTS as i64 + client as i64;
+        let id = number * CLIENT_COUNT as i64 + client as i64;
         if sql.execute("INSERT INTO writes (id) VALUES ($1)", &[&id]).await.is_err() {
             break;
         }
-        written.push((id, Instant::now()));
+        acked.push((id, Instant::now()));
         acknowledged.fetch_add(1, Ordering::Relaxed);
     }
-    written
+    acked
 }
 
-impl Writes {
-    /// How many were acknowledged.
+impl AckedWrites {
+    /// Returns the number of acknowledged writes.
     pub fn acknowledged(&self) -> usize {
         self.ids.len()
     }
 
-    /// Those that a server does not have.
+    /// Returns the ids that are missing on `server`.
     pub async fn lost_on(&self, server: &Postgres) -> Result<Vec<i64>> {
-        missing(server, self.ids.iter().map(|(id, _)| *id)).await
+        missing_ids(server, self.ids.iter().map(|(id, _)| *id)).await
     }
 
-    /// For how long the writes had gone on that a server does not have.
+    /// Returns the time from the first write that is missing on `server` to the last acknowledged write.
     pub async fn lost_time_on(&self, server: &Postgres) -> Result<Duration> {
         let lost: BTreeSet<i64> = self.lost_on(server).await?.into_iter().collect();
-        let first = self.ids.iter().filter(|(id, _)| lost.contains(id)).map(|(_, at)| *at).min();
-        let last = self.ids.iter().map(|(_, at)| *at).max();
+        let first = self.ids.iter().filter(|(id, _)| lost.contains(id)).map(|(_, acked_at)| *acked_at).min();
+        let last = self.ids.iter().map(|(_, acked_at)| *acked_at).max();
         Ok(first.zip(last).map(|(first, last)| last - first).unwrap_or_default())
     }
 }
 
-/// The writes among these that a server does not have.
-pub async fn missing(server: &Postgres, ids: impl Iterator<Item = i64>) -> Result<Vec<i64>> {
+/// Returns those of `ids` that are missing on `server`.
+pub async fn missing_ids(server: &Postgres, ids: impl Iterator<Item = i64>) -> Result<Vec<i64>> {
     let rows = server.sql("SELECT id FROM writes").await?;
-    let there: BTreeSet<i64> = rows
+    let stored: BTreeSet<i64> = rows
         .into_iter()
         .map(|row| row.into_iter().next().flatten().context("an empty id")?.parse().context("an odd id"))
         .collect::<Result<_>>()?;
-    Ok(ids.filter(|id| !there.contains(id)).collect())
+    Ok(ids.filter(|id| !stored.contains(id)).collect())
 }

@@ -1,4 +1,4 @@
-//! Exim: a mail server with TLS by an authority of our own, a login, and one mailbox that takes everything.
+//! An Exim mail server with TLS from a test CA, one login, and a single catch-all mailbox.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -6,95 +6,95 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
-use super::child::{Proc, command, drop_root};
-use super::{START, port, scratch_dir};
+use super::child::{Proc, command, unprivileged_ids};
+use super::{START_TIMEOUT, port, scratch_dir};
 
-/// Who may log in, and with what.
+/// The user name and password that the server accepts.
 pub const LOGIN: (&str, &str) = ("shop", "exim-hunter2");
-/// The local part of a recipient that the server refuses for good.
-pub const REFUSED: &str = "nobody-here";
+/// The local part of a recipient that the server rejects permanently.
+pub const REJECTED_RECIPIENT: &str = "nobody-here";
 
 /// A mail server.
-pub struct Mail {
-    /// Where STARTTLS is offered; a login only after it.
+pub struct MailServer {
+    /// The port that offers STARTTLS. Authentication is only offered after the upgrade.
     pub starttls: u16,
-    /// Where TLS begins at once.
+    /// The port with implicit TLS.
     pub tls: u16,
-    /// The authority that signed its certificate, for `127.0.0.1` and `localhost`.
+    /// The CA that signed the server's certificate for `127.0.0.1` and `localhost`.
     pub ca_file: PathBuf,
     dir: TempDir,
     _server: Proc,
 }
 
-impl Mail {
-    /// Starts it.
+impl MailServer {
+    /// Starts the server.
     pub async fn start() -> Result<Self> {
         let dir = scratch_dir("mail")?;
-        let at = dir.path();
+        let root = dir.path();
         let (starttls, tls) = (port()?, port()?);
-        for folder in ["spool", "log", "mail"] {
-            std::fs::create_dir(at.join(folder))?;
+        for subdir in ["spool", "log", "mail"] {
+            std::fs::create_dir(root.join(subdir))?;
         }
-        certificate(at)?;
-        std::fs::write(at.join("exim.conf"), config(at, starttls, tls))?;
-        std::fs::set_permissions(at, std::fs::Permissions::from_mode(0o755))?;
-        // With a configuration of its own it gives root up, and has to write as its own user.
-        if let Some((uid, gid)) = drop_root("Debian-exim")? {
-            for ours in ["spool", "log", "mail", "key.pem"] {
-                std::os::unix::fs::chown(at.join(ours), Some(uid), Some(gid))?;
+        write_certificates(root)?;
+        std::fs::write(root.join("exim.conf"), exim_config(root, starttls, tls))?;
+        std::fs::set_permissions(root, std::fs::Permissions::from_mode(0o755))?;
+        // With a custom configuration Exim drops root, so its own user must be able to write.
+        if let Some((uid, gid)) = unprivileged_ids("Debian-exim")? {
+            for entry in ["spool", "log", "mail", "key.pem"] {
+                std::os::unix::fs::chown(root.join(entry), Some(uid), Some(gid))?;
             }
         }
         let mut program = command("exim4");
-        program.arg("-C").arg(at.join("exim.conf")).args(["-bdf", "-q30m"]);
-        let mut server = Proc::start("exim", program, &at.join("out"))?;
+        program.arg("-C").arg(root.join("exim.conf")).args(["-bdf", "-q30m"]);
+        let mut server = Proc::start("exim", program, &root.join("out"))?;
         server
-            .ready(START, "the mail server to greet", async || {
+            .wait_ready(START_TIMEOUT, "the mail server to greet", async || {
                 tokio::net::TcpStream::connect(("127.0.0.1", starttls)).await.context("connecting")?;
                 tokio::net::TcpStream::connect(("127.0.0.1", tls)).await.context("connecting")?;
                 Ok(())
             })
             .await?;
-        let ca_file = at.join("ca.pem");
+        let ca_file = root.join("ca.pem");
         Ok(Self { starttls, tls, ca_file, dir, _server: server })
     }
 
-    /// Every message that it delivered, whole, in order.
+    /// Returns the full text of every delivered message, in order.
     pub fn delivered(&self) -> Vec<String> {
         let text = std::fs::read_to_string(self.dir.path().join("mail/all")).unwrap_or_default();
         text.split("\n=====\n").filter(|part| !part.trim().is_empty()).map(str::to_owned).collect()
     }
 }
 
-fn certificate(at: &Path) -> Result<()> {
+fn write_certificates(root: &Path) -> Result<()> {
     let ca_key = rcgen::KeyPair::generate()?;
     let mut ca = rcgen::CertificateParams::new(Vec::new())?;
     ca.distinguished_name.push(rcgen::DnType::CommonName, "mail authority");
     ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    std::fs::write(at.join("ca.pem"), ca.self_signed(&ca_key)?.pem())?;
+    std::fs::write(root.join("ca.pem"), ca.self_signed(&ca_key)?.pem())?;
     let issuer = rcgen::Issuer::new(ca, ca_key);
     let key = rcgen::KeyPair::generate()?;
     let names = ["127.0.0.1".to_owned(), "localhost".to_owned()];
     let certificate = rcgen::CertificateParams::new(names)?.signed_by(&key, &issuer)?;
-    std::fs::write(at.join("cert.pem"), certificate.pem())?;
-    std::fs::write(at.join("key.pem"), key.serialize_pem())?;
-    std::fs::set_permissions(at.join("key.pem"), std::fs::Permissions::from_mode(0o600)).context("key.pem")
+    std::fs::write(root.join("cert.pem"), certificate.pem())?;
+    std::fs::write(root.join("key.pem"), key.serialize_pem())?;
+    std::fs::set_permissions(root.join("key.pem"), std::fs::Permissions::from_mode(0o600)).context("key.pem")
 }
 
-fn config(at: &Path, starttls: u16, tls: u16) -> String {
-    let at = at.display();
+fn exim_config(root: &Path, starttls: u16, tls: u16) -> String {
+    let root = root.display();
     let (user, password) = LOGIN;
     format!(
         r#"deliver_drop_privilege = true
-spool_directory = {at}/spool
-log_file_path = {at}/log/%slog
-pid_file_path = {at}/spool/pid
+spool_directory = {root}/spool
+log_file_path = {root}/log/%slog
+pid_file_path = {root}/spool/pid
 primary_hostname = localhost
 daemon_smtp_ports = {starttls} : {tls}
 tls_on_connect_ports = {tls}
 local_interfaces = 127.0.0.1
 tls_advertise_hosts = *
-tls_certificate = {at}/cert.pem
-tls_privatekey = {at}/key.pem
+tls_certificate = {root}/cert.pem
+tls_privatekey = {root}/key.pem
 auth_advertise_hosts = ${{if eq{{$tls_in_cipher}}{{}}{{}}{{*}}}}
 acl_smtp_rcpt = recipients
 acl_smtp_data = all
@@ -102,7 +102,7 @@ keep_environment =
 host_lookup =
 begin acl
 recipients:
-  deny local_parts = {REFUSED}
+  deny local_parts = {REJECTED_RECIPIENT}
        message = no such mailbox here
   deny !authenticated = *
        message = log in first
@@ -116,7 +116,7 @@ all:
 begin transports
 file:
   driver = appendfile
-  file = {at}/mail/all
+  file = {root}/mail/all
   envelope_to_add
   message_prefix =
   message_suffix = "\n=====\n"

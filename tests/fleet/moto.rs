@@ -1,5 +1,5 @@
-//! The AWS API: moto, made as strict as AWS documents it, breakable, and with a log of every call.
-//! What it does differently from plain moto is in `moto/` beside this file.
+//! A mock AWS API: moto, made as strict as the AWS documentation, with fault injection and a call log. The changes to
+//! stock moto are in the `moto/` directory.
 
 use std::time::Duration;
 
@@ -11,27 +11,27 @@ use tempfile::TempDir;
 use super::aws::USER_AGENT;
 use super::child::tail;
 use super::dns::Dns;
-use super::nursery::Lent;
+use super::nursery::ForkedServer;
 use super::postgres::Postgres;
-use super::{START, eventually, http, port, scratch_dir};
+use super::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 
-/// A secret key that must not show up in any output.
+/// A secret key that must not appear in any output.
 pub const SECRET_KEY: &str = "canary-aws-Kx81qv";
 
-/// A delay that no test outlasts.
+/// A delay longer than any test.
 pub const HOLD: Duration = Duration::from_secs(3600);
 
 /// One running AWS API, for all services and regions of account 123456789012.
 pub struct Moto {
     port: u16,
-    server: Option<Lent>,
+    server: Option<ForkedServer>,
     dir: TempDir,
 }
 
-/// What a fault does. `SuccessThen...` carry the call out first, so that its caller cannot know.
+/// The effect of a fault. The `SuccessThen...` kinds execute the call first, so the caller cannot know the outcome.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub enum FaultKind {
     /// 400 Throttling, "Rate exceeded".
     Throttle,
     /// 403 AccessDenied.
@@ -49,25 +49,25 @@ pub enum Kind {
     /// A load balancer's HTML page instead of an API error.
     #[serde(rename = "html502")]
     Html502,
-    /// The connection closes without an answer; nothing was done.
+    /// Closes the connection without responding or executing the call.
     Reset,
-    /// No answer until the rule is cleared or its seconds are over; nothing was done.
+    /// Does not respond until the rule is cleared or its duration expires. The call is not executed.
     Hang,
-    /// The answer comes late (default 5 s).
+    /// Delays the response (default 5 s).
     Slow,
-    /// Done, but 500 is answered.
+    /// Executes the call, then returns 500.
     #[serde(rename = "success_then_500")]
     SuccessThen500,
-    /// Done, but no answer comes.
+    /// Executes the call, then never responds.
     SuccessThenTimeout,
-    /// Done, but the connection closes without an answer.
+    /// Executes the call, then closes the connection without responding.
     SuccessThenReset,
 }
 
-/// A rule that breaks calls; what is not narrowed down matches any call.
+/// A fault injection rule. Filters that are not set match every call.
 #[derive(Clone, Debug, Serialize)]
 pub struct Fault {
-    kind: Kind,
+    kind: FaultKind,
     #[serde(skip_serializing_if = "Option::is_none")]
     service: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -89,8 +89,8 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Breaks every call until cleared.
-    pub fn new(kind: Kind) -> Self {
+    /// Creates a rule that affects every call until it is cleared.
+    pub fn new(kind: FaultKind) -> Self {
         Self {
             kind,
             service: None,
@@ -105,9 +105,9 @@ impl Fault {
         }
     }
 
-    /// An error of any code, as the service would answer it.
+    /// Creates a rule that returns this error in the service's own format.
     pub fn error(status: u16, code: &str) -> Self {
-        Self { code: Some(code.to_owned()), status: Some(status), ..Self::new(Kind::Error) }
+        Self { code: Some(code.to_owned()), status: Some(status), ..Self::new(FaultKind::Error) }
     }
 
     /// Only this service, by its signing name: `rds`, `route53`, `sns`, ...
@@ -140,25 +140,25 @@ impl Fault {
         self
     }
 
-    /// Only what is more than this in a second.
-    pub fn above(mut self, per_second: u32) -> Self {
+    /// Only calls that exceed this rate per second.
+    pub fn above_rate(mut self, per_second: u32) -> Self {
         self.per_second = Some(per_second);
         self
     }
 
-    /// How long it hangs or delays.
-    pub fn lasting(mut self, time: Duration) -> Self {
+    /// Sets the duration of a hang or delay.
+    pub fn duration(mut self, time: Duration) -> Self {
         self.seconds = Some(time.as_secs_f64());
         self
     }
 }
 
-/// One API call as the server saw it.
+/// An API call as recorded by the server.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Call {
-    /// Its place in the order of all calls.
+    /// The sequence number of the call.
     pub n: u64,
-    /// When it came, in seconds since 1970.
+    /// The arrival time, in seconds since the Unix epoch.
     pub at: f64,
     /// The service's signing name.
     pub service: Option<String>,
@@ -170,45 +170,46 @@ pub struct Call {
     pub path: String,
     /// Its parameters: a map for query and JSON services, `{query, body}` for others.
     pub params: Value,
-    /// The same for all retries of one call.
+    /// The invocation id, which all retries of a call share.
     pub invocation: Option<String>,
-    /// Which attempt of that call it was, from 1.
+    /// The attempt number, starting at 1.
     pub attempt: Option<u32>,
-    /// Who called.
+    /// The caller's `User-Agent` header.
     pub user_agent: Option<String>,
     /// The fault that was injected.
     pub fault: Option<String>,
-    /// The status that was answered, or would have been.
+    /// The status that was returned, or would have been without the fault.
     pub status: Option<u16>,
-    /// Whether moto did what was asked, whatever the caller was told.
-    pub carried_out: bool,
-    /// Whether botocore signs it alike; only of what failoverd signs without the SDK.
+    /// True if moto executed the call, regardless of the response that the caller got.
+    #[serde(rename = "carried_out")]
+    pub executed: bool,
+    /// True if botocore computes the same signature. Only set for requests that failoverd signs without the SDK.
     pub signed: Option<bool>,
 }
 
 impl Moto {
-    /// Starts it, empty.
+    /// Starts the server with empty state.
     pub async fn start() -> Result<Self> {
         let mut this = Self { port: port()?, server: None, dir: scratch_dir("moto")? };
         this.restart_empty().await?;
         Ok(this)
     }
 
-    /// Starts it again on the same port. Its state is in memory: everything is forgotten.
+    /// Restarts the server on the same port. All state is in memory and is lost.
     pub async fn restart_empty(&mut self) -> Result<()> {
         self.kill9();
         let log = self.dir.path().join("moto.log");
-        self.server = Some(Lent::ask(self.port, &log).await?);
-        let url = self.at("/_calls");
-        eventually(START, "the AWS API to answer", async || {
-            http().get(&url).send().await?.error_for_status()?;
+        self.server = Some(ForkedServer::spawn(self.port, &log).await?);
+        let url = self.url_for("/_calls");
+        eventually(START_TIMEOUT, "the AWS API to answer", async || {
+            http_client().get(&url).send().await?.error_for_status()?;
             Ok(())
         })
         .await
         .with_context(|| tail(&log))
     }
 
-    /// For `AWS_ENDPOINT_URL`.
+    /// Returns the value for `AWS_ENDPOINT_URL`.
     pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
@@ -218,16 +219,16 @@ impl Moto {
         self.port
     }
 
-    fn at(&self, path: &str) -> String {
+    fn url_for(&self, path: &str) -> String {
         format!("{}{path}", self.endpoint())
     }
 
-    /// What a client needs in its environment to reach this and nothing else.
+    /// Returns the environment variables that point a client at this server only.
     pub fn env(&self) -> Vec<(String, String)> {
         self.env_through(self.port)
     }
 
-    /// The same through another port, e.g. a fault proxy's.
+    /// Like `env`, but through another port, e.g. a fault proxy's.
     pub fn env_through(&self, port: u16) -> Vec<(String, String)> {
         let endpoint = format!("http://127.0.0.1:{port}");
         [
@@ -236,7 +237,7 @@ impl Moto {
             ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
             ("AWS_REGION", "us-east-1"),
             ("AWS_EC2_METADATA_DISABLED", "true"),
-            // Nothing from the home directory of whoever runs the tests.
+            // Ignore the AWS files in the developer's home directory.
             ("AWS_CONFIG_FILE", "/dev/null"),
             ("AWS_SHARED_CREDENTIALS_FILE", "/dev/null"),
             ("NO_PROXY", "127.0.0.1,localhost"),
@@ -246,80 +247,81 @@ impl Moto {
         .collect()
     }
 
-    /// Posts to a control endpoint of the double; `moto/server.py` lists them.
+    /// Posts to a control endpoint of the mock. `moto/server.py` lists the endpoints.
     pub async fn control(&self, path: &str, body: &impl Serialize) -> Result<Value> {
-        let answer = http().post(self.at(path)).json(body).send().await?;
-        let ok = answer.status().is_success();
-        let value: Value = answer.json().await?;
+        let response = http_client().post(self.url_for(path)).json(body).send().await?;
+        let ok = response.status().is_success();
+        let value: Value = response.json().await?;
         anyhow::ensure!(ok, "{path}: {value}");
         Ok(value)
     }
 
-    /// Adds a rule that breaks calls; returns its number.
-    pub async fn fault(&self, fault: Fault) -> Result<u64> {
-        let answer = self.control("/_fault", &fault).await?;
-        answer["id"].as_u64().context("a rule has a number")
+    /// Adds a fault rule and returns its id.
+    pub async fn inject_fault(&self, fault: Fault) -> Result<u64> {
+        let response = self.control("/_fault", &fault).await?;
+        response["id"].as_u64().context("a rule has a number")
     }
 
-    /// Forgets all rules and lets go what hangs.
+    /// Removes all fault rules and releases hanging calls.
     pub async fn clear_faults(&self) -> Result<()> {
-        http().delete(self.at("/_fault")).send().await?;
+        http_client().delete(self.url_for("/_fault")).send().await?;
         Ok(())
     }
 
-    /// How many calls a rule has broken.
+    /// Returns the number of calls that a rule has affected.
     pub async fn fault_hits(&self, rule: u64) -> Result<u64> {
-        let rules: Value = http().get(self.at("/_fault")).send().await?.json().await?;
+        let rules: Value = http_client().get(self.url_for("/_fault")).send().await?.json().await?;
         rules
             .as_array()
-            .and_then(|all| all.iter().find(|r| r["id"] == rule))
+            .and_then(|entries| entries.iter().find(|r| r["id"] == rule))
             .and_then(|r| r["hits"].as_u64())
             .context("no such rule")
     }
 
-    /// Every call in order, those of this module's own helpers left out.
+    /// Returns all calls in order, except those made by the test's own helpers.
     pub async fn calls(&self) -> Result<Vec<Call>> {
-        let mut calls: Vec<Call> = http().get(self.at("/_calls")).send().await?.json().await?;
+        let mut calls: Vec<Call> = http_client().get(self.url_for("/_calls")).send().await?.json().await?;
         calls.retain(|call| call.user_agent.as_deref() != Some(USER_AGENT));
         Ok(calls)
     }
 
-    /// The calls of one action.
+    /// Returns the calls of one action.
     pub async fn calls_of(&self, action: &str) -> Result<Vec<Call>> {
         let mut calls = self.calls().await?;
         calls.retain(|call| call.action.as_deref() == Some(action));
         Ok(calls)
     }
 
-    /// Does botocore sign this address alike?
+    /// Returns true if botocore computes the same signature for this presigned URL.
     pub async fn is_presigned(&self, url: &str, headers: Value) -> Result<bool> {
         Ok(self.control("/_presigned", &json!({ "url": url, "headers": headers })).await? == true)
     }
 
-    /// Forgets the calls so far.
-    pub async fn forget_calls(&self) -> Result<()> {
-        http().delete(self.at("/_calls")).send().await?;
+    /// Clears the call log.
+    pub async fn clear_calls(&self) -> Result<()> {
+        http_client().delete(self.url_for("/_calls")).send().await?;
         Ok(())
     }
 
-    /// Sets delays in seconds; `moto/settings.py` names them: `rds_promote`, `rds_reboot`, … It applies to what is already waiting, too: hold a change for an hour
-    /// ([`HOLD`]), look around, and let it go by setting the delay to zero.
+    /// Sets one of the delays named in `moto/settings.py`: `rds_promote`, `rds_reboot`, … It also applies to pending
+    /// changes, so a test can stall a change ([`HOLD`]), inspect the state, and release it by setting the delay to
+    /// zero.
     pub async fn set_delay(&self, name: &str, delay: Duration) -> Result<()> {
         let change = json!({ name: delay.as_secs_f64() });
         self.control("/_settings", &change).await.map(drop)
     }
 
-    /// Runs a command when the DB instance does `on`: promote, stop, start or reboot.
-    pub async fn hook(&self, on: &str, region: &str, id: &str, argv: &[&str]) -> Result<()> {
-        let hook = json!({ "on": on, "region": region, "id": id, "argv": argv });
+    /// Registers a command to run when the DB instance performs `event`: promote, stop, start or reboot.
+    pub async fn add_hook(&self, event: &str, region: &str, id: &str, argv: &[&str]) -> Result<()> {
+        let hook = json!({ "on": event, "region": region, "id": id, "argv": argv });
         self.control("/_hook", &hook).await.map(drop)
     }
 
-    /// Puts a real standby behind a read replica: promoting the one promotes the other.
-    pub async fn back_with(&self, region: &str, id: &str, standby: &Postgres) -> Result<()> {
+    /// Backs a read replica with a real standby: promoting the replica promotes the standby.
+    pub async fn back_with_standby(&self, region: &str, id: &str, standby: &Postgres) -> Result<()> {
         let sql = "SELECT pg_promote(true, 60)";
         let argv = ["psql", &standby.url(), "-v", "ON_ERROR_STOP=1", "-Atc", sql];
-        self.hook("promote", region, id, &argv).await
+        self.add_hook("promote", region, id, &argv).await
     }
 
     /// Puts a DB instance into any status, e.g. `backing-up`.
@@ -334,7 +336,7 @@ impl Moto {
         self.control("/_rds_snapshot", &change).await.map(drop)
     }
 
-    /// Makes a DB snapshot one that RDS (`automated`) or AWS Backup (`awsbackup`) has taken.
+    /// Marks a DB snapshot as taken by RDS (`automated`) or AWS Backup (`awsbackup`).
     pub async fn set_snapshot_type(&self, region: &str, id: &str, kind: &str) -> Result<()> {
         let change = json!({ "region": region, "id": id, "kind": kind });
         self.control("/_rds_snapshot", &change).await.map(drop)
@@ -358,13 +360,13 @@ impl Moto {
         self.control("/_elasticache", &change).await.map(drop)
     }
 
-    /// Plans maintenance for a DB instance or cluster; a date in seconds since 1970, where it has one.
-    pub async fn plan_maintenance(&self, arn: &str, action: &str, date: Option<u32>) -> Result<()> {
+    /// Schedules maintenance for a DB instance or cluster. The optional `date` is in seconds since the Unix epoch.
+    pub async fn schedule_maintenance(&self, arn: &str, action: &str, date: Option<u32>) -> Result<()> {
         let change = json!({ "arn": arn, "action": action, "date": date });
         self.control("/_rds_maintenance", &change).await.map(drop)
     }
 
-    /// A replication group loses its primary, and has no other one yet.
+    /// Removes the primary of a replication group without electing a new one.
     pub async fn lose_cache_primary(&self, region: &str, id: &str) -> Result<()> {
         self.control("/_elasticache_primary", &json!({ "region": region, "id": id })).await.map(drop)
     }
@@ -375,7 +377,7 @@ impl Moto {
         self.control("/_elasticache_shard", &change).await.map(drop)
     }
 
-    /// A global datastore of regions and their replication groups, the primary one first.
+    /// Creates a global datastore from (region, replication group) pairs. The first pair is the primary.
     pub async fn create_global_datastore(&self, id: &str, members: &[(&str, &str)]) -> Result<()> {
         let members: serde_json::Map<_, _> =
             members.iter().map(|(region, group)| ((*region).to_owned(), json!(group))).collect();
@@ -388,13 +390,13 @@ impl Moto {
         self.control("/_eks", &change).await.map(drop)
     }
 
-    /// IAM's policy simulator (a double: moto has none) denies an action from now on.
+    /// Makes the IAM policy simulator deny an action. The simulator is a test double, since moto has none.
     pub async fn deny(&self, action: &str, decision: &str) -> Result<()> {
         self.control("/_iam_deny", &json!({ "action": action, "decision": decision })).await.map(drop)
     }
 
-    /// From now on changes to a hosted zone reach a real name server once they are in sync.
-    /// `addresses` says which address an alias target's DNS name stands for.
+    /// Publishes changes to a hosted zone to a real name server once they are in sync. `addresses` maps the DNS names
+    /// of alias targets to addresses.
     pub async fn publish(&self, zone: &str, dns: &Dns, addresses: &[(&str, &str)]) -> Result<()> {
         let key = dns.key();
         let target = json!({
@@ -405,17 +407,17 @@ impl Moto {
         self.control("/_publish", &target).await.map(drop)
     }
 
-    /// Everything as it is: `rds` (by `REGION/ID`), `route53` (by zone id), `hooks`, `published`.
+    /// Returns the full state: `rds` (by `REGION/ID`), `route53` (by zone id), `hooks`, `published`.
     pub async fn state(&self) -> Result<Value> {
-        Ok(http().get(self.state_url()).send().await?.json().await?)
+        Ok(http_client().get(self.state_url()).send().await?.json().await?)
     }
 
-    /// Where that is.
+    /// Returns the URL of the state endpoint.
     pub fn state_url(&self) -> String {
-        self.at("/_state")
+        self.url_for("/_state")
     }
 
-    /// The API dies; all its state with it.
+    /// Kills the server, discarding all its state.
     pub fn kill9(&mut self) {
         self.server = None;
     }

@@ -1,5 +1,5 @@
-//! Processes of the AWS API, forked from one that has loaded moto: `moto/nursery.py`. All tests of this user share that
-//! one. Whoever needs it and does not find it starts it, and it ends by itself.
+//! Forks AWS mock servers from a process that has already loaded moto (`moto/nursery.py`). All tests of one user share
+//! this fork server. The first test that needs it starts it, and it exits by itself.
 
 use std::fs::OpenOptions;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -15,68 +15,69 @@ use rustix::process::Pid;
 use serde_json::json;
 
 use super::child::{command, is_alive};
-use super::{START, eventually, fleet_dir, venv_bin};
+use super::{START_TIMEOUT, eventually, fleet_dir, venv_bin};
 
-/// A server that lives as long as this; also where we are killed.
-pub struct Lent {
+/// A forked moto server. It exits when this value is dropped, or when this process is killed.
+pub struct ForkedServer {
     pid: Pid,
-    line: UnixStream,
+    stream: UnixStream,
 }
 
-impl Lent {
-    /// Has it listen on this port and write to this log.
-    pub async fn ask(port: u16, log: &Path) -> Result<Self> {
-        let socket = socket()?;
-        let mut begun: Option<Instant> = None;
-        eventually(START, "somebody to fork the AWS API", async || {
-            let lent = lend(&socket, port, log);
-            // One that is about to end lets no other begin.
-            if lent.is_err() && begun.is_none_or(|begun| begun.elapsed() > Duration::from_secs(2)) {
-                begin(&socket)?;
-                begun = Some(Instant::now());
+impl ForkedServer {
+    /// Requests a server that listens on `port` and writes to `log`.
+    pub async fn spawn(port: u16, log: &Path) -> Result<Self> {
+        let socket = socket_path()?;
+        let mut last_start: Option<Instant> = None;
+        eventually(START_TIMEOUT, "somebody to fork the AWS API", async || {
+            let forked = request_fork(&socket, port, log);
+            // Start again periodically: a fork server that is about to exit prevents a new one from starting.
+            if forked.is_err() && last_start.is_none_or(|last_start| last_start.elapsed() > Duration::from_secs(2)) {
+                start_fork_server(&socket)?;
+                last_start = Some(Instant::now());
             }
-            lent
+            forked
         })
         .await
     }
 }
 
-impl Drop for Lent {
+impl Drop for ForkedServer {
     fn drop(&mut self) {
-        let _ = self.line.shutdown(Shutdown::Both);
-        // Its port is free when it is gone.
-        let began = Instant::now();
-        while is_alive(self.pid) && began.elapsed() < Duration::from_secs(5) {
+        let _ = self.stream.shutdown(Shutdown::Both);
+        // Wait for the exit, so that the port is free again.
+        let started = Instant::now();
+        while is_alive(self.pid) && started.elapsed() < Duration::from_secs(5) {
             std::thread::sleep(Duration::from_millis(2));
         }
     }
 }
 
-fn lend(socket: &Path, port: u16, log: &Path) -> Result<Lent> {
-    let mut line = UnixStream::connect(socket).with_context(|| socket.display().to_string())?;
-    line.set_read_timeout(Some(START))?;
-    line.write_all(json!({ "port": port, "log": log }).to_string().as_bytes())?;
-    let mut answer = String::new();
-    BufReader::new(&line).read_line(&mut answer)?;
-    let pid = answer.trim().parse().ok().and_then(Pid::from_raw).context("it ended before it answered")?;
-    Ok(Lent { pid, line })
+fn request_fork(socket: &Path, port: u16, log: &Path) -> Result<ForkedServer> {
+    let mut stream = UnixStream::connect(socket).with_context(|| socket.display().to_string())?;
+    stream.set_read_timeout(Some(START_TIMEOUT))?;
+    stream.write_all(json!({ "port": port, "log": log }).to_string().as_bytes())?;
+    let mut response = String::new();
+    BufReader::new(&stream).read_line(&mut response)?;
+    let pid = response.trim().parse().ok().and_then(Pid::from_raw).context("it ended before it answered")?;
+    Ok(ForkedServer { pid, stream })
 }
 
-/// Named after what it has loaded: a change of that needs another one.
-fn socket() -> Result<PathBuf> {
-    let mut sources = DefaultHasher::new();
+/// Returns the fork server's socket path. It contains a hash of the Python files' paths and modification times, so a
+/// change starts a new fork server.
+fn socket_path() -> Result<PathBuf> {
+    let mut hasher = DefaultHasher::new();
     for entry in std::fs::read_dir(fleet_dir().join("moto"))? {
         let entry = entry?;
-        (entry.path(), entry.metadata()?.modified()?).hash(&mut sources);
+        (entry.path(), entry.metadata()?.modified()?).hash(&mut hasher);
     }
     let user = rustix::process::geteuid().as_raw();
-    Ok(std::env::temp_dir().join(format!("failoverd-fleet-moto.{user}.{:x}", sources.finish())))
+    Ok(std::env::temp_dir().join(format!("failoverd-fleet-moto.{user}.{:x}", hasher.finish())))
 }
 
-fn begin(socket: &Path) -> Result<()> {
+fn start_fork_server(socket: &Path) -> Result<()> {
     let log = OpenOptions::new().create(true).append(true).open(socket.with_extension("log"))?;
-    // With a session of its own it outlives the test that needed it first.
-    let begun = command("setsid")
+    // In its own session, the fork server outlives the test that started it.
+    let status = command("setsid")
         .arg("--fork")
         .arg(venv_bin("python")?)
         .arg("-B")
@@ -87,6 +88,6 @@ fn begin(socket: &Path) -> Result<()> {
         .stdout(Stdio::null())
         .stderr(log)
         .status()?;
-    ensure!(begun.success(), "setsid: {begun}");
+    ensure!(status.success(), "setsid: {status}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! failoverd itself as a process, and the socket on which it speaks to its service manager.
+//! Runs failoverd as a process, and provides the service manager's notification socket.
 
 use std::ffi::OsStr;
 use std::os::unix::net::UnixDatagram;
@@ -13,14 +13,14 @@ use tempfile::TempDir;
 use super::child::{Proc, command, read_lossy};
 use super::{eventually, scratch_dir};
 
-/// How to start failoverd; `start` runs it.
+/// A builder for a failoverd process.
 pub struct Failoverd {
     command: Command,
 }
 
 impl Failoverd {
-    /// The binary: `env!("CARGO_BIN_EXE_failoverd")` in tests. Its environment holds no
-    /// credentials, proxies or settings of the person who runs the test.
+    /// Creates a builder for `binary`, which is `env!("CARGO_BIN_EXE_failoverd")` in tests. The process inherits none
+    /// of the developer's credentials, proxies or settings.
     pub fn new(binary: impl AsRef<OsStr>) -> Self {
         Self { command: command(binary) }
     }
@@ -37,13 +37,13 @@ impl Failoverd {
         self
     }
 
-    /// Sets a variable.
+    /// Sets an environment variable.
     pub fn env(mut self, name: impl AsRef<OsStr>, value: impl AsRef<OsStr>) -> Self {
         self.command.env(name, value);
         self
     }
 
-    /// Sets variables, e.g. [`super::moto::Moto::env`].
+    /// Sets environment variables, e.g. [`super::moto::Moto::env`].
     pub fn envs<K: AsRef<OsStr>, V: AsRef<OsStr>>(mut self, vars: impl IntoIterator<Item = (K, V)>) -> Self {
         self.command.envs(vars);
         self
@@ -55,26 +55,26 @@ impl Failoverd {
         self
     }
 
-    /// Starts it and returns at once.
-    pub fn start(self) -> Result<Running> {
+    /// Starts the process without waiting for it.
+    pub fn start(self) -> Result<RunningProcess> {
         let dir = scratch_dir("failoverd")?;
         let (out, err) = (dir.path().join("stdout"), dir.path().join("stderr"));
         let proc = Proc::start_split("failoverd", self.command, &out, &err)?;
-        Ok(Running { proc, out, err, _dir: dir })
+        Ok(RunningProcess { proc, out, err, _dir: dir })
     }
 
-    /// Runs it to its end.
-    pub async fn run(self, timeout: Duration) -> Result<Finished> {
+    /// Runs the process to completion.
+    pub async fn run(self, timeout: Duration) -> Result<ProcessOutput> {
         let mut running = self.start()?;
         let status = running.wait_exit(timeout).await?;
-        Ok(Finished { status, stdout: running.stdout(), stderr: running.stderr() })
+        Ok(ProcessOutput { status, stdout: running.stdout(), stderr: running.stderr() })
     }
 }
 
-/// What a finished run left.
+/// The result of a finished process.
 #[derive(Debug)]
-pub struct Finished {
-    /// How it ended.
+pub struct ProcessOutput {
+    /// The exit status.
     pub status: ExitStatus,
     /// Its standard output.
     pub stdout: String,
@@ -82,21 +82,21 @@ pub struct Finished {
     pub stderr: String,
 }
 
-/// A failoverd that runs.
-pub struct Running {
+/// A running failoverd process.
+pub struct RunningProcess {
     proc: Proc,
     out: PathBuf,
     err: PathBuf,
     _dir: TempDir,
 }
 
-impl Running {
+impl RunningProcess {
     /// The process id.
     pub fn pid(&self) -> i32 {
         self.proc.pid()
     }
 
-    /// True while it runs.
+    /// Returns true if the process has not exited.
     pub fn is_running(&mut self) -> bool {
         self.proc.is_running()
     }
@@ -106,36 +106,36 @@ impl Running {
         self.proc.signal(signal)
     }
 
-    /// SIGKILL; returns when it is gone.
+    /// Kills the process with SIGKILL and waits until it is gone.
     pub fn kill9(&mut self) {
         self.proc.kill9();
     }
 
-    /// Waits until it has ended.
+    /// Waits for the process to exit.
     pub async fn wait_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
         self.proc.wait_exit(timeout).await
     }
 
-    /// SIGTERM, then waits until it has ended.
+    /// Sends SIGTERM and waits for the process to exit.
     pub async fn terminate(&mut self, timeout: Duration) -> Result<ExitStatus> {
         self.signal(Signal::TERM)?;
         self.wait_exit(timeout).await
     }
 
-    /// Polls `check` until it succeeds; fails at once, with its stderr, when it ends first.
-    pub async fn ready<T>(
+    /// Polls `check` until it succeeds. Fails at once, with the process's stderr, if the process exits first.
+    pub async fn wait_ready<T>(
         &mut self,
         timeout: Duration,
-        what: &str,
+        description: &str,
         check: impl AsyncFnMut() -> Result<T>,
     ) -> Result<T> {
-        self.proc.ready(timeout, what, check).await
+        self.proc.wait_ready(timeout, description, check).await
     }
 
-    /// Waits until its stderr (the log) holds `needle`.
+    /// Waits until stderr (the log) contains `needle`.
     pub async fn wait_log(&mut self, timeout: Duration, needle: &str) -> Result<()> {
         let err = self.err.clone();
-        self.ready(timeout, &format!("{needle:?} in the log"), async || {
+        self.wait_ready(timeout, &format!("{needle:?} in the log"), async || {
             anyhow::ensure!(read_lossy(&err).contains(needle), "it is not there");
             Ok(())
         })
@@ -161,16 +161,16 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningProcess {
     fn drop(&mut self) {
         self.proc.kill9();
-        for (what, path) in [("standard output", &self.out), ("standard error", &self.err)] {
-            super::canary::look(what, &std::fs::read(path).unwrap_or_default());
+        for (stream, path) in [("standard output", &self.out), ("standard error", &self.err)] {
+            super::canary::assert_no_secret(stream, &std::fs::read(path).unwrap_or_default());
         }
     }
 }
 
-/// The receiving end of `sd_notify` (a Unix datagram socket), as systemd has it.
+/// The receiving end of `sd_notify`: a Unix datagram socket, as in systemd.
 pub struct NotifySocket {
     path: PathBuf,
     socket: tokio::net::UnixDatagram,
@@ -179,7 +179,7 @@ pub struct NotifySocket {
 }
 
 impl NotifySocket {
-    /// Opens it; call within a tokio runtime.
+    /// Opens the socket. Must be called within a tokio runtime.
     pub fn open() -> Result<Self> {
         let dir = scratch_dir("notify")?;
         let path = dir.path().join("notify.sock");
@@ -188,7 +188,7 @@ impl NotifySocket {
         Ok(Self { socket: tokio::net::UnixDatagram::from_std(socket)?, path, received: Vec::new(), _dir: dir })
     }
 
-    /// What the child needs in its environment.
+    /// Returns the environment variable that points a child at this socket.
     pub fn env(&self) -> [(&'static str, PathBuf); 1] {
         [("NOTIFY_SOCKET", self.path.clone())]
     }
@@ -197,22 +197,22 @@ impl NotifySocket {
     pub fn received(&mut self) -> &[String] {
         let mut buffer = [0; 4096];
         while let Ok(length) = self.socket.try_recv(&mut buffer) {
-            self.keep(&buffer[..length]);
+            self.record(&buffer[..length]);
         }
         &self.received
     }
 
-    fn keep(&mut self, datagram: &[u8]) {
+    fn record(&mut self, datagram: &[u8]) {
         let text = String::from_utf8_lossy(datagram);
         self.received.extend(text.lines().map(str::to_owned));
     }
 
-    /// Waits until an assignment that starts with `prefix` has come, and returns it.
+    /// Waits for an assignment that starts with `prefix`, and returns it.
     pub async fn wait_for(&mut self, timeout: Duration, prefix: &str) -> Result<String> {
         eventually(timeout, &format!("the notification {prefix}"), async || {
-            let seen = self.received();
-            let found = seen.iter().find(|line| line.starts_with(prefix)).cloned();
-            found.with_context(|| format!("received so far: {seen:?}"))
+            let received = self.received();
+            let matching = received.iter().find(|line| line.starts_with(prefix)).cloned();
+            matching.with_context(|| format!("received so far: {received:?}"))
         })
         .await
     }

@@ -6,36 +6,36 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::child::{Proc, command};
-use super::{START, eventually, http, port, scratch_dir};
+use super::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 
 /// A running Prometheus.
 pub struct Prometheus {
     port: u16,
-    // Before `dir`: the server must be gone when its files go.
+    // Declared before `_dir`: the server must be killed before its files are removed.
     _server: Proc,
     _dir: TempDir,
 }
 
 impl Prometheus {
-    /// Starts it; it scrapes `http://TARGET/metrics` (`host:port`) four times a second under the
-    /// job name `failoverd`. `rules` is the text of a rule file.
+    /// Starts a server that scrapes `http://TARGET/metrics` (`host:port`) four times a second under the job name
+    /// `failoverd`. `rules` is the text of a rule file.
     pub async fn start(target: &str, rules: Option<&str>) -> Result<Self> {
         Self::start_in(scratch_dir("prometheus")?, target, rules).await
     }
 
-    /// Starts one that remembers this history (OpenMetrics with timestamps in seconds, of the last two
-    /// weeks) and scrapes nobody.
+    /// Starts a server that is backfilled with this history (OpenMetrics with timestamps in seconds, within the last
+    /// two weeks) and has no live target.
     pub async fn start_with_history(openmetrics: &str) -> Result<Self> {
         let dir = scratch_dir("prometheus")?;
         let file = dir.path().join("history.txt");
         std::fs::write(&file, openmetrics)?;
         let mut promtool = command("promtool");
         promtool.args(["tsdb", "create-blocks-from", "openmetrics"]).arg(&file).arg(dir.path().join("data"));
-        let made = promtool.output().context("starting promtool; tests/fleet/install.sh installs it")?;
-        if !made.status.success() {
-            bail!("promtool: {}", String::from_utf8_lossy(&made.stderr));
+        let output = promtool.output().context("starting promtool; tests/fleet/install.sh installs it")?;
+        if !output.status.success() {
+            bail!("promtool: {}", String::from_utf8_lossy(&output.stderr));
         }
-        // Nobody listens there.
+        // Nothing listens on this port.
         Self::start_in(dir, "127.0.0.1:1", None).await
     }
 
@@ -60,10 +60,10 @@ impl Prometheus {
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
             .arg("--log.level=warn");
         let mut server = Proc::start("prometheus", prometheus, &dir.path().join("prometheus.log"))?;
-        let ready = format!("http://127.0.0.1:{port}/-/ready");
+        let ready_url = format!("http://127.0.0.1:{port}/-/ready");
         server
-            .ready(START, "Prometheus to be ready", async || {
-                http().get(&ready).send().await?.error_for_status()?;
+            .wait_ready(START_TIMEOUT, "Prometheus to be ready", async || {
+                http_client().get(&ready_url).send().await?.error_for_status()?;
                 Ok(())
             })
             .await?;
@@ -75,29 +75,34 @@ impl Prometheus {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// An instant query: (labels, value) of each series.
+    /// Runs an instant query and returns the labels and value of each series.
     pub async fn query(&self, promql: &str) -> Result<Vec<(Value, f64)>> {
-        let answer: Value =
-            http().get(format!("{}/api/v1/query", self.url())).query(&[("query", promql)]).send().await?.json().await?;
-        if answer["status"] != "success" {
-            bail!("{promql}: {answer}");
+        let response: Value = http_client()
+            .get(format!("{}/api/v1/query", self.url()))
+            .query(&[("query", promql)])
+            .send()
+            .await?
+            .json()
+            .await?;
+        if response["status"] != "success" {
+            bail!("{promql}: {response}");
         }
-        let series = answer["data"]["result"].as_array().context("a vector")?;
+        let series = response["data"]["result"].as_array().context("a vector")?;
         series
             .iter()
-            .map(|one| {
-                let text = one["value"][1].as_str().context("a sample")?;
-                Ok((one["metric"].clone(), text.parse()?))
+            .map(|entry| {
+                let text = entry["value"][1].as_str().context("a sample")?;
+                Ok((entry["metric"].clone(), text.parse()?))
             })
             .collect()
     }
 
-    /// Waits until the query has a result whose first value passes `wanted`.
-    pub async fn wait_for(&self, timeout: Duration, promql: &str, wanted: impl Fn(f64) -> bool) -> Result<f64> {
+    /// Waits until the first value of the query's result satisfies `predicate`.
+    pub async fn wait_for(&self, timeout: Duration, promql: &str, predicate: impl Fn(f64) -> bool) -> Result<f64> {
         eventually(timeout, &format!("Prometheus to see {promql}"), async || {
             let series = self.query(promql).await?;
             let value = series.first().context("no series")?.1;
-            anyhow::ensure!(wanted(value), "it is {value}");
+            anyhow::ensure!(predicate(value), "it is {value}");
             Ok(value)
         })
         .await

@@ -1,4 +1,4 @@
-//! A TCP proxy that breaks a connection in the ways that networks do, switchable while it runs.
+//! A TCP proxy that injects network faults, which can be switched while it runs.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,115 +9,115 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 
-use super::START;
+use super::START_TIMEOUT;
 use super::apart::Namespace;
 
-/// What the proxy does with connections. A change applies to open connections too.
+/// The proxy's treatment of connections. A change also applies to open connections.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Mode {
-    /// Pass everything on.
+    /// Forward everything.
     Pass,
-    /// Delay each piece by this much in each direction.
+    /// Delay each chunk by this much in each direction.
     Latency(Duration),
-    /// Accept, then pass nothing either way: packets are lost without a word.
+    /// Accept connections, but silently forward nothing in either direction.
     Blackhole,
-    /// Requests arrive, answers are lost: the outcome is unknown to the client.
-    LoseAnswers,
-    /// Answer every connection with a TCP reset, open ones too.
+    /// Forward requests but not responses, so the client cannot know the outcome.
+    DropResponses,
+    /// Reset every connection, including open ones.
     Reset,
-    /// Nobody listens; open connections are reset.
+    /// Close the listener and reset open connections.
     Refuse,
-    /// One byte a second towards the client: alive, and useless.
+    /// Forward one byte per second to the client: alive, but unusable.
     Drip,
     /// Close a connection after this many bytes towards the client.
     DropAfter(usize),
 }
 
-/// An address, and the network namespace that it is of; ours where none is named.
+/// An address and its network namespace. `None` means the namespace of this process.
 #[derive(Clone)]
-pub struct End {
-    pub net: Option<Namespace>,
-    pub at: SocketAddr,
+pub struct Endpoint {
+    pub namespace: Option<Namespace>,
+    pub addr: SocketAddr,
 }
 
-impl End {
-    /// A port of 127.0.0.1, there.
+impl Endpoint {
+    /// Returns the endpoint for a port on 127.0.0.1 in `net`.
     pub fn local(net: Option<Namespace>, port: u16) -> Self {
-        Self { net, at: ([127, 0, 0, 1], port).into() }
+        Self { namespace: net, addr: ([127, 0, 0, 1], port).into() }
     }
 
-    /// A socket is of the namespace in which it was made, wherever it is used.
+    /// Creates a socket in the endpoint's namespace. It stays in that namespace whichever thread uses it.
     fn socket(&self) -> std::io::Result<TcpSocket> {
-        match &self.net {
+        match &self.namespace {
             None => TcpSocket::new_v4(),
-            Some(net) => net.within(TcpSocket::new_v4),
+            Some(net) => net.enter(TcpSocket::new_v4),
         }
     }
 
-    /// With SO_REUSEADDR, connections that linger from before do not keep the port.
+    /// Binds with SO_REUSEADDR, so that lingering connections do not block the port.
     fn listen(&self) -> std::io::Result<TcpListener> {
         let socket = self.socket()?;
         socket.set_reuseaddr(true)?;
-        socket.bind(self.at)?;
+        socket.bind(self.addr)?;
         socket.listen(128)
     }
 
     async fn connect(&self) -> std::io::Result<TcpStream> {
-        self.socket()?.connect(self.at).await
+        self.socket()?.connect(self.addr).await
     }
 }
 
 /// A running proxy; dropping it closes everything.
 pub struct Proxy {
-    at: SocketAddr,
+    addr: SocketAddr,
     mode: watch::Sender<Mode>,
-    /// Whether the listener is open, reported by the accept loop.
+    /// True while the listener is open, as reported by the accept loop.
     listening: watch::Receiver<bool>,
     task: tokio::task::JoinHandle<()>,
 }
 
 impl Proxy {
-    /// Starts passing a fresh port on to `target`.
+    /// Starts forwarding a fresh port to `target`.
     pub async fn start(target: SocketAddr) -> anyhow::Result<Self> {
-        // Reserved, because `Refuse` gives the port up for a while.
-        Self::between(End::local(None, super::port()?), End { net: None, at: target }).await
+        // Reserve the port, because `Refuse` closes the listener for a while.
+        Self::between(Endpoint::local(None, super::port()?), Endpoint { namespace: None, addr: target }).await
     }
 
-    /// Starts passing on from one place to another.
-    pub async fn between(from: End, target: End) -> anyhow::Result<Self> {
-        let at = from.at;
-        let (mode, mode_seen) = watch::channel(Mode::Pass);
-        let (report, listening) = watch::channel(false);
-        let task = tokio::spawn(accept_loop(from, target, mode_seen, report));
-        let this = Self { at, mode, listening, task };
+    /// Starts forwarding from one endpoint to another.
+    pub async fn between(from: Endpoint, target: Endpoint) -> anyhow::Result<Self> {
+        let addr = from.addr;
+        let (mode, mode_rx) = watch::channel(Mode::Pass);
+        let (listening_tx, listening) = watch::channel(false);
+        let task = tokio::spawn(accept_loop(from, target, mode_rx, listening_tx));
+        let this = Self { addr, mode, listening, task };
         this.wait_listening(true).await?;
         Ok(this)
     }
 
-    /// Starts passing on to a port of 127.0.0.1.
+    /// Starts forwarding to a port on 127.0.0.1.
     pub async fn to_port(port: u16) -> anyhow::Result<Self> {
         Self::start(([127, 0, 0, 1], port).into()).await
     }
 
-    /// Where clients connect to.
+    /// Returns the address that clients connect to.
     pub fn addr(&self) -> SocketAddr {
-        self.at
+        self.addr
     }
 
-    /// The port of that.
+    /// Returns the port that clients connect to.
     pub fn port(&self) -> u16 {
-        self.at.port()
+        self.addr.port()
     }
 
-    /// Switches; returns when the listener is in the new state.
+    /// Switches the mode and waits until the listener is in the new state.
     pub async fn set(&self, mode: Mode) -> anyhow::Result<()> {
         self.mode.send_replace(mode);
         self.wait_listening(mode != Mode::Refuse).await
     }
 
-    async fn wait_listening(&self, wanted: bool) -> anyhow::Result<()> {
+    async fn wait_listening(&self, expected: bool) -> anyhow::Result<()> {
         let mut listening = self.listening.clone();
-        tokio::time::timeout(START, listening.wait_for(|now| *now == wanted))
+        tokio::time::timeout(START_TIMEOUT, listening.wait_for(|current| *current == expected))
             .await
             .context("the proxy did not switch")?
             .context("the proxy has ended")?;
@@ -131,11 +131,16 @@ impl Drop for Proxy {
     }
 }
 
-async fn accept_loop(from: End, target: End, mut mode: watch::Receiver<Mode>, listening: watch::Sender<bool>) {
+async fn accept_loop(
+    from: Endpoint,
+    target: Endpoint,
+    mut mode: watch::Receiver<Mode>,
+    listening: watch::Sender<bool>,
+) {
     // Aborting this task drops the set, and with it every connection.
     let mut connections = tokio::task::JoinSet::new();
     loop {
-        if wait(&mut mode, |m| m != Mode::Refuse).await.is_none() {
+        if wait_for_mode(&mut mode, |m| m != Mode::Refuse).await.is_none() {
             return;
         }
         let Ok(listener) = from.listen() else {
@@ -144,7 +149,7 @@ async fn accept_loop(from: End, target: End, mut mode: watch::Receiver<Mode>, li
         listening.send_replace(true);
         loop {
             tokio::select! {
-                changed = wait(&mut mode, |m| m == Mode::Refuse) => {
+                changed = wait_for_mode(&mut mode, |m| m == Mode::Refuse) => {
                     if changed.is_none() { return; }
                     break;
                 }
@@ -161,45 +166,45 @@ async fn accept_loop(from: End, target: End, mut mode: watch::Receiver<Mode>, li
     }
 }
 
-/// Waits until the mode is one of those wanted; `None` when the proxy is gone.
-async fn wait(mode: &mut watch::Receiver<Mode>, wanted: impl Fn(Mode) -> bool) -> Option<Mode> {
-    mode.wait_for(|m| wanted(*m)).await.ok().map(|m| *m)
+/// Waits until the mode satisfies `predicate`. Returns `None` if the proxy was dropped.
+async fn wait_for_mode(mode: &mut watch::Receiver<Mode>, predicate: impl Fn(Mode) -> bool) -> Option<Mode> {
+    mode.wait_for(|m| predicate(*m)).await.ok().map(|m| *m)
 }
 
-async fn serve(mut client: TcpStream, target: End, mut mode: watch::Receiver<Mode>) {
+async fn serve(mut client: TcpStream, target: Endpoint, mut mode: watch::Receiver<Mode>) {
     let _ = client.set_nodelay(true);
-    if carry(&mut client, &target, &mut mode).await.is_none() {
+    if relay(&mut client, &target, &mut mode).await.is_none() {
         // Closing with a zero linger time sends RST instead of FIN.
         let _ = client.set_zero_linger();
     }
 }
 
-/// Carries one connection to its orderly end; `None` means that it must be reset.
-async fn carry(client: &mut TcpStream, target: &End, mode: &mut watch::Receiver<Mode>) -> Option<()> {
-    let lost = *mode.borrow() == Mode::Blackhole;
-    let now = wait(mode, |m| m != Mode::Blackhole).await?;
-    if now == Mode::Reset {
+/// Relays one connection until it closes cleanly. Returns `None` if it must be reset.
+async fn relay(client: &mut TcpStream, target: &Endpoint, mode: &mut watch::Receiver<Mode>) -> Option<()> {
+    let was_blackholed = *mode.borrow() == Mode::Blackhole;
+    let current = wait_for_mode(mode, |m| m != Mode::Blackhole).await?;
+    if current == Mode::Reset {
         return None;
     }
-    // A client that gave up inside the black hole would never have got through.
-    let begun = if lost { sent_by(client)? } else { Vec::new() };
+    // A client that gave up during the black hole would never have reached the server.
+    let buffered = if was_blackholed { read_buffered(client)? } else { Vec::new() };
     let mut server = target.connect().await.ok()?;
     let _ = server.set_nodelay(true);
-    server.write_all(&begun).await.ok()?;
+    server.write_all(&buffered).await.ok()?;
     let (client_read, client_write) = client.split();
     let (server_read, server_write) = server.split();
     let up = pump(client_read, server_write, mode.clone(), false);
     let down = pump(server_read, client_write, mode.clone(), true);
-    // Passing half of a broken connection on would hide that it broke.
+    // If either direction fails, fail both, so that the break is visible.
     let both = async { tokio::try_join!(up, down) };
     tokio::select! {
-        ended = both => ended.ok().map(|_| ()),
-        _ = wait(mode, |m| matches!(m, Mode::Reset | Mode::Refuse)) => None,
+        result = both => result.ok().map(|_| ()),
+        _ = wait_for_mode(mode, |m| matches!(m, Mode::Reset | Mode::Refuse)) => None,
     }
 }
 
-/// What a client has sent so far; `None` when it has hung up since.
-fn sent_by(client: &TcpStream) -> Option<Vec<u8>> {
+/// Returns the bytes that the client has sent so far, or `None` if it has disconnected.
+fn read_buffered(client: &TcpStream) -> Option<Vec<u8>> {
     let mut sent = Vec::new();
     loop {
         match client.try_read_buf(&mut sent) {
@@ -212,60 +217,60 @@ fn sent_by(client: &TcpStream) -> Option<Vec<u8>> {
 }
 
 /// The connection broke, or was cut on purpose.
-struct Broken;
+struct ConnectionBroken;
 
-impl From<std::io::Error> for Broken {
+impl From<std::io::Error> for ConnectionBroken {
     fn from(_: std::io::Error) -> Self {
         Self
     }
 }
 
-/// Copies one direction under the mode of the moment, until its sender ends.
+/// Copies one direction under the current mode until the sender closes it.
 async fn pump(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
     mut mode: watch::Receiver<Mode>,
     to_client: bool,
-) -> Result<(), Broken> {
-    let mut passed = 0usize;
+) -> Result<(), ConnectionBroken> {
+    let mut forwarded = 0usize;
     let mut buffer = vec![0; 16 * 1024];
     loop {
         let read = from.read(&mut buffer).await?;
-        let flows = |m: Mode| match m {
+        let is_flowing = |m: Mode| match m {
             Mode::Blackhole => false,
-            Mode::LoseAnswers => !to_client,
+            Mode::DropResponses => !to_client,
             _ => true,
         };
-        // What arrives during a black hole is delivered after it, as TCP's retransmission does.
-        let now = wait(&mut mode, flows).await.ok_or(Broken)?;
+        // Data that arrives during a black hole is delivered afterwards, like a TCP retransmission.
+        let current = wait_for_mode(&mut mode, is_flowing).await.ok_or(ConnectionBroken)?;
         if read == 0 {
             return Ok(to.shutdown().await?);
         }
-        let piece = &buffer[..read];
-        match now {
+        let chunk = &buffer[..read];
+        match current {
             Mode::Latency(delay) => {
                 tokio::time::sleep(delay).await;
-                to.write_all(piece).await?;
+                to.write_all(chunk).await?;
             }
-            Mode::Drip if to_client => drip(piece, &mut to, &mut mode).await?,
-            Mode::DropAfter(limit) if to_client && passed + read >= limit => {
-                to.write_all(&piece[..limit.saturating_sub(passed)]).await?;
+            Mode::Drip if to_client => drip(chunk, &mut to, &mut mode).await?,
+            Mode::DropAfter(limit) if to_client && forwarded + read >= limit => {
+                to.write_all(&chunk[..limit.saturating_sub(forwarded)]).await?;
                 to.shutdown().await?;
-                return Err(Broken);
+                return Err(ConnectionBroken);
             }
-            _ => to.write_all(piece).await?,
+            _ => to.write_all(chunk).await?,
         }
-        passed += read;
+        forwarded += read;
     }
 }
 
-async fn drip(piece: &[u8], to: &mut WriteHalf<'_>, mode: &mut watch::Receiver<Mode>) -> Result<(), Broken> {
-    for (i, byte) in piece.iter().enumerate() {
+async fn drip(chunk: &[u8], to: &mut WriteHalf<'_>, mode: &mut watch::Receiver<Mode>) -> Result<(), ConnectionBroken> {
+    for (i, byte) in chunk.iter().enumerate() {
         to.write_all(&[*byte]).await?;
-        let changed = wait(mode, |m| m != Mode::Drip);
+        let changed = wait_for_mode(mode, |m| m != Mode::Drip);
         if let Ok(changed) = tokio::time::timeout(Duration::from_secs(1), changed).await {
-            changed.ok_or(Broken)?;
-            return Ok(to.write_all(&piece[i + 1..]).await?);
+            changed.ok_or(ConnectionBroken)?;
+            return Ok(to.write_all(&chunk[i + 1..]).await?);
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Redis: a primary and its replicas.
+//! Redis fixtures: a primary and its replicas.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::child::{Proc, command};
-use super::{START, eventually, port, scratch_dir};
+use super::{START_TIMEOUT, eventually, port, scratch_dir};
 
-/// How a Redis server is made.
+/// Options for a new Redis server.
 #[derive(Clone, Default)]
 pub struct RedisOptions {
     /// `requirepass` and `masterauth`.
     pub password: Option<String>,
-    /// Append-only file with an fsync at every write: what was acknowledged survives `kill9`.
+    /// Use an append-only file with an fsync on every write, so that acknowledged writes survive `kill9`.
     pub durable: bool,
 }
 
@@ -28,26 +28,26 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// A server that takes writes.
+    /// Starts a writable server.
     pub async fn primary(options: RedisOptions) -> Result<Self> {
         Self::launch(options, None).await
     }
 
-    /// A replica of this server with the same options; returns once it is online.
+    /// Starts a replica of this server with the same options, and waits until it is online.
     pub async fn replica(&self) -> Result<Self> {
         self.replica_through(self.port).await
     }
 
-    /// A replica that reaches this server through another port, e.g. a fault proxy's.
+    /// Starts a replica that reaches this server through another port, e.g. a fault proxy's.
     pub async fn replica_through(&self, port: u16) -> Result<Self> {
         let this = Self::launch(self.options.clone(), Some(port)).await?;
-        this.online().await?;
+        this.wait_online().await?;
         Ok(this)
     }
 
-    /// Waits until this replica has its data and follows.
-    pub async fn online(&self) -> Result<()> {
-        eventually(START, "the Redis replica to be online", async || {
+    /// Waits until this replica has synced and its link to the primary is up.
+    pub async fn wait_online(&self) -> Result<()> {
+        eventually(START_TIMEOUT, "the Redis replica to be online", async || {
             let link = self.info("master_link_status").await?;
             ensure!(link == "up", "the link is {link}");
             Ok(())
@@ -82,9 +82,9 @@ impl Redis {
         let url = self.url();
         let server = self.server.insert(Proc::start("redis", redis, &log)?);
         server
-            .ready(START, "Redis to answer", async || {
-                let answer: String = call(&url, &["PING"]).await?;
-                ensure!(answer == "PONG", "it answered {answer:?}");
+            .wait_ready(START_TIMEOUT, "Redis to answer", async || {
+                let reply: String = call(&url, &["PING"]).await?;
+                ensure!(reply == "PONG", "it answered {reply:?}");
                 Ok(())
             })
             .await
@@ -117,22 +117,22 @@ impl Redis {
             .with_context(|| format!("INFO replication has no {field}"))
     }
 
-    /// `master` or `slave`, in Redis' own words.
+    /// Returns the role as Redis reports it: `master` or `slave`.
     pub async fn role(&self) -> Result<String> {
         self.info("role").await
     }
 
-    /// Power loss.
+    /// Kills the server with SIGKILL, like a power loss.
     pub fn kill9(&mut self) {
         self.server = None;
     }
 
-    /// A hung machine.
+    /// Freezes the server like a hung machine.
     pub fn sigstop(&mut self) -> Result<()> {
         self.proc()?.signal_tree(Signal::STOP)
     }
 
-    /// The hung machine comes back.
+    /// Resumes a frozen server.
     pub fn sigcont(&mut self) -> Result<()> {
         self.proc()?.signal_tree(Signal::CONT)
     }
@@ -141,7 +141,7 @@ impl Redis {
         self.server.as_mut().context("Redis is not running")
     }
 
-    /// Starts it again on the same port, with the role that it was made with.
+    /// Restarts the server on the same port, with its original role.
     pub async fn restart(&mut self) -> Result<()> {
         self.kill9();
         self.start().await

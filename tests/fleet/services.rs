@@ -1,14 +1,15 @@
-//! A region with many services, as a configuration.
+//! Generates the configuration of a region with many services.
 
 use std::fmt::Write as _;
 
-/// Each falls with the probe `api`, and has a plan of its own: it waits before it makes the request that moves it.
-pub fn services(many: usize, severity: &str, wait: &str, request: impl Fn(usize) -> String) -> String {
-    let mut all = String::new();
-    for service in 0..many {
+/// Returns the configuration of `count` services that fail over when the probe `api` is down. Each has its own plan,
+/// which waits and then sends the request that moves its traffic.
+pub fn services_config(count: usize, severity: &str, wait: &str, request: impl Fn(usize) -> String) -> String {
+    let mut config = String::new();
+    for service in 0..count {
         let request = request(service);
         let _ = write!(
-            all,
+            config,
             r#"
 [scenarios.s{service}]
 service = "s{service}"
@@ -26,5 +27,5 @@ estimate = "100ms"
 "#
         );
     }
-    all
+    config
 }

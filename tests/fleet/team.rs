@@ -1,5 +1,5 @@
-//! Three daemons on one state: an etcd cluster of three, a world to fail over, and a proxy on each way that a
-//! daemon goes to the cluster or to another daemon.
+//! A cluster of three daemons with shared state: a three-node etcd cluster, a `World` to fail over, and a fault proxy
+//! on every connection from a daemon to etcd or to another daemon.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -11,24 +11,24 @@ use kernel::model::Health;
 use kernel::model::Record;
 use kernel::report::view::{MembershipView, StatusView};
 
-use super::apart::Apart;
+use super::apart::NamespacedNetwork;
 use super::etcd::Etcd;
-use super::process::{Failoverd, Finished, Running};
-use super::proxy::{End, Mode, Proxy};
+use super::process::{Failoverd, ProcessOutput, RunningProcess};
+use super::proxy::{Endpoint, Mode, Proxy};
 use super::world::World;
 use super::{eventually, port};
 
-/// Of the members.
-pub const NAMES: [&str; 3] = ["a", "b", "c"];
-/// Of the lease.
-pub const TTL: Duration = Duration::from_secs(4);
-/// Nothing that is waited for takes longer on a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The names of the members.
+pub const MEMBER_NAMES: [&str; 3] = ["a", "b", "c"];
+/// The TTL of the leader lease.
+pub const LEASE_TTL: Duration = Duration::from_secs(4);
+/// Timeout for every wait, long enough for a loaded machine.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A replacement in the text of `demo.toml`.
+/// A (from, to) replacement in the text of `demo.toml`.
 pub type Edit = (&'static str, &'static str);
 
-const QUICK: &[Edit] = &[
+const FAST_TIMINGS: &[Edit] = &[
     ("startup_grace = \"1s\"", "startup_grace = \"300ms\"\ntilt_for = \"200ms\""),
     (
         "interval = \"200ms\"\ntimeout = \"500ms\"\nfall = 3\nrise = 2",
@@ -36,65 +36,70 @@ const QUICK: &[Edit] = &[
     ),
     ("confirm_for = \"1s\"", "confirm_for = \"300ms\""),
     ("for = \"500ms\"", "for = \"100ms\""),
-    // Of a primary that was seen up by others after the newest look at the standby, nobody can tell that nothing
-    // was lost; who leads next may have looked a moment ago.
+    // If another member saw the primary up after the latest observation of the standby, zero loss cannot be proven. The
+    // next leader's observation may be slightly older, so allow some loss.
     ("rpo = \"0s\"", "rpo = \"30s\""),
 ];
 
-/// One member.
+/// A running daemon and its control client.
 pub struct Member {
-    pub running: Running,
+    pub process: RunningProcess,
     pub client: Client,
 }
 
-/// Everything.
-pub struct Team {
+/// The daemons, their etcd cluster, and the environment that they protect.
+pub struct DaemonCluster {
     pub world: World,
     pub etcd: Etcd,
     binary: PathBuf,
-    /// From each daemon to each member of the etcd cluster.
-    ways: Vec<Vec<Proxy>>,
-    /// Before each daemon, where the others ask it for its votes.
-    doors: Vec<Proxy>,
+    /// Proxies to etcd, indexed by daemon and then by etcd member.
+    etcd_proxies: Vec<Vec<Proxy>>,
+    /// The proxy in front of each daemon, through which its peers fetch its votes.
+    peer_proxies: Vec<Proxy>,
     ports: Vec<u16>,
     pub members: [Option<Member>; 3],
-    /// Of all members, or of one.
+    /// Extra environment variables, for one member or (`None`) for all.
     env: Vec<(Option<usize>, String, String)>,
-    /// Where each daemon is in a network namespace of its own.
-    apart: Option<Apart>,
+    /// Set if each daemon runs in its own network namespace.
+    netns: Option<NamespacedNetwork>,
 }
 
-impl Team {
-    /// Everything but the daemons.
+impl DaemonCluster {
+    /// Starts everything except the daemons.
     pub async fn prepare(binary: impl Into<PathBuf>, kube: super::kube::Kube, edits: &[Edit]) -> Result<Self> {
-        Self::prepare_on(Etcd::start(3), binary, kube, edits).await
+        Self::prepare_with_etcd(Etcd::start(3), binary, kube, edits).await
     }
 
-    /// The same, on this cluster.
-    pub async fn prepare_on(
+    /// Like `prepare`, on the given etcd cluster.
+    pub async fn prepare_with_etcd(
         etcd: impl Future<Output = Result<Etcd>>,
         binary: impl Into<PathBuf>,
         kube: super::kube::Kube,
         edits: &[Edit],
     ) -> Result<Self> {
-        Self::prepare_in(None, etcd, binary, kube, edits).await
+        Self::prepare_inner(None, etcd, binary, kube, edits).await
     }
 
-    /// The same, where packets between the daemons and the store can be lost. Needs root.
-    pub async fn prepare_apart(binary: impl Into<PathBuf>, kube: super::kube::Kube, edits: &[Edit]) -> Result<Self> {
-        let apart = Apart::start(3).await?;
-        let mut this = Self::prepare_in(Some(apart), Etcd::start(3), binary, kube, edits).await?;
-        let mut texts: Vec<String> = this.world.env().into_iter().map(|(_, value)| value).collect();
-        texts.push(std::fs::read_to_string(this.world.kube.kubeconfig())?);
-        texts.extend(this.doors.iter().map(|door| door.addr().to_string()));
-        for place in 0..3 {
-            this.apart.as_mut().context("it is there")?.open_gates(place, &texts).await?;
+    /// Like `prepare`, with network namespaces so that packets between the daemons and the store can be dropped.
+    /// Requires root.
+    pub async fn prepare_namespaced(
+        binary: impl Into<PathBuf>,
+        kube: super::kube::Kube,
+        edits: &[Edit],
+    ) -> Result<Self> {
+        let netns = NamespacedNetwork::start(3).await?;
+        let mut this = Self::prepare_inner(Some(netns), Etcd::start(3), binary, kube, edits).await?;
+        let mut contents: Vec<String> = this.world.env().into_iter().map(|(_, value)| value).collect();
+        contents.push(std::fs::read_to_string(this.world.kube.kubeconfig())?);
+        contents.extend(this.peer_proxies.iter().map(|proxy| proxy.addr().to_string()));
+        for index in 0..3 {
+            this.netns.as_mut().context("it is there")?.open_gateways(index, &contents).await?;
         }
         Ok(this)
     }
 
-    async fn prepare_in(
-        apart: Option<Apart>,
+    async fn prepare_inner(
+        netns: Option<NamespacedNetwork>,
         etcd: impl Future<Output = Result<Etcd>>,
         binary: impl Into<PathBuf>,
         kube: super::kube::Kube,
@@ -106,75 +111,75 @@ impl Team {
             world.moto.set_delay(delay, Duration::from_millis(100)).await?;
         }
         world.inbox().await?;
-        let (mut ways, mut doors, mut ports) = (Vec::new(), Vec::new(), Vec::new());
-        for place in 0..3 {
-            let mut of_daemon = Vec::new();
+        let (mut etcd_proxies, mut peer_proxies, mut ports) = (Vec::new(), Vec::new(), Vec::new());
+        for index in 0..3 {
+            let mut daemon_proxies = Vec::new();
             for node in 0..3 {
-                let way = match &apart {
-                    None => End::local(None, port()?),
-                    Some(apart) => apart.at_store(port()?)?,
+                let listen = match &netns {
+                    None => Endpoint::local(None, port()?),
+                    Some(netns) => netns.store_endpoint(port()?)?,
                 };
-                of_daemon.push(Proxy::between(way, End::local(None, etcd.port(node))).await?);
+                daemon_proxies.push(Proxy::between(listen, Endpoint::local(None, etcd.port(node))).await?);
             }
-            ways.push(of_daemon);
-            let own = port()?;
-            let target = match &apart {
-                None => End::local(None, own),
-                Some(apart) => apart.port_of(place, own)?,
+            etcd_proxies.push(daemon_proxies);
+            let listen_port = port()?;
+            let target = match &netns {
+                None => Endpoint::local(None, listen_port),
+                Some(netns) => netns.member_endpoint(index, listen_port)?,
             };
-            doors.push(Proxy::between(End::local(None, port()?), target).await?);
-            ports.push(own);
+            peer_proxies.push(Proxy::between(Endpoint::local(None, port()?), target).await?);
+            ports.push(listen_port);
         }
         let (binary, members) = (binary.into(), [None, None, None]);
-        let this = Self { world, etcd, binary, ways, doors, ports, members, env: Vec::new(), apart };
+        let this = Self { world, etcd, binary, etcd_proxies, peer_proxies, ports, members, env: Vec::new(), netns };
         this.configure(edits)?;
-        let folder = this.dir().display().to_string();
-        this.finish(&["certs", "init", "--folder", &folder]).await?;
-        for name in NAMES {
+        let cert_dir = this.dir().display().to_string();
+        this.run_subcommand(&["certs", "init", "--folder", &cert_dir]).await?;
+        for name in MEMBER_NAMES {
             let domain = format!("zone-{name}");
-            let issue = ["certs", "issue", name, "--domain", &domain, "--host", "127.0.0.1", "--folder", &folder];
-            this.finish(&issue).await?;
+            let issue = ["certs", "issue", name, "--domain", &domain, "--host", "127.0.0.1", "--folder", &cert_dir];
+            this.run_subcommand(&issue).await?;
         }
         Ok(this)
     }
 
-    /// All three daemons run, everything is up, and one of them leads.
+    /// Starts all three daemons and waits until one leads and all probes are up.
     pub async fn start(binary: impl Into<PathBuf>, kube: super::kube::Kube, edits: &[Edit]) -> Result<Self> {
         let mut this = Self::prepare(binary, kube, edits).await?;
-        (0..3).try_for_each(|place| this.life(place, None))?;
-        this.settled().await?;
+        (0..3).try_for_each(|index| this.start_member(index, None))?;
+        this.wait_until_settled().await?;
         Ok(this)
     }
 
-    /// Where the daemons are in namespaces of their own.
-    pub fn apart(&self) -> Result<&Apart> {
-        self.apart.as_ref().context("its daemons share the network of the machine")
+    /// Returns the namespaced network, or an error if the daemons share the host's network.
+    pub fn netns(&self) -> Result<&NamespacedNetwork> {
+        self.netns.as_ref().context("its daemons share the network of the machine")
     }
 
-    async fn finish(&self, verb: &[&str]) -> Result<Finished> {
-        let done = Failoverd::new(&self.binary).args(verb).run(Duration::from_secs(30)).await?;
-        ensure!(done.status.success(), "{verb:?}: {done:?}");
-        Ok(done)
+    async fn run_subcommand(&self, args: &[&str]) -> Result<ProcessOutput> {
+        let output = Failoverd::new(&self.binary).args(args).run(Duration::from_secs(30)).await?;
+        ensure!(output.status.success(), "{args:?}: {output:?}");
+        Ok(output)
     }
 
     pub fn dir(&self) -> &Path {
         self.world.dir()
     }
 
-    /// Writes the configuration anew, from the start.
+    /// Regenerates the configuration from `demo.toml` with these edits.
     pub fn configure(&self, edits: &[Edit]) -> Result<()> {
-        let mut text = std::fs::read_to_string(World::config())?;
-        for (from, to) in QUICK.iter().chain(edits) {
+        let mut text = std::fs::read_to_string(World::config_path())?;
+        for (from, to) in FAST_TIMINGS.iter().chain(edits) {
             ensure!(text.matches(from).count() == 1, "{from:?} does not stand in the configuration exactly once");
             text = text.replace(from, to);
         }
-        let members: Vec<String> = NAMES
+        let members: Vec<String> = MEMBER_NAMES
             .iter()
             .enumerate()
-            .map(|(place, name)| {
-                let (door, own) = (self.doors[place].port(), self.ports[place]);
+            .map(|(index, name)| {
+                let (proxy_port, listen_port) = (self.peer_proxies[index].port(), self.ports[index]);
                 format!(
-                    "[members.{name}]\ndomain = \"zone-{name}\"\nurl = \"https://127.0.0.1:{door}\"\nlisten = \"127.0.0.1:{own}\"\n"
+                    "[members.{name}]\ndomain = \"zone-{name}\"\nurl = \"https://127.0.0.1:{proxy_port}\"\nlisten = \"127.0.0.1:{listen_port}\"\n"
                 )
             })
             .collect();
@@ -182,144 +187,146 @@ impl Team {
         text.push_str(&format!(
             "\n[quorum]\nvantages = 2\n[etcd]\nttl = \"{}s\"\n[vantage_tls]\nca_file = \"{dir}/ca.pem\"\n\
              certificate_file = \"{dir}/none.pem\"\nkey_file = \"{dir}/none.key\"\n{}",
-            TTL.as_secs(),
+            LEASE_TTL.as_secs(),
             members.join("")
         ));
         std::fs::write(self.dir().join("failoverd.toml"), text).context("writing the configuration")
     }
 
-    /// A variable of every life from here on.
+    /// Sets an environment variable for every process started from now on.
     pub fn set_env(&mut self, name: &str, value: &str) {
         self.env.push((None, name.to_owned(), value.to_owned()));
     }
 
-    /// The same, of one member.
-    pub fn set_env_of(&mut self, place: usize, name: &str, value: &str) {
-        self.env.push((Some(place), name.to_owned(), value.to_owned()));
+    /// Like `set_env`, for one member.
+    pub fn set_member_env(&mut self, index: usize, name: &str, value: &str) {
+        self.env.push((Some(index), name.to_owned(), value.to_owned()));
     }
 
-    /// A member's own file.
-    pub fn local(&self, place: usize) -> PathBuf {
-        self.dir().join(format!("{}.db", NAMES[place]))
+    /// Returns the path of a member's local database.
+    pub fn local_db(&self, index: usize) -> PathBuf {
+        self.dir().join(format!("{}.db", MEMBER_NAMES[index]))
     }
 
-    /// A verb as it is given on the machine of a member.
-    pub fn verb(&self, place: usize, args: &[&str]) -> Failoverd {
+    /// Builds a subcommand as it would run on a member's host.
+    pub fn command(&self, index: usize, args: &[&str]) -> Failoverd {
         let dir = self.dir();
-        let own = |kind: &str| dir.join(format!("{}.{kind}", NAMES[place])).display().to_string();
-        let ways: Vec<String> = self.ways[place].iter().map(|way| way.addr().to_string()).collect();
-        let program = match self.apart.as_ref().map(|apart| apart.prefix(place)) {
+        let member_file = |kind: &str| dir.join(format!("{}.{kind}", MEMBER_NAMES[index])).display().to_string();
+        let etcd_proxies: Vec<String> = self.etcd_proxies[index].iter().map(|proxy| proxy.addr().to_string()).collect();
+        let program = match self.netns.as_ref().map(|netns| netns.command_prefix(index)) {
             None => Failoverd::new(&self.binary),
             Some(prefix) => Failoverd::new("nsenter").args(prefix.expect("it is one of them")).arg(&self.binary),
         };
-        let env = self.env.iter().filter(|(of, ..)| of.is_none_or(|of| of == place));
+        let env = self.env.iter().filter(|(owner, ..)| owner.is_none_or(|owner| owner == index));
         program
             .args(args)
             .arg("--config")
             .arg(dir.join("failoverd.toml"))
             .envs(self.world.env())
-            .env("FAILOVERD__DAEMON__NAME", NAMES[place])
-            .env("FAILOVERD__DAEMON__STATE", format!("etcd://{}/shop", ways.join(",")))
-            .env("FAILOVERD__DAEMON__SOCKET", own("sock"))
-            .env("FAILOVERD__ETCD__LOCAL", self.local(place))
-            .env("FAILOVERD__VANTAGE_TLS__CERTIFICATE_FILE", own("pem"))
-            .env("FAILOVERD__VANTAGE_TLS__KEY_FILE", own("key"))
+            .env("FAILOVERD__DAEMON__NAME", MEMBER_NAMES[index])
+            .env("FAILOVERD__DAEMON__STATE", format!("etcd://{}/shop", etcd_proxies.join(",")))
+            .env("FAILOVERD__DAEMON__SOCKET", member_file("sock"))
+            .env("FAILOVERD__ETCD__LOCAL", self.local_db(index))
+            .env("FAILOVERD__VANTAGE_TLS__CERTIFICATE_FILE", member_file("pem"))
+            .env("FAILOVERD__VANTAGE_TLS__KEY_FILE", member_file("key"))
             .env("FAILOVERD__READINESS__EVERY", "0s")
             .envs(env.map(|(_, name, value)| (name, value)))
     }
 
-    /// A life of a member; one that ends at a crash point where one is named.
-    pub fn life(&mut self, place: usize, crash_at: Option<&str>) -> Result<()> {
-        let crash_at = crash_at.map(|at| (failoverd::state::crash::VARIABLE, at));
-        let running = self.verb(place, &["run"]).envs(crash_at).start()?;
-        let client = Client::new(&self.dir().join(format!("{}.sock", NAMES[place])))?;
-        self.members[place] = Some(Member { running, client });
+    /// Starts a member's daemon. If `crash_at` is set, it exits at that crash point.
+    pub fn start_member(&mut self, index: usize, crash_at: Option<&str>) -> Result<()> {
+        let crash_at = crash_at.map(|point| (failoverd::state::crash::VARIABLE, point));
+        let running = self.command(index, &["run"]).envs(crash_at).start()?;
+        let client = Client::new(&self.dir().join(format!("{}.sock", MEMBER_NAMES[index])))?;
+        self.members[index] = Some(Member { process: running, client });
         Ok(())
     }
 
-    pub fn member(&mut self, place: usize) -> &mut Member {
-        self.members[place].as_mut().expect("it runs")
+    pub fn member(&mut self, index: usize) -> &mut Member {
+        self.members[index].as_mut().expect("it runs")
     }
 
-    /// SIGKILL for a member.
-    pub fn kill9(&mut self, place: usize) {
-        if let Some(mut member) = self.members[place].take() {
-            member.running.kill9();
+    /// Kills a member with SIGKILL.
+    pub fn kill9(&mut self, index: usize) {
+        if let Some(mut member) = self.members[index].take() {
+            member.process.kill9();
         }
     }
 
-    /// All ways of a member to the etcd cluster.
-    pub async fn cut(&self, place: usize, mode: Mode) -> Result<()> {
-        for way in &self.ways[place] {
-            way.set(mode).await?;
+    /// Sets the mode of all links from a member to the etcd cluster.
+    pub async fn set_etcd_links(&self, index: usize, mode: Mode) -> Result<()> {
+        for proxy in &self.etcd_proxies[index] {
+            proxy.set(mode).await?;
         }
         Ok(())
     }
 
-    /// One way of a member to the cluster.
-    pub async fn cut_way(&self, place: usize, node: usize, mode: Mode) -> Result<()> {
-        self.ways[place][node].set(mode).await
+    /// Sets the mode of the link from a member to one etcd node.
+    pub async fn set_etcd_link(&self, index: usize, node: usize, mode: Mode) -> Result<()> {
+        self.etcd_proxies[index][node].set(mode).await
     }
 
-    /// The way on which a member is asked for its votes.
-    pub async fn shut(&self, place: usize, mode: Mode) -> Result<()> {
-        self.doors[place].set(mode).await
+    /// Sets the mode of the link on which peers fetch a member's votes.
+    pub async fn set_peer_link(&self, index: usize, mode: Mode) -> Result<()> {
+        self.peer_proxies[index].set(mode).await
     }
 
-    /// Waits for something in the status of a member.
-    pub async fn status(
+    /// Waits until a member's status passes `check`.
+    pub async fn wait_for_status(
         &mut self,
-        place: usize,
-        what: &str,
-        mut holds: impl FnMut(&StatusView) -> Result<()>,
+        index: usize,
+        description: &str,
+        mut check: impl FnMut(&StatusView) -> Result<()>,
     ) -> Result<StatusView> {
-        let Member { running, client } = self.member(place);
+        let Member { process: running, client } = self.member(index);
         running
-            .ready(PATIENCE, &format!("{what} at {}", NAMES[place]), async || {
+            .wait_ready(WAIT_TIMEOUT, &format!("{description} at {}", MEMBER_NAMES[index]), async || {
                 let status = client.status().await?;
-                holds(&status)?;
+                check(&status)?;
                 Ok(status)
             })
             .await
     }
 
-    /// Waits until exactly one of those that run leads, all that can reach the cluster know it, and says which.
-    pub async fn leader(&mut self) -> Result<usize> {
-        self.leader_among(&[0, 1, 2]).await
+    /// Waits until exactly one running member leads and all running members agree. Returns the leader's index.
+    pub async fn wait_for_leader(&mut self) -> Result<usize> {
+        self.wait_for_leader_among(&[0, 1, 2]).await
     }
 
-    /// The same of some.
-    pub async fn leader_among(&mut self, places: &[usize]) -> Result<usize> {
+    /// Like `wait_for_leader`, among the given members.
+    pub async fn wait_for_leader_among(&mut self, indices: &[usize]) -> Result<usize> {
         let started = Instant::now();
         loop {
             let mut leading = Vec::new();
-            let mut seen = Vec::new();
-            for place in places.iter().copied().filter(|place| self.members[*place].is_some()).collect::<Vec<_>>() {
-                let name = NAMES[place];
-                let members = self.member(place).client.status().await.ok().and_then(|status| status.members);
+            let mut views = Vec::new();
+            for index in indices.iter().copied().filter(|index| self.members[*index].is_some()).collect::<Vec<_>>() {
+                let name = MEMBER_NAMES[index];
+                let members = self.member(index).client.status().await.ok().and_then(|status| status.members);
                 if members.as_ref().is_some_and(|members| members.term.is_some()) {
-                    leading.push(place);
+                    leading.push(index);
                 }
-                seen.push((name, members.and_then(|members| members.leader)));
+                views.push((name, members.and_then(|members| members.leader)));
             }
             let agreed = |leader: usize| {
-                seen.iter().all(|(_, known)| known.as_ref().is_some_and(|known| known.as_str() == NAMES[leader]))
+                views.iter().all(|(_, reported)| {
+                    reported.as_ref().is_some_and(|reported| reported.as_str() == MEMBER_NAMES[leader])
+                })
             };
             match leading[..] {
                 [leader] if agreed(leader) => return Ok(leader),
-                _ if started.elapsed() > PATIENCE => {
-                    let log = |place: &usize| self.members[*place].as_ref().map(|member| member.running.stderr());
-                    let logs: Vec<_> = places.iter().filter_map(log).collect();
-                    anyhow::bail!("nobody leads, or more than one: {leading:?}, {seen:?}\n{}", logs.join("\n---\n"));
+                _ if started.elapsed() > WAIT_TIMEOUT => {
+                    let log = |index: &usize| self.members[*index].as_ref().map(|member| member.process.stderr());
+                    let logs: Vec<_> = indices.iter().filter_map(log).collect();
+                    anyhow::bail!("nobody leads, or more than one: {leading:?}, {views:?}\n{}", logs.join("\n---\n"));
                 }
                 _ => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         }
     }
 
-    /// Waits until one leads, and sees that everything is up.
-    pub async fn settled(&mut self) -> Result<usize> {
-        let leader = self.leader().await?;
+    /// Waits until there is a leader and every running member sees the probes up. Returns the leader's index.
+    pub async fn wait_until_settled(&mut self) -> Result<usize> {
+        let leader = self.wait_for_leader().await?;
         let healthy = |status: &StatusView| {
             for probe in status.probes.iter().filter(|probe| probe.name.as_str() != "new-primary") {
                 ensure!(probe.health == Health::Up, "{} is {}: {}", probe.name, probe.health, probe.why);
@@ -328,26 +335,26 @@ impl Team {
             ensure!(grace.is_none_or(|guard| guard.passes), "{grace:?}");
             Ok(())
         };
-        for place in 0..3 {
-            if self.members[place].is_some() {
-                self.status(place, "everything to be up", healthy).await?;
+        for index in 0..3 {
+            if self.members[index].is_some() {
+                self.wait_for_status(index, "everything to be up", healthy).await?;
             }
         }
         Ok(leader)
     }
 
-    /// Waits until the newest run, by this member, is done.
-    pub async fn is_done(&mut self, place: usize) -> Result<()> {
-        let Member { running, client } = self.member(place);
+    /// Waits until this member reports the latest run as done, and the environment is in the failed-over state.
+    pub async fn wait_for_failover(&mut self, index: usize) -> Result<()> {
+        let Member { process: running, client } = self.member(index);
         running
-            .ready(PATIENCE, &format!("the run to be done, at {}", NAMES[place]), async || {
+            .wait_ready(WAIT_TIMEOUT, &format!("the run to be done, at {}", MEMBER_NAMES[index]), async || {
                 let run = client.runs().await?.into_iter().next().context("there is no run")?;
                 ensure!(run.ended.is_some(), "{run:?}");
                 ensure!(format!("{:?}", run.result).contains("Done"), "{run:?}");
                 Ok(())
             })
             .await?;
-        let differences = eventually(PATIENCE, "the world to be as a failover leaves it", async || {
+        let differences = eventually(WAIT_TIMEOUT, "the world to be as a failover leaves it", async || {
             let differences = self.world.differences().await?;
             ensure!(differences.is_empty(), "{differences:?}");
             Ok(differences)
@@ -355,23 +362,24 @@ impl Team {
         differences.await.map(drop)
     }
 
-    /// What a member says of all.
-    pub async fn membership(&mut self, place: usize) -> Result<MembershipView> {
-        self.member(place).client.status().await?.members.context("it is alone")
+    /// Returns a member's view of the cluster.
+    pub async fn membership(&mut self, index: usize) -> Result<MembershipView> {
+        self.member(index).client.status().await?.members.context("it is alone")
     }
 
-    /// The records that a member has on its disk.
-    pub fn records(&self, place: usize) -> Result<Vec<Record>> {
-        Ok(read_records(&self.local(place))?)
+    /// Returns the records in a member's local database.
+    pub fn records(&self, index: usize) -> Result<Vec<Record>> {
+        Ok(read_records(&self.local_db(index))?)
     }
 
-    /// Every copy of the journal is the beginning of the longest one, and that is what lies in the cluster.
-    pub async fn one_journal(&self) -> Result<Vec<Record>> {
+    /// Checks that every copy of the journal is a prefix of the longest one, and that the longest covers the journal in
+    /// etcd. Returns the longest copy.
+    pub async fn check_journals_agree(&self) -> Result<Vec<Record>> {
         let tail = self.etcd.value("/shop/tail").await?;
         let seq: usize = tail.split(' ').next().unwrap_or_default().parse().context("where the journal ends")?;
-        let places: Vec<usize> = (0..3).filter(|place| self.local(*place).exists()).collect();
-        let copies = eventually(PATIENCE, "the copies of the journal to be whole", async || {
-            let copies: Vec<Vec<Record>> = places.iter().map(|place| self.records(*place)).collect::<Result<_>>()?;
+        let indices: Vec<usize> = (0..3).filter(|index| self.local_db(*index).exists()).collect();
+        let copies = eventually(WAIT_TIMEOUT, "the copies of the journal to be whole", async || {
+            let copies: Vec<Vec<Record>> = indices.iter().map(|index| self.records(*index)).collect::<Result<_>>()?;
             let longest = copies.iter().map(Vec::len).max().unwrap_or(0);
             ensure!(longest >= seq, "the longest has {longest} of {seq}");
             Ok(copies)

@@ -1,5 +1,5 @@
-//! The wall clock of one process, set while it runs (libfaketime). What counts from a start is not touched: who
-//! sets a machine's clock does not make its time pass.
+//! Shifts the wall clock of one running process with libfaketime. The monotonic clock is unaffected, as when a
+//! machine's clock is set.
 
 use std::path::PathBuf;
 
@@ -7,51 +7,51 @@ use anyhow::{Context, Result};
 
 use super::scratch_dir;
 
-/// A clock that can be set.
+/// An adjustable wall clock.
 pub struct WallClock {
     dir: tempfile::TempDir,
 }
 
 impl WallClock {
-    /// Off by so many seconds.
+    /// Creates a clock with an offset of `seconds`.
     pub fn new(seconds: i64) -> Result<Self> {
         let this = Self { dir: scratch_dir("clock")? };
         this.set(seconds)?;
         Ok(this)
     }
 
-    /// From now on, off by so many seconds.
+    /// Changes the offset to `seconds`.
     pub fn set(&self, seconds: i64) -> Result<()> {
-        // In one piece: the process reads it whenever it asks for the time.
-        let next = self.dir.path().join("next");
-        std::fs::write(&next, format!("{seconds:+}\n"))?;
-        std::fs::rename(&next, self.file()).context("setting a clock")
+        // Replace the file atomically: the process reads it on every clock read.
+        let staging = self.dir.path().join("next");
+        std::fs::write(&staging, format!("{seconds:+}\n"))?;
+        std::fs::rename(&staging, self.offset_file()).context("setting a clock")
     }
 
-    fn file(&self) -> PathBuf {
+    fn offset_file(&self) -> PathBuf {
         self.dir.path().join("offset")
     }
 
-    /// What a process needs in its environment to have it.
+    /// Returns the environment variables that make a process use this clock.
     pub fn env(&self) -> Result<[(&'static str, String); 5]> {
-        let preload = library()?.display().to_string();
-        let once = || "1".to_owned();
+        let preload = find_libfaketime()?.display().to_string();
+        let enabled = || "1".to_owned();
         Ok([
             ("LD_PRELOAD", preload),
-            ("FAKETIME_TIMESTAMP_FILE", self.file().display().to_string()),
-            ("FAKETIME_NO_CACHE", once()),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", once()),
-            // The times of files are the file system's.
-            ("NO_FAKE_STAT", once()),
+            ("FAKETIME_TIMESTAMP_FILE", self.offset_file().display().to_string()),
+            ("FAKETIME_NO_CACHE", enabled()),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", enabled()),
+            // Leave file timestamps unchanged.
+            ("NO_FAKE_STAT", enabled()),
         ])
     }
 }
 
-/// In the folder of the machine's architecture.
-fn library() -> Result<PathBuf> {
-    let folders =
+/// Finds libfaketime in the architecture-specific library directory.
+fn find_libfaketime() -> Result<PathBuf> {
+    let candidates =
         std::fs::read_dir("/usr/lib")?.flatten().map(|entry| entry.path().join("faketime/libfaketimeMT.so.1"));
-    folders
+    candidates
         .into_iter()
         .find(|path| path.exists())
         .context("libfaketime is missing (Debian: faketime): run tests/fleet/install.sh")

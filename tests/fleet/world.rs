@@ -1,5 +1,5 @@
-//! A two-region world of real parts, as `config/examples/demo.toml` expects it: the demo, the
-//! durability tests and the benches start it, break it, and look at what became of it.
+//! A two-region environment of real servers that matches `config/examples/demo.toml`. The demo, the durability tests
+//! and the benches start it, break it, and inspect the result.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,21 +15,21 @@ use super::postgres::{PgOptions, Postgres, StandbyOptions};
 use super::process::Failoverd;
 use super::redis::{Redis, RedisOptions};
 
-/// The regions.
+/// The primary region.
 pub const PRIMARY: &str = "us-east-1";
-/// See [`PRIMARY`].
+/// The backup region.
 pub const BACKUP: &str = "us-west-2";
-/// The name that clients use.
-pub const NAME: &str = "api.shop.example";
-/// Where it points to in peace.
+/// The DNS name that clients use.
+pub const RECORD_NAME: &str = "api.shop.example";
+/// The alias target before the failover.
 pub const PRIMARY_TARGET: &str = "dualstack.primary-lb.us-east-1.elb.amazonaws.com";
-/// Where it points to after the failover.
+/// The alias target after the failover.
 pub const BACKUP_TARGET: &str = "dualstack.backup-lb.us-west-2.elb.amazonaws.com";
-/// The hosted zone of both load balancers, as far as the API is concerned.
+/// The hosted zone id of both load balancers.
 pub const TARGET_ZONE: &str = "Z1H1FL5HABSF5";
 /// The SNS topic.
 pub const TOPIC: &str = "critical";
-/// How many replicas the backup has in peace, and after the failover.
+/// The backup deployment's replica count before and after the failover.
 pub const REPLICAS: (i32, i32) = (2, 6);
 
 /// One region's servers.
@@ -46,21 +46,22 @@ pub struct World {
     pub moto: Moto,
     pub kube: Kube,
     pub zone: String,
-    /// Takes the webhook's notices.
+    /// Receives webhook notices.
     pub chat: LocalApp,
     dir: TempDir,
 }
 
-/// What a failover is to leave behind, one line for each thing that is otherwise.
+/// Deviations from the expected state after a failover, one line each.
 pub type Differences = Vec<String>;
 
 impl World {
-    /// Starts everything; the databases stream, the record points to the primary.
+    /// Starts all servers, with the databases streaming and the record pointing to the primary.
     pub async fn start(kube: Kube) -> Result<Self> {
-        let (databases, caches, apps, cloud) = tokio::join!(databases(), caches(), apps(), cloud());
+        let (databases, caches, apps, cloud) =
+            tokio::join!(start_databases(), start_caches(), start_apps(), start_aws());
         let ((db, standby), (cache, replica), (app, backup_app, chat), (moto, zone)) =
             (databases?, caches?, apps?, cloud?);
-        moto.back_with(BACKUP, "shop-replica", &standby).await?;
+        moto.back_with_standby(BACKUP, "shop-replica", &standby).await?;
         kube.create_deployment("shop", "api", REPLICAS.0).await?;
         kube.wait_ready("shop", "api", REPLICAS.0, Duration::from_secs(60)).await?;
         Ok(Self {
@@ -74,23 +75,23 @@ impl World {
         })
     }
 
-    /// Keeps copies of what [`World::reset`] brings back.
-    pub async fn keep(&mut self) -> Result<()> {
-        // Its standby has everything when a primary has stopped in order.
+    /// Saves the snapshots that [`World::reset`] restores.
+    pub async fn save_snapshot(&mut self) -> Result<()> {
+        // After a clean shutdown of the primary, its standby has all writes.
         self.primary.db.stop().await?;
         self.backup.db.stop().await?;
-        tokio::try_join!(self.primary.db.keep(), self.backup.db.keep())?;
-        self.stream().await
+        tokio::try_join!(self.primary.db.save_snapshot(), self.backup.db.save_snapshot())?;
+        self.restart_databases().await
     }
 
-    /// Everything as it was at [`World::keep`], in a fraction of the time of another start.
+    /// Restores the state saved by [`World::save_snapshot`]. Much faster than a new start.
     pub async fn reset(&mut self) -> Result<()> {
         self.moto.clear_faults().await?;
         let caches = async {
             self.primary.cache.restart().await?;
             self.backup.cache.restart().await?;
-            self.backup.cache.online().await?;
-            fill(&self.primary.cache, &self.backup.cache).await
+            self.backup.cache.wait_online().await?;
+            seed_cache(&self.primary.cache, &self.backup.cache).await
         };
         let databases = async { tokio::try_join!(self.primary.db.restore(), self.backup.db.restore()) };
         tokio::try_join!(databases, caches, self.primary.app.restart(), self.backup.app.heal())?;
@@ -98,7 +99,7 @@ impl World {
         self.reset_apis().await
     }
 
-    async fn stream(&mut self) -> Result<()> {
+    async fn restart_databases(&mut self) -> Result<()> {
         tokio::try_join!(self.primary.db.restart(), self.backup.db.restart())?;
         self.primary.db.wait_streaming("west", "sync").await
     }
@@ -107,28 +108,28 @@ impl World {
         self.kube.delete("shop", "api").await?;
         self.kube.create_deployment("shop", "api", REPLICAS.0).await?;
         self.kube.wait_ready("shop", "api", REPLICAS.0, Duration::from_secs(60)).await?;
-        // One that still follows is as it was at the start.
-        if self.moto.wait_db(BACKUP, "shop-replica", "available").await?.source.is_none() {
-            let promoted = [("DBInstanceIdentifier", "shop-replica"), ("SkipFinalSnapshot", "true")];
-            self.moto.query("rds", BACKUP, "DeleteDBInstance", &promoted).await?;
+        // An instance that is still a replica needs no reset.
+        if self.moto.wait_for_db_status(BACKUP, "shop-replica", "available").await?.source.is_none() {
+            let delete_params = [("DBInstanceIdentifier", "shop-replica"), ("SkipFinalSnapshot", "true")];
+            self.moto.query("rds", BACKUP, "DeleteDBInstance", &delete_params).await?;
             self.moto.create_replica(BACKUP, "shop-replica", PRIMARY, "shop").await?;
         }
-        self.moto.forget_records(&self.zone).await?;
-        self.moto.upsert_alias(&self.zone, NAME, PRIMARY_TARGET, TARGET_ZONE).await?;
-        self.moto.forget_calls().await?;
-        self.inbox().await?.take().await?;
+        self.moto.delete_records(&self.zone).await?;
+        self.moto.upsert_alias(&self.zone, RECORD_NAME, PRIMARY_TARGET, TARGET_ZONE).await?;
+        self.moto.clear_calls().await?;
+        self.inbox().await?.drain().await?;
         self.chat.set(None);
-        self.chat.forget();
+        self.chat.clear_requests();
         Ok(())
     }
 
-    /// The inbox of the topic; made before the failover, since a topic keeps nothing for later
+    /// Returns the topic's inbox. Create it before the failover, since a topic does not retain messages for later
     /// subscribers.
     pub async fn inbox(&self) -> Result<Inbox<'_>> {
         self.moto.create_inbox(BACKUP, TOPIC).await
     }
 
-    /// Where the daemon of this world keeps its state and its socket.
+    /// Returns the directory of the daemon's state and socket.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
@@ -138,12 +139,12 @@ impl World {
         self.dir.path().join("failoverd.sock")
     }
 
-    /// The configuration of this world.
-    pub fn config() -> PathBuf {
+    /// Returns the path of `demo.toml`.
+    pub fn config_path() -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/demo.toml")
     }
 
-    /// What `demo.toml` reads from the environment.
+    /// Returns the environment variables that `demo.toml` reads.
     pub fn env(&self) -> Vec<(String, String)> {
         let mut env = self.moto.env();
         let zone = "FAILOVERD__PLANS__FAILOVER__STEPS__ROUTE__ROUTE53__UPSERT_ALIAS__ZONE";
@@ -167,44 +168,44 @@ impl World {
         env
     }
 
-    /// The command line of a verb, with this world's configuration.
-    pub fn failoverd(&self, binary: &Path, verb: &[&str]) -> Failoverd {
-        Failoverd::new(binary).args(verb).arg("--config").arg(Self::config()).envs(self.env())
+    /// Builds a subcommand with this environment's configuration.
+    pub fn failoverd(&self, binary: &Path, args: &[&str]) -> Failoverd {
+        Failoverd::new(binary).args(args).arg("--config").arg(Self::config_path()).envs(self.env())
     }
 
-    /// SIGKILL for all servers of the primary region.
+    /// Kills all servers of the primary region with SIGKILL.
     pub fn kill_primary(&mut self) {
         self.primary.app.kill9();
         self.primary.db.kill9();
         self.primary.cache.kill9();
     }
 
-    /// Is the primary region still there, as far as we know?
-    pub fn primary_runs(&self) -> bool {
-        self.primary.app.runs()
+    /// Returns true if the primary region's application has not been killed.
+    pub fn is_primary_running(&self) -> bool {
+        self.primary.app.is_running()
     }
 
-    /// Looks from outside, never through failoverd, at what a failover is to leave behind.
+    /// Compares the servers with the expected state after a failover. Queries them directly, never through failoverd.
     pub async fn differences(&self) -> Result<Differences> {
-        let mut found = Vec::new();
-        let mut expect = |what: &str, is: String, wanted: String| {
-            if is != wanted {
-                found.push(format!("{what}: {is}, not {wanted}"));
+        let mut differences = Vec::new();
+        let mut expect = |subject: &str, actual: String, expected: String| {
+            if actual != expected {
+                differences.push(format!("{subject}: {actual}, not {expected}"));
             }
         };
         expect("the standby is in recovery", self.backup.db.is_in_recovery().await?.to_string(), "false".into());
-        // One promotion begins one timeline. (`pg_control_checkpoint()` tells it only after the checkpoint.)
+        // Each promotion starts a new timeline. (`pg_control_checkpoint()` reports it only after the checkpoint.)
         let timeline = "SELECT left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)";
         expect("the standby's timeline", self.backup.db.value(timeline).await?, "00000002".into());
         expect("a write to the new primary", self.try_write().await, "accepted".into());
-        let db = self.moto.db(BACKUP, "shop-replica").await?;
+        let db = self.moto.describe_db(BACKUP, "shop-replica").await?;
         expect("shop-replica's status", db.status, "available".into());
         expect("shop-replica's source", db.source.unwrap_or_default(), String::new());
         expect("the cache's role", self.backup.cache.role().await?, "master".into());
         expect("the alias", self.alias_target().await?, format!("{BACKUP_TARGET}."));
         expect("replicas", self.kube.replicas("shop", "api").await?.to_string(), REPLICAS.1.to_string());
         expect("ready replicas", self.kube.ready_replicas("shop", "api").await?.to_string(), REPLICAS.1.to_string());
-        Ok(found)
+        Ok(differences)
     }
 
     async fn try_write(&self) -> String {
@@ -215,35 +216,35 @@ impl World {
         }
     }
 
-    /// Where the alias points to.
+    /// Returns the current target of the alias record.
     pub async fn alias_target(&self) -> Result<String> {
-        self.watcher().alias_target().await
+        self.alias_reader().alias_target().await
     }
 
-    /// What looks where the record leads to while the world is changed.
-    pub fn watcher(&self) -> Watcher {
-        Watcher { state: self.moto.state_url(), zone: self.zone.clone() }
+    /// Returns a handle that reads the alias record without borrowing the environment.
+    pub fn alias_reader(&self) -> AliasReader {
+        AliasReader { state_url: self.moto.state_url(), zone: self.zone.clone() }
     }
 }
 
-/// Looks where the record leads to.
-pub struct Watcher {
-    state: String,
+/// Reads the target of the alias record.
+pub struct AliasReader {
+    state_url: String,
     zone: String,
 }
 
-impl Watcher {
-    /// Where the alias points to.
+impl AliasReader {
+    /// Returns the current target of the alias record.
     pub async fn alias_target(&self) -> Result<String> {
-        let state: serde_json::Value = super::http().get(&self.state).send().await?.json().await?;
+        let state: serde_json::Value = super::http_client().get(&self.state_url).send().await?.json().await?;
         let records = state["route53"][&self.zone]["records"].as_array().context("the zone is gone")?;
-        let record = records.iter().find(|record| record["Name"] == format!("{NAME}.") && record["Type"] == "A");
+        let record = records.iter().find(|record| record["Name"] == format!("{RECORD_NAME}.") && record["Type"] == "A");
         let target = record.context("the record is gone")?["AliasTarget"]["DNSName"].as_str().unwrap_or_default();
         Ok(format!("{}.", target.trim_end_matches('.')))
     }
 }
 
-async fn databases() -> Result<(Postgres, Postgres)> {
+async fn start_databases() -> Result<(Postgres, Postgres)> {
     let primary = Postgres::primary(PgOptions { durable: true, ..PgOptions::default() }).await?;
     let standby = primary
         .standby(StandbyOptions { name: Some("west".into()), synchronous: true, ..StandbyOptions::default() })
@@ -253,37 +254,37 @@ async fn databases() -> Result<(Postgres, Postgres)> {
     Ok((primary, standby))
 }
 
-/// A key that both have: a replica that is empty could as well be one that never followed anybody,
-/// and is not promoted.
-async fn fill(primary: &Redis, replica: &Redis) -> Result<()> {
+/// Writes a key and waits for it to replicate. An empty replica cannot be told from one that never replicated, and is
+/// not promoted.
+async fn seed_cache(primary: &Redis, replica: &Redis) -> Result<()> {
     primary.call::<String>(&["SET", "shop", "open"]).await?;
-    super::until(Duration::from_secs(30), "the replica to have what was written", async || {
+    super::wait_until(Duration::from_secs(30), "the replica to have what was written", async || {
         replica.call::<Option<String>>(&["GET", "shop"]).await.is_ok_and(|value| value.as_deref() == Some("open"))
     })
     .await
 }
 
-async fn caches() -> Result<(Redis, Redis)> {
+async fn start_caches() -> Result<(Redis, Redis)> {
     let primary = Redis::primary(RedisOptions::default()).await?;
     let replica = primary.replica().await?;
-    fill(&primary, &replica).await?;
+    seed_cache(&primary, &replica).await?;
     Ok((primary, replica))
 }
 
-async fn apps() -> Result<(HttpApp, HttpApp, LocalApp)> {
+async fn start_apps() -> Result<(HttpApp, HttpApp, LocalApp)> {
     let (primary, backup) = (HttpApp::start(PRIMARY).await?, HttpApp::start(BACKUP).await?);
     Ok((primary, backup, LocalApp::start("chat").await?))
 }
 
-async fn cloud() -> Result<(Moto, String)> {
+async fn start_aws() -> Result<(Moto, String)> {
     let moto = Moto::start().await?;
     moto.create_db(PRIMARY, "shop").await?;
     moto.create_replica(BACKUP, "shop-replica", PRIMARY, "shop").await?;
-    // As long as AWS takes, scaled down.
+    // AWS's real delays, scaled down.
     moto.set_delay("rds_promote", Duration::from_millis(500)).await?;
     moto.set_delay("route53_insync", Duration::from_millis(500)).await?;
     let zone = moto.create_zone("shop.example").await?;
-    moto.upsert_alias(&zone, NAME, PRIMARY_TARGET, TARGET_ZONE).await?;
+    moto.upsert_alias(&zone, RECORD_NAME, PRIMARY_TARGET, TARGET_ZONE).await?;
     ensure!(!zone.is_empty(), "moto made no zone");
     Ok((moto, zone))
 }

@@ -8,8 +8,8 @@ use libfuzzer_sys::fuzz_target;
 static TARGET: LazyLock<fn(&[u8])> = LazyLock::new(|| {
     let name = std::env::var("FUZZ_TARGET").unwrap_or_default();
     failoverd::fuzzing::target(&name).unwrap_or_else(|| {
-        let known: Vec<&str> = failoverd::fuzzing::TARGETS.iter().map(|(name, _)| *name).collect();
-        panic!("FUZZ_TARGET is `{name}`; there are {}", known.join(", "))
+        let names: Vec<&str> = failoverd::fuzzing::TARGETS.iter().map(|(name, _)| *name).collect();
+        panic!("FUZZ_TARGET is `{name}`; there are {}", names.join(", "))
     })
 });
 

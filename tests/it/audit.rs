@@ -1,4 +1,4 @@
-//! `failoverd audit` on a journal that is whole, changed, written anew, and cut off.
+//! `failoverd audit` on intact, modified, rewritten and truncated journals.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -8,33 +8,34 @@ use failoverd::ports::Journal;
 use failoverd::state::SqliteState;
 use kernel::model::{Entry, Record, WallTime};
 
-struct Desk {
+struct Harness {
     dir: tempfile::TempDir,
 }
 
-impl Desk {
-    fn new(records: u64, by: &str) -> Result<Self> {
-        let desk = Self { dir: tempfile::tempdir()? };
-        desk.write(records, by)?;
-        let first = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/first.toml"))?;
-        let state = format!("[daemon]\nstate = \"sqlite:{}\"", desk.state().display());
-        std::fs::write(desk.config(), first.replacen("[daemon]", &state, 1))?;
-        Ok(desk)
+impl Harness {
+    fn new(records: u64, author: &str) -> Result<Self> {
+        let harness = Self { dir: tempfile::tempdir()? };
+        harness.write_journal(records, author)?;
+        let example =
+            std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/first.toml"))?;
+        let state = format!("[daemon]\nstate = \"sqlite:{}\"", harness.state_path().display());
+        std::fs::write(harness.config_path(), example.replacen("[daemon]", &state, 1))?;
+        Ok(harness)
     }
 
-    fn state(&self) -> std::path::PathBuf {
+    fn state_path(&self) -> std::path::PathBuf {
         self.dir.path().join("state.db")
     }
 
-    fn config(&self) -> std::path::PathBuf {
+    fn config_path(&self) -> std::path::PathBuf {
         self.dir.path().join("failoverd.toml")
     }
 
-    fn write(&self, records: u64, by: &str) -> Result<()> {
-        let (mut journal, _outbox, _authority) = SqliteState::open(&self.state())?.split();
+    fn write_journal(&self, records: u64, author: &str) -> Result<()> {
+        let (mut journal, _outbox, _authority) = SqliteState::open(&self.state_path())?.split();
         journal.replay()?;
         for seq in 1..=records {
-            let entry = Entry::Command { by: by.into(), command: "pause".into(), result: "done".into() };
+            let entry = Entry::Command { by: author.into(), command: "pause".into(), result: "done".into() };
             journal.append(&[Record { seq, at: WallTime(1_785_381_164_000), entry }])?;
         }
         Ok(())
@@ -42,64 +43,64 @@ impl Desk {
 
     fn audit(&self, args: &[&str]) -> Result<Output> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_failoverd"));
-        Ok(command.arg("audit").args(args).arg("--config").arg(self.config()).output()?)
+        Ok(command.arg("audit").args(args).arg("--config").arg(self.config_path()).output()?)
     }
 
-    /// The anchor that a good verification prints.
+    /// Returns the anchor that a successful verification prints.
     fn anchor(&self) -> Result<String> {
         let output = self.audit(&["verify"])?;
-        let said = String::from_utf8(output.stdout)?;
-        assert!(output.status.success() && said.contains("is whole: 5 records"), "{said}");
-        let anchor = said.lines().find_map(|line| line.strip_prefix("Keep elsewhere: --checkpoint "));
+        let text = String::from_utf8(output.stdout)?;
+        assert!(output.status.success() && text.contains("is whole: 5 records"), "{text}");
+        let anchor = text.lines().find_map(|line| line.strip_prefix("Keep elsewhere: --checkpoint "));
         Ok(anchor.context("no anchor")?.to_owned())
     }
 }
 
-fn told(output: &Output) -> String {
+fn combined_output(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
 #[test]
-fn what_was_changed_written_anew_or_cut_off_is_seen() -> Result<()> {
-    let desk = Desk::new(5, "root")?;
-    let anchor = desk.anchor()?;
-    assert_eq!(desk.audit(&["verify", "--anchor", &anchor])?.status.code(), Some(0));
-    let listed = desk.audit(&["list", "--last", "2"])?;
-    let said = told(&listed);
-    assert!(said.contains("command") && said.contains("root") && !said.contains(" 3 "), "{said}");
-    assert_eq!(desk.audit(&["verify", "--anchor", "5:beef"])?.status.code(), Some(2));
+fn detects_modified_truncated_and_rewritten_journals() -> Result<()> {
+    let harness = Harness::new(5, "root")?;
+    let anchor = harness.anchor()?;
+    assert_eq!(harness.audit(&["verify", "--anchor", &anchor])?.status.code(), Some(0));
+    let listed = harness.audit(&["list", "--last", "2"])?;
+    let text = combined_output(&listed);
+    assert!(text.contains("command") && text.contains("root") && !text.contains(" 3 "), "{text}");
+    assert_eq!(harness.audit(&["verify", "--anchor", "5:beef"])?.status.code(), Some(2));
 
-    // Somebody with the file changes one word.
+    // Modify one word directly in the file.
     let sql = |text: &str| -> Result<()> {
-        let ran = Command::new("python3")
+        let status = Command::new("python3")
             .args([
                 "-c",
                 &format!(
                     "import sqlite3; c=sqlite3.connect('{}'); c.execute(\"{text}\"); c.commit()",
-                    desk.state().display()
+                    harness.state_path().display()
                 ),
             ])
             .status()?;
-        anyhow::ensure!(ran.success(), "python3");
+        anyhow::ensure!(status.success(), "python3");
         Ok(())
     };
     sql("UPDATE journal SET entry = replace(entry, 'root', 'nobody') WHERE seq = 3")?;
-    let changed = desk.audit(&["verify"])?;
+    let changed = harness.audit(&["verify"])?;
     assert_eq!(changed.status.code(), Some(1));
-    assert!(told(&changed).contains("record 3"), "{}", told(&changed));
+    assert!(combined_output(&changed).contains("record 3"), "{}", combined_output(&changed));
     sql("UPDATE journal SET entry = replace(entry, 'nobody', 'root') WHERE seq = 3")?;
 
-    // The end is cut off: the chain alone cannot tell.
+    // Truncate the journal. The hash chain alone cannot detect this.
     sql("DELETE FROM journal WHERE seq = 5")?;
-    assert_eq!(desk.audit(&["verify"])?.status.code(), Some(0));
-    let cut = desk.audit(&["verify", "--anchor", &anchor])?;
-    assert_eq!(cut.status.code(), Some(1));
-    assert!(told(&cut).contains("cut off"), "{}", told(&cut));
+    assert_eq!(harness.audit(&["verify"])?.status.code(), Some(0));
+    let truncated = harness.audit(&["verify", "--anchor", &anchor])?;
+    assert_eq!(truncated.status.code(), Some(1));
+    assert!(combined_output(&truncated).contains("cut off"), "{}", combined_output(&truncated));
 
-    // All of it is written anew, with checksums that fit.
-    let anew = Desk::new(5, "nobody")?;
-    let other = anew.audit(&["verify", "--anchor", &anchor])?;
-    assert_eq!(other.status.code(), Some(1));
-    assert!(told(&other).contains("written anew"), "{}", told(&other));
+    // Rewrite the whole journal with valid checksums.
+    let rewritten = Harness::new(5, "nobody")?;
+    let output = rewritten.audit(&["verify", "--anchor", &anchor])?;
+    assert_eq!(output.status.code(), Some(1));
+    assert!(combined_output(&output).contains("written anew"), "{}", combined_output(&output));
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The console and the API over the network, with a real browser, a certified identity provider, and the validators of
-//! OpenAPI and CloudEvents. They are Node programs, and so are the tests: `tests/console`.
+//! Tests the console and the API over the network, with a real browser, a certified identity provider, and the OpenAPI
+//! and CloudEvents validators. These are Node programs, so the tests themselves are in `tests/console`.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::fleet::{child, port, scratch_dir};
 
-async fn node(test: &str, arguments: &[&str]) -> Result<()> {
+async fn run_node_test(test: &str, arguments: &[&str]) -> Result<()> {
     let dir = scratch_dir("console")?;
     let mut node = std::process::Command::new("node");
     node.arg(format!("{}/tests/console/{test}.mjs", env!("CARGO_MANIFEST_DIR"))).args(arguments);
@@ -16,26 +16,26 @@ async fn node(test: &str, arguments: &[&str]) -> Result<()> {
 }
 
 #[tokio::test]
-async fn in_a_browser_on_a_desktop_signed_in_at_the_provider() -> Result<()> {
-    node("outage", &["desktop", "provider"]).await
+async fn desktop_sign_in_with_identity_provider_in_a_browser() -> Result<()> {
+    run_node_test("outage", &["desktop", "provider"]).await
 }
 
 #[tokio::test]
-async fn in_a_browser_on_a_phone_by_a_link_while_the_provider_is_down() -> Result<()> {
-    node("outage", &["phone", "link"]).await
+async fn phone_link_works_without_identity_provider_in_a_browser() -> Result<()> {
+    run_node_test("outage", &["phone", "link"]).await
 }
 
 #[tokio::test]
-async fn in_a_browser_only_who_may_and_only_what_was_shown() -> Result<()> {
-    node("guards", &[]).await
+async fn approval_guards_are_enforced_in_a_browser() -> Result<()> {
+    run_node_test("guards", &[]).await
 }
 
 #[tokio::test]
-async fn programs_use_the_api_over_tls() -> Result<()> {
-    node("api", &[]).await
+async fn api_is_served_over_tls() -> Result<()> {
+    run_node_test("api", &[]).await
 }
 
 #[tokio::test]
-async fn in_a_browser_a_loss_above_the_rpo_is_accepted_by_typing_it() -> Result<()> {
-    node("loss", &[&port()?.to_string(), &port()?.to_string()]).await
+async fn loss_above_rpo_needs_typed_confirmation_in_a_browser() -> Result<()> {
+    run_node_test("loss", &[&port()?.to_string(), &port()?.to_string()]).await
 }

@@ -1,4 +1,4 @@
-//! Real PostgreSQL servers, and the guards during a run and on the way back.
+//! Guards during a run and during failback, against real PostgreSQL servers.
 
 use std::io::{Seek, SeekFrom, Write};
 
@@ -8,10 +8,10 @@ use kernel::report::protection::Reason;
 use kernel::report::view::{RunView, StatusView};
 
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::operations::shop::{Shop, Sketch, has};
+use crate::operations::shop::{Shop, ShopOptions, assert_contains};
 
-/// The approval stands for a slow step between the promotion and the traffic change.
-const TABLES: &str = r#"
+/// The approval step simulates a slow step between the promotion and the traffic change.
+const CONFIG: &str = r#"
 [probes.old]
 postgres = { url = { file = "DIR/old" }, expect = "primary" }
 [probes.new]
@@ -45,153 +45,164 @@ after = ["fence"]
 postgres.promote = { url = { file = "DIR/old" } }
 "#;
 
-struct Pair {
+struct Fixture {
     old: Postgres,
     new: Postgres,
     shop: Shop,
 }
 
-impl Pair {
-    /// A primary with a synchronous standby that has these settings.
-    async fn open(settings: &[(&str, &str)]) -> Result<Self> {
+impl Fixture {
+    /// Starts a primary and a synchronous standby with these settings.
+    async fn start(settings: &[(&str, &str)]) -> Result<Self> {
         let old = Postgres::primary(PgOptions::default()).await?;
         old.sql("CREATE TABLE orders (id int)").await?;
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let new = old.standby(StandbyOptions { synchronous: true, settings, ..StandbyOptions::default() }).await?;
-        let shop = Shop::open(Sketch::default()).await?;
+        let shop = Shop::open(ShopOptions::default()).await?;
         for (name, server) in [("old", &old), ("new", &new)] {
             std::fs::write(shop.dir().join(name), server.url())?;
         }
-        let more = TABLES.replace("DIR", &shop.dir().display().to_string());
-        shop.configure(Sketch { more: &more, ..Sketch::default() })?;
+        let extra_config = CONFIG.replace("DIR", &shop.dir().display().to_string());
+        shop.configure(ShopOptions { extra_config: &extra_config, ..ShopOptions::default() })?;
         Ok(Self { old, new, shop })
     }
 
-    async fn protection(&self, reason: Option<Reason>) -> Result<StatusView> {
-        let is_so = |status: &StatusView| status.protection[0].reason() == reason;
-        self.shop.sees(&format!("orders to be unprotected by {reason:?}"), is_so).await
+    async fn wait_for_protection(&self, reason: Option<Reason>) -> Result<StatusView> {
+        let has_reason = |status: &StatusView| status.protection[0].reason() == reason;
+        self.shop.wait_for_status(&format!("orders to be unprotected by {reason:?}"), has_reason).await
     }
 
-    async fn stopped(&self, reason: StopReason) -> Result<RunView> {
+    async fn wait_for_stop(&self, reason: StopReason) -> Result<RunView> {
         let is_stopped = |run: &&RunView| run.steps.iter().any(|step| step.stopped_by == Some(reason));
-        let status = self.shop.sees("a guard's stop", |status| status.runs.iter().any(|run| is_stopped(&run))).await?;
+        let status = self
+            .shop
+            .wait_for_status("a guard's stop", |status| status.runs.iter().any(|run| is_stopped(&run)))
+            .await?;
         status.runs.iter().find(is_stopped).cloned().context("the run")
     }
 
-    /// Kills the primary, and waits until the standby is promoted and the run waits at its slow step.
-    async fn promote(&mut self) -> Result<()> {
-        self.protection(None).await?;
+    /// Kills the primary, and waits until the standby is promoted and the run reaches its slow step.
+    async fn fail_primary(&mut self) -> Result<()> {
+        self.wait_for_protection(None).await?;
         self.old.kill9();
-        self.shop.told("go on?").await
+        self.shop.wait_for_notice("go on?").await
     }
 
     fn has_routed(&self) -> bool {
-        !self.shop.hooks.seen().is_empty()
+        !self.shop.hooks.recorded_requests().is_empty()
     }
 }
 
 #[tokio::test]
-async fn a_damaged_log_stops_the_run_after_the_promotion() -> Result<()> {
-    let mut pair = Pair::open(&[("recovery_min_apply_delay", "5min")]).await?;
-    let _daemon = pair.shop.start().await?;
-    // Its replay waits at the first commit, and has read no further than that page.
-    pair.old.sql("INSERT INTO orders VALUES (0)").await?;
-    pair.old.sql("SELECT pg_switch_wal()").await?;
-    pair.old.sql("INSERT INTO orders VALUES (1)").await?;
-    let place = "SELECT file_name || ' ' || file_offset FROM pg_walfile_name_offset(pg_current_wal_flush_lsn())";
-    let place = pair.old.value(place).await?;
-    pair.old.sql("INSERT INTO orders VALUES (2)").await?;
-    let (segment, offset) = place.split_once(' ').context("a file and an offset")?;
-    let mut file = std::fs::OpenOptions::new().write(true).open(pair.new.data().join("pg_wal").join(segment))?;
+async fn corrupt_wal_stops_run_after_promotion() -> Result<()> {
+    let mut fixture = Fixture::start(&[("recovery_min_apply_delay", "5min")]).await?;
+    let _daemon = fixture.shop.start().await?;
+    // Replay pauses at the first commit and has read no further than that page.
+    fixture.old.sql("INSERT INTO orders VALUES (0)").await?;
+    fixture.old.sql("SELECT pg_switch_wal()").await?;
+    fixture.old.sql("INSERT INTO orders VALUES (1)").await?;
+    let position = "SELECT file_name || ' ' || file_offset FROM pg_walfile_name_offset(pg_current_wal_flush_lsn())";
+    let position = fixture.old.value(position).await?;
+    fixture.old.sql("INSERT INTO orders VALUES (2)").await?;
+    let (segment, offset) = position.split_once(' ').context("a file and an offset")?;
+    let mut file = std::fs::OpenOptions::new().write(true).open(fixture.new.data_dir().join("pg_wal").join(segment))?;
     file.seek(SeekFrom::Start(offset.parse()?))?;
     file.write_all(&[b'x'; 64])?;
-    pair.protection(None).await?;
-    pair.old.kill9();
+    fixture.wait_for_protection(None).await?;
+    fixture.old.kill9();
 
-    pair.stopped(StopReason::Shortfall).await?;
-    assert_eq!(pair.new.value("SELECT max(id) FROM orders").await?, "1");
-    pair.shop.told("without all the log that it had received").await?;
-    ensure!(!pair.has_routed());
+    fixture.wait_for_stop(StopReason::Shortfall).await?;
+    assert_eq!(fixture.new.value("SELECT max(id) FROM orders").await?, "1");
+    fixture.shop.wait_for_notice("without all the log that it had received").await?;
+    ensure!(!fixture.has_routed());
     Ok(())
 }
 
 #[tokio::test]
-async fn a_primary_that_returns_and_takes_writes_is_fenced_and_stops_the_run() -> Result<()> {
-    let mut pair = Pair::open(&[]).await?;
-    let _daemon = pair.shop.start().await?;
-    pair.promote().await?;
-    // The pause keeps the fence back until the write is there.
-    pair.shop.ok(&["pause"]).await?;
-    pair.old.restart().await?;
-    pair.old.sql("ALTER SYSTEM RESET synchronous_standby_names").await?;
-    pair.old.sql("SELECT pg_reload_conf()").await?;
-    pair.old.sql("INSERT INTO orders VALUES (1)").await?;
-    pair.shop.told("two primaries").await?;
-    pair.shop.ok(&["resume"]).await?;
-    pair.shop.newest_run("the fence", |run| run.plan.as_str() == "fence-old" && run.ended.is_some()).await?;
-    assert_eq!(pair.old.value("SHOW default_transaction_read_only").await?, "on");
+async fn returning_writable_primary_is_fenced_and_stops_run() -> Result<()> {
+    let mut fixture = Fixture::start(&[]).await?;
+    let _daemon = fixture.shop.start().await?;
+    fixture.fail_primary().await?;
+    // Pausing delays the fence until the write has happened.
+    fixture.shop.run_ok(&["pause"]).await?;
+    fixture.old.restart().await?;
+    fixture.old.sql("ALTER SYSTEM RESET synchronous_standby_names").await?;
+    fixture.old.sql("SELECT pg_reload_conf()").await?;
+    fixture.old.sql("INSERT INTO orders VALUES (1)").await?;
+    fixture.shop.wait_for_notice("two primaries").await?;
+    fixture.shop.run_ok(&["resume"]).await?;
+    fixture.shop.wait_for_run("the fence", |run| run.plan.as_str() == "fence-old" && run.ended.is_some()).await?;
+    assert_eq!(fixture.old.value("SHOW default_transaction_read_only").await?, "on");
 
-    let run = pair.stopped(StopReason::StrandedWrites).await?;
-    has(&pair.shop.ok(&["runs", run.id.as_str()]).await?, &["step approve route", "failoverd abort"]);
-    pair.shop.ok(&["abort", run.id.as_str()]).await?;
-    let runs = pair.shop.client()?.runs().await?;
-    ensure!(runs.iter().any(|ended| ended.id == run.id && ended.result == Some(RunResult::Aborted)), "{runs:?}");
-    ensure!(!pair.has_routed());
+    let run = fixture.wait_for_stop(StopReason::StrandedWrites).await?;
+    assert_contains(
+        &fixture.shop.run_ok(&["runs", run.id.as_str()]).await?,
+        &["step approve route", "failoverd abort"],
+    );
+    fixture.shop.run_ok(&["abort", run.id.as_str()]).await?;
+    let runs = fixture.shop.client()?.runs().await?;
+    ensure!(
+        runs.iter().any(|candidate| candidate.id == run.id && candidate.result == Some(RunResult::Aborted)),
+        "{runs:?}"
+    );
+    ensure!(!fixture.has_routed());
     Ok(())
 }
 
 #[tokio::test]
-async fn a_failback_that_would_hang_is_refused_before_anything_is_fenced() -> Result<()> {
-    let mut pair = Pair::open(&[]).await?;
-    let _daemon = pair.shop.start().await?;
-    pair.protection(None).await?;
-    // An orderly stop: the old primary has nothing of its own, and can follow without a rewind.
-    pair.old.stop().await?;
-    pair.shop.told("go on?").await?;
-    pair.shop.ok(&["step", "approve", "slow"]).await?;
-    pair.shop.ended().await?;
-    pair.protection(Some(Reason::Moved)).await?;
-    let mut settings = std::fs::OpenOptions::new().append(true).open(pair.old.data().join("postgresql.auto.conf"))?;
-    writeln!(settings, "primary_conninfo = '{}'", pair.new.url())?;
-    std::fs::write(pair.old.data().join("standby.signal"), "")?;
-    pair.old.restart().await?;
-    let follows = |status: &StatusView| {
+async fn failback_that_would_hang_is_refused_before_fencing() -> Result<()> {
+    let mut fixture = Fixture::start(&[]).await?;
+    let _daemon = fixture.shop.start().await?;
+    fixture.wait_for_protection(None).await?;
+    // After a clean shutdown the old primary has no divergent WAL, and can follow without a rewind.
+    fixture.old.stop().await?;
+    fixture.shop.wait_for_notice("go on?").await?;
+    fixture.shop.run_ok(&["step", "approve", "slow"]).await?;
+    fixture.shop.wait_for_run_end().await?;
+    fixture.wait_for_protection(Some(Reason::Moved)).await?;
+    let mut settings =
+        std::fs::OpenOptions::new().append(true).open(fixture.old.data_dir().join("postgresql.auto.conf"))?;
+    writeln!(settings, "primary_conninfo = '{}'", fixture.new.url())?;
+    std::fs::write(fixture.old.data_dir().join("standby.signal"), "")?;
+    fixture.old.restart().await?;
+    let is_following = |status: &StatusView| {
         let mut facts = status.probes.iter().filter_map(|probe| probe.facts.as_ref());
         facts.all(|facts| facts.streaming == Some(true)) && status.scenarios.iter().all(|view| view.incident.is_none())
     };
-    pair.shop.sees("the old primary to follow, and to be up by its stored role", follows).await?;
+    fixture.shop.wait_for_status("the old primary to follow, and to be up by its stored role", is_following).await?;
 
-    let refused = pair.shop.fails(3, &["failback", "database", "--yes"]).await?;
-    has(&refused, &["nothing was done", "synchronous_standby_names"]);
-    pair.new.sql("INSERT INTO orders VALUES (1)").await?;
+    let stderr = fixture.shop.run_failing(3, &["failback", "database", "--yes"]).await?;
+    assert_contains(&stderr, &["nothing was done", "synchronous_standby_names"]);
+    fixture.new.sql("INSERT INTO orders VALUES (1)").await?;
 
-    pair.old.sql("ALTER SYSTEM RESET synchronous_standby_names").await?;
-    pair.old.sql("SELECT pg_reload_conf()").await?;
-    pair.shop.ok(&["failback", "database", "--yes"]).await?;
-    pair.shop
-        .newest_run("the failback", |run| run.plan.as_str() == "back" && run.result == Some(RunResult::Done))
+    fixture.old.sql("ALTER SYSTEM RESET synchronous_standby_names").await?;
+    fixture.old.sql("SELECT pg_reload_conf()").await?;
+    fixture.shop.run_ok(&["failback", "database", "--yes"]).await?;
+    fixture
+        .shop
+        .wait_for_run("the failback", |run| run.plan.as_str() == "back" && run.result == Some(RunResult::Done))
         .await?;
-    assert_eq!(pair.old.value("SELECT count(*) FROM orders").await?, "1");
+    assert_eq!(fixture.old.value("SELECT count(*) FROM orders").await?, "1");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_dead_standby_shows_in_status_metrics_readiness_and_a_notice() -> Result<()> {
-    let mut pair = Pair::open(&[]).await?;
-    let _daemon = pair.shop.start().await?;
-    pair.protection(None).await?;
-    assert_eq!(pair.shop.ok(&["status"]).await?.lines().next(), Some("all 2 services are protected"));
-    has(&pair.shop.ok(&["readiness", "back", "--now"]).await?, &["back  ready"]);
+async fn dead_standby_is_reported_in_status_metrics_readiness_and_notice() -> Result<()> {
+    let mut fixture = Fixture::start(&[]).await?;
+    let _daemon = fixture.shop.start().await?;
+    fixture.wait_for_protection(None).await?;
+    assert_eq!(fixture.shop.run_ok(&["status"]).await?.lines().next(), Some("all 2 services are protected"));
+    assert_contains(&fixture.shop.run_ok(&["readiness", "back", "--now"]).await?, &["back  ready"]);
 
-    pair.new.kill9();
-    pair.shop.told("orders is unprotected: nothing healthy to fail over to").await?;
-    let status = pair.shop.ok(&["status"]).await?;
+    fixture.new.kill9();
+    fixture.shop.wait_for_notice("orders is unprotected: nothing healthy to fail over to").await?;
+    let status = fixture.shop.run_ok(&["status"]).await?;
     assert_eq!(status.lines().next(), Some("unprotected: 1 of 2 services"));
-    let readiness = pair.shop.run(&["readiness", "promote", "--now"]).await?;
+    let readiness = fixture.shop.run(&["readiness", "promote", "--now"]).await?;
     assert_eq!(readiness.status.code(), Some(5));
-    has(&readiness.stdout, &["NOT READY"]);
-    let (_, metrics) = pair.shop.get("/metrics").await?;
-    has(
+    assert_contains(&readiness.stdout, &["NOT READY"]);
+    let (_, metrics) = fixture.shop.get("/metrics").await?;
+    assert_contains(
         &metrics,
         &[
             "failoverd_service_protected{service=\"orders\"} 0",

@@ -1,5 +1,5 @@
-//! The dashboard for Grafana: made here of the metrics that the daemon has, so that no panel asks for one that is gone.
-//! `UPDATE_DEPLOY=1` writes it anew.
+//! Generates the Grafana dashboard from the daemon's metrics, so that no panel queries a metric that was removed.
+//! `UPDATE_DEPLOY=1` regenerates the file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,63 +8,68 @@ use std::process::Command;
 use failoverd::control::metrics::Metrics;
 use serde_json::{Value, json};
 
-const FILE: &str = "deploy/prometheus/dashboard.json";
-/// Columns of a dashboard.
-const WIDE: u32 = 24;
+const DASHBOARD_PATH: &str = "deploy/prometheus/dashboard.json";
+/// Number of columns in a Grafana dashboard.
+const GRID_WIDTH: u32 = 24;
 
-/// How a panel shows its figures.
+/// The visualization of a panel.
 #[derive(Clone, Copy)]
-enum Look {
-    /// The newest value, green while it is zero.
+enum Visualization {
+    /// The latest value, green while it is zero.
     Alarm,
-    /// The newest value.
-    Newest,
-    /// What has which name now.
+    /// The latest value.
+    Latest,
+    /// The names of the current series.
     Names,
-    /// Over time.
-    Lines,
-    /// 0 and 1 over time; `true`: 1 is the bad one.
-    States(bool),
+    /// A time series graph.
+    TimeSeries,
+    /// A timeline of 0 and 1. `true` means that 1 is the bad state.
+    StateTimeline(bool),
 }
 
-struct Panel(&'static str, Look, &'static str, &'static [(&'static str, &'static str)]);
+struct Panel(&'static str, Visualization, &'static str, &'static [(&'static str, &'static str)]);
 
-/// The rows, and what is in each: a title, a look, a unit, and queries with their legends. `OF` stands for the instances
-/// that were chosen, `IT` for these and the scenarios.
+/// The rows and their panels: title, visualization, unit, and queries with legends. In a query, `OF` expands to the
+/// selected instances, and `IT` to the selected instances and scenarios.
 const ROWS: &[(&str, &[Panel])] = &[
     (
         "The region",
         &[
             Panel(
                 "Open incidents",
-                Look::Alarm,
+                Visualization::Alarm,
                 "none",
                 &[("max(sum by (instance) (failoverd_incident_open{IT}))", "")],
             ),
-            Panel("Active runs", Look::Newest, "none", &[("max(failoverd_runs_active{OF})", "")]),
-            Panel("Runs that wait for a person", Look::Alarm, "none", &[("max(failoverd_run_parked{OF})", "")]),
-            Panel("Mode", Look::Names, "none", &[("max by (mode) (failoverd_mode{OF}) == 1", "{{mode}}")]),
+            Panel("Active runs", Visualization::Latest, "none", &[("max(failoverd_runs_active{OF})", "")]),
+            Panel(
+                "Runs that wait for a person",
+                Visualization::Alarm,
+                "none",
+                &[("max(failoverd_run_parked{OF})", "")],
+            ),
+            Panel("Mode", Visualization::Names, "none", &[("max by (mode) (failoverd_mode{OF}) == 1", "{{mode}}")]),
             Panel(
                 "Time left to decide",
-                Look::Newest,
+                Visualization::Latest,
                 "s",
                 &[("min by (scenario) (failoverd_decide_by_timestamp_seconds{IT} - time())", "{{scenario}}")],
             ),
             Panel(
                 "Where moved services run",
-                Look::Names,
+                Visualization::Names,
                 "none",
                 &[("max by (service, region) (failoverd_service_moved{OF}) == 1", "{{service}}: {{region}}")],
             ),
             Panel(
                 "Conditions that hold",
-                Look::States(true),
+                Visualization::StateTimeline(true),
                 "none",
                 &[("max by (scenario) (failoverd_scenario_condition{IT, truth=\"true\"})", "{{scenario}}")],
             ),
             Panel(
                 "All services back after the loss of a region",
-                Look::Lines,
+                Visualization::TimeSeries,
                 "s",
                 &[("max by (region) (failoverd_region_recovery_seconds{OF})", "{{region}}")],
             ),
@@ -75,7 +80,7 @@ const ROWS: &[(&str, &[Panel])] = &[
         &[
             Panel(
                 "Expected recovery time, and the RTO",
-                Look::Lines,
+                Visualization::TimeSeries,
                 "s",
                 &[
                     ("max by (scenario) (failoverd_plan_recovery_seconds{IT})", "{{scenario}}"),
@@ -84,7 +89,7 @@ const ROWS: &[(&str, &[Panel])] = &[
             ),
             Panel(
                 "Predicted data loss, and the RPO",
-                Look::Lines,
+                Visualization::TimeSeries,
                 "s",
                 &[
                     ("max by (scenario) (failoverd_predicted_loss_seconds{IT})", "{{scenario}}"),
@@ -93,31 +98,31 @@ const ROWS: &[(&str, &[Panel])] = &[
             ),
             Panel(
                 "Plans that are ready",
-                Look::States(false),
+                Visualization::StateTimeline(false),
                 "none",
                 &[("max by (plan) (failoverd_readiness{OF, verdict=\"ready\"})", "{{plan}}")],
             ),
             Panel(
                 "Error budget that is left",
-                Look::Lines,
+                Visualization::TimeSeries,
                 "percentunit",
                 &[("min by (service) (failoverd_slo_budget_left_ratio{OF})", "{{service}}")],
             ),
             Panel(
                 "Targets that are down",
-                Look::States(true),
+                Visualization::StateTimeline(true),
                 "none",
                 &[("max by (probe) (failoverd_probe_health{OF, health=\"down\"})", "{{probe}}")],
             ),
             Panel(
                 "Latency of the probes",
-                Look::Lines,
+                Visualization::TimeSeries,
                 "s",
                 &[("max by (probe) (failoverd_probe_latency_seconds{OF})", "{{probe}}")],
             ),
             Panel(
                 "Replication lag",
-                Look::Lines,
+                Visualization::TimeSeries,
                 "s",
                 &[("max by (probe) (failoverd_replication_lag_seconds{OF})", "{{probe}}")],
             ),
@@ -126,101 +131,132 @@ const ROWS: &[(&str, &[Panel])] = &[
     (
         "failoverd itself",
         &[
-            Panel("Who leads", Look::States(false), "none", &[("failoverd_leading{OF}", "{{instance}}")]),
-            Panel("Witnesses that answer", Look::States(false), "none", &[("failoverd_witness_up{OF}", "{{witness}}")]),
+            Panel(
+                "Who leads",
+                Visualization::StateTimeline(false),
+                "none",
+                &[("failoverd_leading{OF}", "{{instance}}")],
+            ),
+            Panel(
+                "Witnesses that answer",
+                Visualization::StateTimeline(false),
+                "none",
+                &[("failoverd_witness_up{OF}", "{{witness}}")],
+            ),
             Panel(
                 "Notices that wait for delivery",
-                Look::Lines,
+                Visualization::TimeSeries,
                 "none",
                 &[("failoverd_notifications_undelivered{OF}", "{{instance}} {{route}}")],
             ),
             Panel(
                 "Time to write to the journal, p99",
-                Look::Lines,
+                Visualization::TimeSeries,
                 "s",
                 &[(
                     "histogram_quantile(0.99, sum by (instance, le) (rate(failoverd_journal_append_seconds_bucket{OF}[5m])))",
                     "{{instance}}",
                 )],
             ),
-            Panel("CPU", Look::Lines, "percentunit", &[("rate(process_cpu_seconds_total{OF}[5m])", "{{instance}}")]),
-            Panel("Memory", Look::Lines, "bytes", &[("process_resident_memory_bytes{OF}", "{{instance}}")]),
+            Panel(
+                "CPU",
+                Visualization::TimeSeries,
+                "percentunit",
+                &[("rate(process_cpu_seconds_total{OF}[5m])", "{{instance}}")],
+            ),
+            Panel(
+                "Memory",
+                Visualization::TimeSeries,
+                "bytes",
+                &[("process_resident_memory_bytes{OF}", "{{instance}}")],
+            ),
         ],
     ),
 ];
 
-fn source() -> Value {
+fn datasource() -> Value {
     json!({ "type": "prometheus", "uid": "${datasource}" })
 }
 
-fn query(text: &str) -> String {
+fn expand_query(text: &str) -> String {
     text.replace("IT", "instance=~\"$instance\", scenario=~\"$scenario\"").replace("OF", "instance=~\"$instance\"")
 }
 
-/// The metrics of ours that a query names.
-fn named(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    words.filter(|word| word.starts_with("failoverd_")).map(|word| word.trim_end_matches("_bucket"))
+/// Returns the failoverd metrics that a query refers to.
+fn metric_names(text: &str) -> impl Iterator<Item = &str> {
+    let tokens = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    tokens.filter(|word| word.starts_with("failoverd_")).map(|word| word.trim_end_matches("_bucket"))
 }
 
-fn panel(Panel(title, look, unit, queries): &Panel, known: &BTreeMap<String, String>) -> Value {
-    let help = queries
-        .iter()
-        .flat_map(|(text, _)| named(text))
-        .map(|metric| known.get(metric).unwrap_or_else(|| panic!("{title}: there is no metric {metric}")).as_str());
+fn render_panel(
+    Panel(title, visualization, unit, queries): &Panel,
+    help_by_metric: &BTreeMap<String, String>,
+) -> Value {
+    let help = queries.iter().flat_map(|(text, _)| metric_names(text)).map(|metric| {
+        help_by_metric.get(metric).unwrap_or_else(|| panic!("{title}: there is no metric {metric}")).as_str()
+    });
     let targets: Vec<Value> = queries
         .iter()
         .zip('A'..)
         .map(|((text, legend), letter)| {
-            json!({ "refId": letter.to_string(), "datasource": source(), "expr": query(text), "legendFormat": legend })
+            json!({ "refId": letter.to_string(), "datasource": datasource(), "expr": expand_query(text), "legendFormat": legend })
         })
         .collect();
     let steps = |good: &str, bad: &str| json!({ "mode": "absolute", "steps": [{ "color": good, "value": null }, { "color": bad, "value": 1 }] });
-    let (kind, thresholds, options) = match look {
-        Look::Alarm => ("stat", steps("green", "red"), json!({ "colorMode": "background" })),
-        Look::Newest => ("stat", steps("text", "text"), json!({})),
-        Look::Names => ("stat", steps("text", "text"), json!({ "textMode": "name" })),
-        Look::Lines => ("timeseries", steps("green", "green"), json!({})),
-        Look::States(true) => ("state-timeline", steps("green", "red"), json!({ "showValue": "never" })),
-        Look::States(false) => ("state-timeline", steps("red", "green"), json!({ "showValue": "never" })),
+    let (kind, thresholds, options) = match visualization {
+        Visualization::Alarm => ("stat", steps("green", "red"), json!({ "colorMode": "background" })),
+        Visualization::Latest => ("stat", steps("text", "text"), json!({})),
+        Visualization::Names => ("stat", steps("text", "text"), json!({ "textMode": "name" })),
+        Visualization::TimeSeries => ("timeseries", steps("green", "green"), json!({})),
+        Visualization::StateTimeline(true) => {
+            ("state-timeline", steps("green", "red"), json!({ "showValue": "never" }))
+        }
+        Visualization::StateTimeline(false) => {
+            ("state-timeline", steps("red", "green"), json!({ "showValue": "never" }))
+        }
     };
     json!({
-        "type": kind, "title": title, "description": help.collect::<Vec<_>>().join("\n\n"), "datasource": source(),
+        "type": kind, "title": title, "description": help.collect::<Vec<_>>().join("\n\n"), "datasource": datasource(),
         "targets": targets, "options": options,
-        "fieldConfig": { "defaults": { "unit": unit, "thresholds": thresholds, "color": { "mode": match look {
-            Look::Lines => "palette-classic",
+        "fieldConfig": { "defaults": { "unit": unit, "thresholds": thresholds, "color": { "mode": match visualization {
+            Visualization::TimeSeries => "palette-classic",
             _ => "thresholds",
         } } }, "overrides": [] },
     })
 }
 
-fn dashboard() -> Value {
+fn render_dashboard() -> Value {
     let metrics = Metrics::new().unwrap();
-    let known = metrics.described().iter().map(|about| (about.name.clone(), about.help.clone())).collect();
-    let (mut panels, mut x, mut y, mut tall) = (Vec::new(), 0, 0, 0);
+    let help_by_metric =
+        metrics.descriptions().iter().map(|metric| (metric.name.clone(), metric.help.clone())).collect();
+    let (mut panels, mut x, mut y, mut row_height) = (Vec::new(), 0, 0, 0);
     for (title, row) in ROWS {
-        y += tall;
+        y += row_height;
         panels.push(json!({ "type": "row", "title": title, "collapsed": false, "panels": [],
-            "gridPos": { "x": 0, "y": y, "w": WIDE, "h": 1 } }));
-        (x, y, tall) = (0, y + 1, 0);
-        for one in *row {
-            let (w, h) = if matches!(one.1, Look::Alarm | Look::Newest | Look::Names) { (4, 4) } else { (8, 7) };
-            if x + w > WIDE || (tall > 0 && h != tall) {
-                (x, y) = (0, y + tall);
+            "gridPos": { "x": 0, "y": y, "w": GRID_WIDTH, "h": 1 } }));
+        (x, y, row_height) = (0, y + 1, 0);
+        for spec in *row {
+            let (w, h) = if matches!(spec.1, Visualization::Alarm | Visualization::Latest | Visualization::Names) {
+                (4, 4)
+            } else {
+                (8, 7)
+            };
+            if x + w > GRID_WIDTH || (row_height > 0 && h != row_height) {
+                (x, y) = (0, y + row_height);
             }
-            let mut made = panel(one, &known);
-            made["gridPos"] = json!({ "x": x, "y": y, "w": w, "h": h });
-            panels.push(made);
-            (x, tall) = (x + w, h);
+            let mut rendered = render_panel(spec, &help_by_metric);
+            rendered["gridPos"] = json!({ "x": x, "y": y, "w": w, "h": h });
+            panels.push(rendered);
+            (x, row_height) = (x + w, h);
         }
     }
     let _end = x;
     for (panel, id) in panels.iter_mut().zip(1..) {
         panel["id"] = json!(id);
     }
-    let choice = |name: &str, metric: &str| {
+    let variable = |name: &str, metric: &str| {
         json!({
-            "name": name, "type": "query", "datasource": source(), "refresh": 2, "sort": 1, "multi": true,
+            "name": name, "type": "query", "datasource": datasource(), "refresh": 2, "sort": 1, "multi": true,
             "includeAll": true, "allValue": ".*", "current": { "text": "All", "value": "$__all" },
             "query": { "query": format!("label_values({metric}, {name})"), "refId": name },
         })
@@ -230,28 +266,28 @@ fn dashboard() -> Value {
         "time": { "from": "now-6h", "to": "now" }, "panels": panels,
         "templating": { "list": [
             { "name": "datasource", "type": "datasource", "query": "prometheus" },
-            choice("instance", "failoverd_build_info"),
-            choice("scenario", "failoverd_incident_open"),
+            variable("instance", "failoverd_build_info"),
+            variable("scenario", "failoverd_incident_open"),
         ] },
     })
 }
 
 #[test]
-fn the_dashboard_is_made_of_the_metrics_that_there_are() {
-    let (path, made) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(FILE), dashboard());
-    let text = serde_json::to_string_pretty(&made).unwrap() + "\n";
+fn dashboard_is_up_to_date_and_valid() {
+    let (path, rendered) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(DASHBOARD_PATH), render_dashboard());
+    let text = serde_json::to_string_pretty(&rendered).unwrap() + "\n";
     if std::env::var_os("UPDATE_DEPLOY").is_some() {
         std::fs::write(&path, &text).unwrap();
     }
-    let kept = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(kept == text, "{FILE} is another one; make it anew with UPDATE_DEPLOY=1");
+    let committed = std::fs::read_to_string(&path).unwrap_or_default();
+    assert!(committed == text, "{DASHBOARD_PATH} is another one; make it anew with UPDATE_DEPLOY=1");
 
-    // Prometheus reads each query.
-    let queries = made["panels"].as_array().unwrap().iter().flat_map(|panel| panel["targets"].as_array()).flatten();
+    // Check that Prometheus accepts every query.
+    let queries = rendered["panels"].as_array().unwrap().iter().flat_map(|panel| panel["targets"].as_array()).flatten();
     let rules: Vec<Value> = queries.map(|query| json!({ "record": "query", "expr": query["expr"] })).collect();
     assert!(rules.len() > 20, "{}", rules.len());
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("rules.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("rules.yml");
     std::fs::write(&file, json!({ "groups": [{ "name": "dashboard", "rules": rules }] }).to_string()).unwrap();
     let output = Command::new("promtool").args(["check", "rules", "--lint=none"]).arg(&file).output();
     let output = output.expect("promtool (tests/fleet/install.sh installs the package `prometheus`)");

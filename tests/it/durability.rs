@@ -1,5 +1,5 @@
-//! Durable runs: failoverd killed at every boundary of a real plan, on real parts, goes on from what
-//! it observes: nothing is done twice, nothing is forgotten.
+//! Durability of runs. failoverd is killed at every boundary of a real plan against real services, and resumes from
+//! what it observes: nothing is done twice and nothing is skipped.
 
 mod boundaries;
 mod lives;

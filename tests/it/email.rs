@@ -1,4 +1,4 @@
-//! Mail through a real server: encrypted by an authority of our own, with a login, refusals and threads.
+//! Email delivery through a real server: TLS with a test CA, authentication, rejections and threading.
 
 use std::sync::Arc;
 
@@ -9,22 +9,22 @@ use failoverd::ports::AnyNotifier;
 use failoverd::settings::Limits;
 use serde_json::{Value, json};
 
-use crate::fleet::mail::{LOGIN, Mail, REFUSED};
-use crate::fleet::{START, eventually, scratch_dir};
+use crate::fleet::mail::{LOGIN, MailServer, REJECTED_RECIPIENT};
+use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
 use kernel::model::{Importance, Notice, NoticeKind, Severity, WallTime};
 
-struct Place {
-    mail: Mail,
+struct Fixture {
+    mail: MailServer,
     dir: tempfile::TempDir,
 }
 
-impl Place {
+impl Fixture {
     async fn new() -> Result<Self> {
-        Ok(Self { mail: Mail::start().await?, dir: scratch_dir("email")? })
+        Ok(Self { mail: MailServer::start().await?, dir: scratch_dir("email")? })
     }
 
-    /// A route by STARTTLS, with something changed.
-    fn route(&self, audience: &str, change: impl FnOnce(&mut Value)) -> Box<dyn AnyNotifier> {
+    /// Builds a STARTTLS receiver, after applying `change` to its settings.
+    fn notifier(&self, audience: &str, change: impl FnOnce(&mut Value)) -> Box<dyn AnyNotifier> {
         let password = self.dir.path().join("password");
         if !password.exists() {
             std::fs::write(&password, LOGIN.1).unwrap();
@@ -39,10 +39,10 @@ impl Place {
         build(&route, "shop", &Templates::default(), &Arc::new(Clients::new(&Limits::default()))).unwrap()
     }
 
-    async fn delivered(&self, many: usize) -> Result<Vec<String>> {
-        eventually(START, "the mail to be delivered", async || {
+    async fn wait_for_messages(&self, count: usize) -> Result<Vec<String>> {
+        eventually(START_TIMEOUT, "the mail to be delivered", async || {
             let delivered = self.mail.delivered();
-            ensure!(delivered.len() >= many, "{} of {many}", delivered.len());
+            ensure!(delivered.len() >= count, "{} of {count}", delivered.len());
             Ok(delivered)
         })
         .await
@@ -66,38 +66,38 @@ fn notice(kind: NoticeKind, subject: &str) -> Notice {
     }
 }
 
-/// A header of a message, unfolded.
+/// Returns the value of a message header.
 fn header<'a>(message: &'a str, name: &str) -> Option<&'a str> {
     let head = message.split("\n\n").next()?;
     head.lines().find_map(|line| line.strip_prefix(&format!("{name}: ")))
 }
 
 #[tokio::test]
-async fn an_incident_is_one_thread_over_a_connection_that_is_encrypted_and_logged_in() -> Result<()> {
-    let place = Place::new().await?;
-    let route = place.route("internal", |_| {});
+async fn incident_is_one_thread_sent_over_authenticated_tls() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let route = fixture.notifier("internal", |_| {});
     route.deliver(&notice(NoticeKind::IncidentOpened, "P0 regional-outage: db is down — überall")).await.unwrap();
     route.deliver(&notice(NoticeKind::RunParked, "step promote waits")).await.unwrap();
-    let wrapped = place.route("internal", |email| {
-        email["port"] = place.mail.tls.into();
+    let implicit_tls = fixture.notifier("internal", |email| {
+        email["port"] = fixture.mail.tls.into();
         email["security"] = "tls".into();
         email["to"] = json!(["cat@shop.example"]);
     });
-    wrapped.deliver(&notice(NoticeKind::IncidentClosed, "over")).await.unwrap();
-    let all = place.delivered(5).await?;
-    assert!(all.iter().all(|message| message.contains("with esmtpsa")), "encrypted and logged in: {all:#?}");
-    let of = |to: &str| -> Vec<&String> {
+    implicit_tls.deliver(&notice(NoticeKind::IncidentClosed, "over")).await.unwrap();
+    let messages = fixture.wait_for_messages(5).await?;
+    assert!(messages.iter().all(|message| message.contains("with esmtpsa")), "encrypted and logged in: {messages:#?}");
+    let messages_to = |to: &str| -> Vec<&String> {
         let envelope = format!("Envelope-to: {to}@shop.example");
-        all.iter().filter(|message| message.contains(&envelope)).collect()
+        messages.iter().filter(|message| message.contains(&envelope)).collect()
     };
-    let (ann, cat) = (of("ann"), of("cat"));
-    assert_eq!((ann.len(), of("bob").len(), cat.len()), (2, 2, 1), "{all:#?}");
+    let (ann, cat) = (messages_to("ann"), messages_to("cat"));
+    assert_eq!((ann.len(), messages_to("bob").len(), cat.len()), (2, 2, 1), "{messages:#?}");
     let root = header(ann[0], "Message-ID").unwrap();
     assert!(root.starts_with("<INC-20261128-001") && root.ends_with("@shop.example>"), "{root}");
-    for later in [ann[1], cat[0]] {
-        assert_eq!((header(later, "References"), header(later, "In-Reply-To")), (Some(root), Some(root)));
-        assert_eq!(header(later, "Subject"), Some("Re: P0 regional-outage (INC-20261128-001)"));
-        assert_ne!(header(later, "Message-ID"), Some(root));
+    for reply in [ann[1], cat[0]] {
+        assert_eq!((header(reply, "References"), header(reply, "In-Reply-To")), (Some(root), Some(root)));
+        assert_eq!(header(reply, "Subject"), Some("Re: P0 regional-outage (INC-20261128-001)"));
+        assert_ne!(header(reply, "Message-ID"), Some(root));
     }
     assert_eq!(header(ann[0], "Subject"), Some("P0 regional-outage (INC-20261128-001)"));
     assert!(ann[0].contains("=C3=BCberall") && ann[0].contains("charset=utf-8"), "plain text: {}", ann[0]);
@@ -106,81 +106,81 @@ async fn an_incident_is_one_thread_over_a_connection_that_is_encrypted_and_logge
 }
 
 #[tokio::test]
-async fn a_recipient_that_is_refused_for_good_keeps_it_from_nobody_else() -> Result<()> {
-    let place = Place::new().await?;
-    let refused = format!("{REFUSED}@shop.example");
-    let route = place.route("internal", |email| email["to"] = json!([refused, "ann@shop.example"]));
+async fn rejected_recipient_does_not_block_others() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let rejected = format!("{REJECTED_RECIPIENT}@shop.example");
+    let route = fixture.notifier("internal", |email| email["to"] = json!([rejected, "ann@shop.example"]));
     let opened = notice(NoticeKind::IncidentOpened, "P0");
     route.deliver(&opened).await.unwrap();
-    // Nobody can be sure that it was delivered once; whoever has it does not get it again.
+    // Delivery is at least once, but a recipient that already has the notice does not get it again.
     route.deliver(&opened).await.unwrap();
     route.deliver(&notice(NoticeKind::RunParked, "parked")).await.unwrap();
-    let all = place.delivered(2).await?;
-    assert_eq!(all.len(), 2, "{all:#?}");
-    let alone = place.route("internal", |email| email["to"] = json!([refused]));
-    let error = alone.deliver(&opened).await.unwrap_err();
-    assert!(error.contains(&refused) && error.contains("no such mailbox here"), "{error}");
+    let messages = fixture.wait_for_messages(2).await?;
+    assert_eq!(messages.len(), 2, "{messages:#?}");
+    let only_rejected = fixture.notifier("internal", |email| email["to"] = json!([rejected]));
+    let error = only_rejected.deliver(&opened).await.unwrap_err();
+    assert!(error.contains(&rejected) && error.contains("no such mailbox here"), "{error}");
     Ok(())
 }
 
 #[tokio::test]
-async fn what_the_server_refuses_is_told_without_the_password() -> Result<()> {
-    let place = Place::new().await?;
-    let wrong = place.dir.path().join("wrong");
-    std::fs::write(&wrong, "hunter-of-old")?;
-    let route = place.route("internal", |email| email["password"] = json!({ "file": wrong }));
+async fn auth_error_does_not_leak_password() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let password_file = fixture.dir.path().join("wrong");
+    std::fs::write(&password_file, "hunter-of-old")?;
+    let route = fixture.notifier("internal", |email| email["password"] = json!({ "file": password_file }));
     let error = route.deliver(&notice(NoticeKind::IncidentOpened, "P0")).await.unwrap_err();
     assert!(error.contains("535") || error.contains("authentication"), "{error}");
     assert!(!error.contains("hunter-of-old") && !error.contains(LOGIN.1), "{error}");
-    // One that was changed is found without a restart.
-    std::fs::write(&wrong, LOGIN.1)?;
+    // A changed password is picked up without a restart.
+    std::fs::write(&password_file, LOGIN.1)?;
     route.deliver(&notice(NoticeKind::IncidentOpened, "P0")).await.unwrap();
     Ok(())
 }
 
 #[tokio::test]
 async fn replaced_ca_file_is_used_without_a_reload() -> Result<()> {
-    let (place, other) = (Place::new().await?, Mail::start().await?);
-    let ca_file = place.dir.path().join("ca.pem");
+    let (fixture, other) = (Fixture::new().await?, MailServer::start().await?);
+    let ca_file = fixture.dir.path().join("ca.pem");
     std::fs::copy(&other.ca_file, &ca_file)?;
-    let route = place.route("internal", |email| email["ca_file"] = json!(ca_file));
+    let route = fixture.notifier("internal", |email| email["ca_file"] = json!(ca_file));
     let notice = notice(NoticeKind::IncidentOpened, "P0");
     assert!(route.deliver(&notice).await.unwrap_err().contains("certificate"));
-    std::fs::copy(&place.mail.ca_file, &ca_file)?;
+    std::fs::copy(&fixture.mail.ca_file, &ca_file)?;
     route.deliver(&notice).await.map_err(anyhow::Error::msg)
 }
 
 #[tokio::test]
-async fn a_server_by_another_authority_is_told_nothing() -> Result<()> {
-    let place = Place::new().await?;
-    let other = Mail::start().await?;
+async fn untrusted_server_receives_nothing() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let other = MailServer::start().await?;
     for security in ["starttls", "tls"] {
-        let route = place.route("internal", |email| {
+        let route = fixture.notifier("internal", |email| {
             email["ca_file"] = json!(other.ca_file);
             email["security"] = security.into();
-            email["port"] = if security == "tls" { place.mail.tls } else { place.mail.starttls }.into();
+            email["port"] = if security == "tls" { fixture.mail.tls } else { fixture.mail.starttls }.into();
         });
         let error = route.deliver(&notice(NoticeKind::IncidentOpened, "P0")).await.unwrap_err();
         assert!(error.contains("certificate"), "{security}: {error}");
     }
-    let open = place.route("internal", |email| {
+    let plaintext = fixture.notifier("internal", |email| {
         email["security"] = "none".into();
         email["username"] = Value::Null;
         email["password"] = Value::Null;
     });
-    let error = open.deliver(&notice(NoticeKind::IncidentOpened, "P0")).await.unwrap_err();
+    let error = plaintext.deliver(&notice(NoticeKind::IncidentOpened, "P0")).await.unwrap_err();
     assert!(error.contains("log in first"), "{error}");
-    assert!(place.mail.delivered().is_empty());
+    assert!(fixture.mail.delivered().is_empty());
     Ok(())
 }
 
 #[tokio::test]
-async fn customers_are_mailed_in_their_own_words() -> Result<()> {
-    let place = Place::new().await?;
-    let route = place.route("customers", |email| email["to"] = json!(["user@shop.example"]));
+async fn customer_mail_omits_internal_details() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let route = fixture.notifier("customers", |email| email["to"] = json!(["user@shop.example"]));
     route.deliver(&notice(NoticeKind::IncidentOpened, "P0 regional-outage: db.internal is down")).await.unwrap();
-    let all = place.delivered(1).await?;
-    let text = all.concat();
+    let messages = fixture.wait_for_messages(1).await?;
+    let text = messages.concat();
     assert!(
         text.contains("Subject: Service disruption (INC-20261128-001)") && text.contains("looking into it"),
         "{text}"

@@ -1,4 +1,4 @@
-//! A real pair of PostgreSQL servers: what is predicted to be lost, what was, and the way back.
+//! Predicted loss, measured loss and failback, against a real pair of PostgreSQL servers.
 
 use anyhow::{Context, Result, ensure};
 use kernel::report::view::{ScenarioView, StatusView};
@@ -6,9 +6,9 @@ use kernel::report::view::{ScenarioView, StatusView};
 use crate::fleet::eventually;
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::fleet::proxy::{Mode, Proxy};
-use crate::operations::shop::{SOON, Shop, Sketch, has};
+use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
 
-const TABLES: &str = r#"
+const CONFIG: &str = r#"
 [probes.old]
 postgres = { url = { file = "DIR/old" }, expect = "primary" }
 [probes.new]
@@ -31,33 +31,38 @@ timeout = "30s"
 exec.run = { argv = ["/usr/bin/touch", "DIR/went-back"], effect = "call", idempotent = true }
 "#;
 
-struct Pair {
+struct Fixture {
     old: Postgres,
     new: Postgres,
-    /// What the standby streams through.
-    cable: Proxy,
+    /// The proxy that the standby streams through.
+    replication_link: Proxy,
     shop: Shop,
 }
 
-impl Pair {
-    async fn open() -> Result<Self> {
+impl Fixture {
+    async fn start() -> Result<Self> {
         let setting = ("track_commit_timestamp".to_owned(), "on".to_owned());
         let old = Postgres::primary(PgOptions { settings: vec![setting], durable: true }).await?;
         old.sql("CREATE TABLE orders (id int)").await?;
-        let cable = Proxy::to_port(old.port()).await?;
-        let new = old.standby(StandbyOptions { through: Some(cable.port()), ..StandbyOptions::default() }).await?;
-        let shop = Shop::open(Sketch::default()).await?;
+        let replication_link = Proxy::to_port(old.port()).await?;
+        let new =
+            old.standby(StandbyOptions { through: Some(replication_link.port()), ..StandbyOptions::default() }).await?;
+        let shop = Shop::open(ShopOptions::default()).await?;
         for (name, server) in [("old", &old), ("new", &new)] {
             std::fs::write(shop.dir().join(name), server.url())?;
         }
-        let more = TABLES.replace("DIR", &shop.dir().display().to_string());
-        shop.configure(Sketch { more: &more, ..Sketch::default() })?;
-        Ok(Self { old, new, cable, shop })
+        let extra_config = CONFIG.replace("DIR", &shop.dir().display().to_string());
+        shop.configure(ShopOptions { extra_config: &extra_config, ..ShopOptions::default() })?;
+        Ok(Self { old, new, replication_link, shop })
     }
 
-    async fn scenario(&self, what: &str, wanted: impl Fn(&ScenarioView) -> bool) -> Result<ScenarioView> {
-        let of = |view: &ScenarioView| view.name.as_str() == "database" && wanted(view);
-        let status = self.shop.sees(what, |status| status.scenarios.iter().any(of)).await?;
+    async fn wait_for_scenario(
+        &self,
+        description: &str,
+        predicate: impl Fn(&ScenarioView) -> bool,
+    ) -> Result<ScenarioView> {
+        let is_match = |view: &ScenarioView| view.name.as_str() == "database" && predicate(view);
+        let status = self.shop.wait_for_status(description, |status| status.scenarios.iter().any(is_match)).await?;
         status.scenarios.into_iter().find(|view| view.name.as_str() == "database").context("it is there")
     }
 }
@@ -68,47 +73,49 @@ fn is_cut_off(status: &StatusView) -> bool {
 }
 
 #[tokio::test]
-async fn what_is_lost_is_predicted_measured_and_given_up_before_the_way_back() -> Result<()> {
-    let mut pair = Pair::open().await?;
-    let _daemon = pair.shop.start().await?;
-    let even = pair.scenario("both positions", |scenario| scenario.predicted_writes.transactions == Some(0)).await?;
-    ensure!(even.stakes.is_empty(), "nothing is down: {:?}", even.stakes);
+async fn loss_is_predicted_measured_and_must_be_discarded_before_failback() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    let _daemon = fixture.shop.start().await?;
+    let in_sync = fixture
+        .wait_for_scenario("both positions", |scenario| scenario.predicted_writes.transactions == Some(0))
+        .await?;
+    ensure!(in_sync.stakes.is_empty(), "nothing is down: {:?}", in_sync.stakes);
 
-    pair.old.sql("INSERT INTO orders VALUES (0)").await?;
+    fixture.old.sql("INSERT INTO orders VALUES (0)").await?;
     eventually(SOON, "the first order on the standby", async || {
-        ensure!(pair.new.value("SELECT count(*) FROM orders").await? == "1", "not yet");
+        ensure!(fixture.new.value("SELECT count(*) FROM orders").await? == "1", "not yet");
         Ok(())
     })
     .await?;
-    // The replication is cut: what is written from here on, only the primary has.
-    pair.cable.set(Mode::Refuse).await?;
-    pair.shop.sees("the standby to be cut off", is_cut_off).await?;
+    // Cut replication, so that further writes exist only on the primary.
+    fixture.replication_link.set(Mode::Refuse).await?;
+    fixture.shop.wait_for_status("the standby to be cut off", is_cut_off).await?;
     for id in 1..=7 {
-        pair.old.sql(&format!("INSERT INTO orders VALUES ({id})")).await?;
+        fixture.old.sql(&format!("INSERT INTO orders VALUES ({id})")).await?;
     }
-    pair.scenario("the loss", |scenario| scenario.predicted_writes.transactions >= Some(7)).await?;
-    pair.old.kill9();
+    fixture.wait_for_scenario("the loss", |scenario| scenario.predicted_writes.transactions >= Some(7)).await?;
+    fixture.old.kill9();
 
-    let run = pair.shop.ended().await?;
+    let run = fixture.shop.wait_for_run_end().await?;
     ensure!(run.predicted_writes.transactions.is_some(), "{run:?}");
     ensure!(run.measured_loss.is_empty(), "the old primary is away");
-    ensure!(!pair.new.is_in_recovery().await?);
-    assert_eq!(pair.new.value("SELECT count(*) FROM orders").await?, "1", "seven are lost");
+    ensure!(!fixture.new.is_in_recovery().await?);
+    assert_eq!(fixture.new.value("SELECT count(*) FROM orders").await?, "1", "seven are lost");
 
-    pair.old.restart().await?;
-    let run = pair.shop.newest_run("the measured loss", |run| !run.measured_loss.is_empty()).await?;
+    fixture.old.restart().await?;
+    let run = fixture.shop.wait_for_run("the measured loss", |run| !run.measured_loss.is_empty()).await?;
     let measured = &run.measured_loss[0];
-    // Each row was a transaction of its own; the server's own may be among them.
+    // Each row was its own transaction. The count may also include the server's internal transactions.
     ensure!(measured.writes.transactions >= Some(7) && measured.writes.bytes > Some(0), "{measured:?}");
     ensure!(measured.time.is_some(), "both keep commit times: {measured:?}");
-    let refused = pair.shop.fails(3, &["failback", "database", "--yes"]).await?;
-    has(&refused, &["that new lacks", "--discard"]);
-    ensure!(!pair.shop.dir().join("went-back").exists());
-    pair.shop.ok(&["failback", "database", "--yes", "--discard"]).await?;
-    let back = |run: &kernel::report::view::RunView| run.plan.as_str() == "back" && run.ended.is_some();
-    let run = pair.shop.newest_run("the failback", back).await?;
-    ensure!(run.trigger.contains("failback") && pair.shop.dir().join("went-back").exists(), "{run:?}");
-    let again = pair.shop.fails(3, &["failback", "database", "--yes", "--discard"]).await?;
-    has(&again, &["has not failed over since"]);
+    let stderr = fixture.shop.run_failing(3, &["failback", "database", "--yes"]).await?;
+    assert_contains(&stderr, &["that new lacks", "--discard"]);
+    ensure!(!fixture.shop.dir().join("went-back").exists());
+    fixture.shop.run_ok(&["failback", "database", "--yes", "--discard"]).await?;
+    let is_failback = |run: &kernel::report::view::RunView| run.plan.as_str() == "back" && run.ended.is_some();
+    let run = fixture.shop.wait_for_run("the failback", is_failback).await?;
+    ensure!(run.trigger.contains("failback") && fixture.shop.dir().join("went-back").exists(), "{run:?}");
+    let repeated = fixture.shop.run_failing(3, &["failback", "database", "--yes", "--discard"]).await?;
+    assert_contains(&repeated, &["has not failed over since"]);
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The first hour, with the programs that people use for it: apt and systemd, Helm, cfn-lint. The tests are scripts that
-//! `make packages` uses too: `tests/install`.
+//! Installation with the tools that users have: apt and systemd, Helm, cfn-lint. The tests are scripts in
+//! `tests/install`, which `make packages` also runs.
 
 use std::process::Command;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::fleet::kube::Kube;
 use crate::fleet::moto::Moto;
 use crate::fleet::{child, port, scratch_dir, venv_bin};
 
-async fn script(name: &str, prepare: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
+async fn run_script(name: &str, prepare: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
     let (dir, python) = (scratch_dir("install")?, venv_bin("python3")?);
     let bin = python.with_file_name("");
     let mut script = Command::new(format!("{}/tests/install/{name}", env!("CARGO_MANIFEST_DIR")));
@@ -21,20 +21,20 @@ async fn script(name: &str, prepare: impl FnOnce(&mut Command) -> &mut Command) 
 }
 
 #[tokio::test]
-async fn the_debian_package_is_installed_fails_over_and_is_upgraded() -> Result<()> {
-    script("debian.sh", |script| script).await
+async fn debian_package_installs_fails_over_and_upgrades() -> Result<()> {
+    run_script("debian.sh", |script| script).await
 }
 
 #[tokio::test]
-async fn cloudformation_takes_the_templates() -> Result<()> {
+async fn cloudformation_accepts_the_templates() -> Result<()> {
     let moto = Moto::start().await?;
-    script("cloudformation.py", |script| script.envs(moto.env())).await
+    run_script("cloudformation.py", |script| script.envs(moto.env())).await
 }
 
 #[tokio::test]
 async fn helm_and_init_with_a_real_api_server() -> Result<()> {
     let (kube, moto) = tokio::try_join!(Kube::real(), Moto::start())?;
-    script("chart.py", |script| script.env("KUBECONFIG", kube.kubeconfig())).await?;
+    run_script("chart.py", |script| script.env("KUBECONFIG", kube.kubeconfig())).await?;
     moto.create_db_with_replica("shop", "shop-replica").await?;
-    script("init.py", |script| script.envs(moto.env()).env("KUBECONFIG", kube.kubeconfig())).await
+    run_script("init.py", |script| script.envs(moto.env()).env("KUBECONFIG", kube.kubeconfig())).await
 }

@@ -1,4 +1,4 @@
-//! Where stderr goes decides how logs look. The child is this very test binary.
+//! The log format depends on where stderr goes. The child process is this test binary.
 
 use std::io::Read;
 use std::os::linux::fs::MetadataExt;
@@ -7,37 +7,37 @@ use std::process::{Command, Stdio};
 use failoverd::config::shape::Log;
 use failoverd::daemon::logging;
 
-const CHILD: &str = "FAILOVERD_TEST_LOG";
+const CHILD_ENV: &str = "FAILOVERD_TEST_LOG";
 
-/// Logs two lines and leaves at once.
+/// Logs two lines and exits.
 #[test]
 #[ignore = "the child of the other tests"]
 fn child() {
-    if std::env::var_os(CHILD).is_some() {
+    if std::env::var_os(CHILD_ENV).is_some() {
         let _guard = logging::init(&Log::default()).unwrap();
         tracing::warn!(probe = "db", "probe is down");
         tracing::debug!("a detail");
     }
 }
 
-fn command() -> Command {
+fn child_command() -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["logging::child", "--exact", "--ignored", "--nocapture"]).env(CHILD, "1").stdout(Stdio::null());
+    command.args(["logging::child", "--exact", "--ignored", "--nocapture"]).env(CHILD_ENV, "1").stdout(Stdio::null());
     for variable in ["RUST_LOG", "FAILOVERD_LOG", "NO_COLOR", "JOURNAL_STREAM"] {
         command.env_remove(variable);
     }
     command
 }
 
-/// What the child writes into a pipe that the environment may declare to be journald's.
-fn through_a_pipe(command: &mut Command, journal: bool) -> String {
+/// Returns what the child writes to a pipe. If `journal` is set, the environment declares the pipe to be journald's.
+fn capture_stderr(command: &mut Command, journal: bool) -> String {
     let (mut reader, writer) = std::io::pipe().unwrap();
     let fd = std::os::fd::AsRawFd::as_raw_fd(&writer);
-    let about = std::fs::metadata(format!("/proc/self/fd/{fd}")).unwrap();
-    let inode = if journal { about.st_ino() } else { about.st_ino() + 1 };
+    let metadata = std::fs::metadata(format!("/proc/self/fd/{fd}")).unwrap();
+    let inode = if journal { metadata.st_ino() } else { metadata.st_ino() + 1 };
     let mut child =
-        command.env("JOURNAL_STREAM", format!("{}:{inode}", about.st_dev())).stderr(writer).spawn().unwrap();
-    // Our own copy of the writing end must be gone, or the end never comes.
+        command.env("JOURNAL_STREAM", format!("{}:{inode}", metadata.st_dev())).stderr(writer).spawn().unwrap();
+    // Close this process's copy of the write end, or the reader never sees EOF.
     command.stderr(Stdio::null());
     let mut text = String::new();
     reader.read_to_string(&mut text).unwrap();
@@ -46,20 +46,20 @@ fn through_a_pipe(command: &mut Command, journal: bool) -> String {
 }
 
 #[test]
-fn journald_is_known_by_its_stream_and_the_rest_get_json() {
-    assert_eq!(through_a_pipe(&mut command(), true), "<4>it::logging: probe is down probe=\"db\"\n");
-    let json = through_a_pipe(&mut command(), false);
+fn journald_is_detected_and_other_pipes_get_json() {
+    assert_eq!(capture_stderr(&mut child_command(), true), "<4>it::logging: probe is down probe=\"db\"\n");
+    let json = capture_stderr(&mut child_command(), false);
     let line: serde_json::Value = serde_json::from_str(json.trim()).unwrap();
     assert_eq!((&line["level"], &line["probe"]), (&"WARN".into(), &"db".into()));
-    let more = through_a_pipe(command().env("RUST_LOG", "error").env("FAILOVERD_LOG", "debug"), true);
-    assert!(more.ends_with("<7>it::logging: a detail\n"), "{more}");
+    let verbose = capture_stderr(child_command().env("RUST_LOG", "error").env("FAILOVERD_LOG", "debug"), true);
+    assert!(verbose.ends_with("<7>it::logging: a detail\n"), "{verbose}");
 }
 
 #[test]
-fn a_terminal_gets_text_and_colour_unless_it_is_declined() {
+fn terminal_gets_coloured_text_unless_no_color_is_set() {
     // `script` gives the child a terminal.
     let on_terminal = |no_color: Option<&str>| {
-        let mut inner = command();
+        let mut inner = child_command();
         if let Some(value) = no_color {
             inner.env("NO_COLOR", value);
         }

@@ -1,6 +1,6 @@
-//! A referee for the promise that matters most: what is lost is never more than was predicted, and never more
-//! than the RPO without a person's word. Clients write to a real primary all the time and keep what was acknowledged;
-//! the replication is disturbed, the primary's site dies, and what the daemon does is held against what they kept.
+//! Checks the central promise: actual loss never exceeds the predicted loss, nor the RPO without an operator's
+//! approval. Clients write continuously to a real primary and record the acknowledged writes. Replication is disturbed,
+//! the primary's site dies, and the daemon's decision is compared with that record.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use crate::fleet::eventually;
 use crate::fleet::load::WriteLoad;
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::fleet::proxy::{Mode, Proxy};
-use crate::operations::shop::{SOON, Shop, Sketch};
+use crate::operations::shop::{SOON, Shop, ShopOptions};
 
 const RPO: Duration = Duration::from_secs(2);
-/// For so long the replication is disturbed before the primary dies: more than the RPO.
-const DISTURBED: Duration = Duration::from_secs(4);
-/// How often the primary is looked at, and how long a look may take: nobody knows better than that.
-const SIGHT: Duration = Duration::from_millis(700);
+/// Duration of the disturbance before the primary dies. Longer than the RPO.
+const DISTURBANCE_DURATION: Duration = Duration::from_secs(4);
+/// The probe interval plus the probe timeout, which bounds the precision of any prediction.
+const OBSERVATION_SLACK: Duration = Duration::from_millis(700);
 
-const TABLES: &str = r#"
+const CONFIG: &str = r#"
 [probes.old]
 postgres = { url = { file = "DIR/old" }, expect = "primary" }
 interval = "200ms"
@@ -42,40 +42,40 @@ postgres.promote = { url = { file = "DIR/new" } }
 timeout = "30s"
 "#;
 
-/// How the data gets to the standby that is promoted.
+/// The replication topology between the primary and the standby that is promoted.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Layout {
-    /// Straight, and nobody waits for it.
+    /// Direct and asynchronous.
     Plain,
-    /// Every commit waits for it.
+    /// Every commit waits for the standby.
     Synchronous,
     /// Every commit waits for another standby, at the primary's own site.
     SynchronousElsewhere,
-    /// Every commit waits for one of the two.
+    /// Every commit waits for either of two standbys.
     Quorum,
-    /// Over another standby.
+    /// Through an intermediate standby.
     Cascaded,
-    /// Straight; it replays what it has ten minutes later.
+    /// Direct, with replay delayed by ten minutes.
     Delayed,
 }
 
-/// What happens to the replication.
+/// The fault that is injected into replication.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Disturbance {
     Nothing,
-    /// The link passes nothing any more, and nobody is told.
+    /// The link silently drops all traffic.
     Silence,
-    /// The link is cut, and both sides know it.
+    /// The link is cut, and both sides notice.
     Cut,
-    /// None of that: the primary does not die, it freezes.
+    /// The link is intact, but the primary freezes instead of dying.
     Freeze,
-    /// The link delays each piece, so that it cannot keep up.
+    /// The link delays every chunk, so the standby falls behind.
     Slow,
 }
 
-/// What is right.
+/// The daemon's decision.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Right {
+enum Outcome {
     FailsOver,
     Holds,
 }
@@ -85,93 +85,94 @@ struct Site {
     /// The other servers at the primary's site.
     others: Vec<Postgres>,
     new: Postgres,
-    cable: Proxy,
+    replication_link: Proxy,
 }
 
 impl Site {
     async fn build(layout: Layout) -> Result<Self> {
         let old = Postgres::primary(PgOptions::default()).await?;
         old.sql("CREATE TABLE writes (id bigint PRIMARY KEY)").await?;
-        let cable = Proxy::to_port(old.port()).await?;
-        let behind = StandbyOptions { through: Some(cable.port()), ..StandbyOptions::default() };
-        let named = |name: &str| StandbyOptions { name: Some(name.into()), ..StandbyOptions::default() };
+        let replication_link = Proxy::to_port(old.port()).await?;
+        let proxied = StandbyOptions { through: Some(replication_link.port()), ..StandbyOptions::default() };
+        let with_name = |name: &str| StandbyOptions { name: Some(name.into()), ..StandbyOptions::default() };
         let mut others = Vec::new();
         let new = match layout {
-            Layout::Plain => old.standby(behind).await?,
-            Layout::Synchronous => old.standby(StandbyOptions { synchronous: true, ..behind }).await?,
+            Layout::Plain => old.standby(proxied).await?,
+            Layout::Synchronous => old.standby(StandbyOptions { synchronous: true, ..proxied }).await?,
             Layout::Delayed => {
                 let settings = vec![("recovery_min_apply_delay".to_owned(), "10min".to_owned())];
-                old.standby(StandbyOptions { settings, ..behind }).await?
+                old.standby(StandbyOptions { settings, ..proxied }).await?
             }
             Layout::SynchronousElsewhere => {
-                others.push(old.standby(StandbyOptions { synchronous: true, ..named("local") }).await?);
-                old.standby(behind).await?
+                others.push(old.standby(StandbyOptions { synchronous: true, ..with_name("local") }).await?);
+                old.standby(proxied).await?
             }
             Layout::Quorum => {
-                others.push(old.standby(named("local")).await?);
-                let new = old.standby(behind).await?;
+                others.push(old.standby(with_name("local")).await?);
+                let new = old.standby(proxied).await?;
                 old.sql("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (local, standby)'").await?;
                 old.sql("SELECT pg_reload_conf()").await?;
                 old.wait_streaming("standby", "quorum").await?;
                 new
             }
             Layout::Cascaded => {
-                let middle = old.standby(StandbyOptions { name: Some("middle".into()), ..behind }).await?;
+                let middle = old.standby(StandbyOptions { name: Some("middle".into()), ..proxied }).await?;
                 let new = middle.standby(StandbyOptions::default()).await?;
                 others.push(middle);
                 new
             }
         };
-        Ok(Self { old, others, new, cable })
+        Ok(Self { old, others, new, replication_link })
     }
 }
 
-fn held(status: &StatusView) -> bool {
+fn is_blocked_by_data_loss(status: &StatusView) -> bool {
     let database = status.scenarios.iter().find(|scenario| scenario.name.as_str() == "database");
-    let holds = |database: &kernel::report::view::ScenarioView| {
+    let is_blocked = |database: &kernel::report::view::ScenarioView| {
         let blocks = |name: &str| database.guards.iter().any(|guard| guard.name == name && !guard.passes);
         database.incident.is_some() && blocks("data_loss") && !blocks("confirming")
     };
-    database.is_some_and(holds)
+    database.is_some_and(is_blocked)
 }
 
-async fn play(layout: Layout, disturbance: Disturbance, right: Right) -> Result<()> {
+async fn run_case(layout: Layout, disturbance: Disturbance, expected: Outcome) -> Result<()> {
     let mut site = Site::build(layout).await?;
-    let shop = Shop::open(Sketch::default()).await?;
+    let shop = Shop::open(ShopOptions::default()).await?;
     for (name, server) in [("old", &site.old), ("new", &site.new)] {
         std::fs::write(shop.dir().join(name), server.url())?;
     }
-    let more = TABLES.replace("DIR", &shop.dir().display().to_string());
-    shop.configure(Sketch { more: &more, ..Sketch::default() })?;
+    let extra_config = CONFIG.replace("DIR", &shop.dir().display().to_string());
+    shop.configure(ShopOptions { extra_config: &extra_config, ..ShopOptions::default() })?;
     let _daemon = shop.start().await?;
     let clients = WriteLoad::start(&site.old.url()).await?;
-    clients.reaches(200, SOON).await?;
-    // What was written before anybody looked, nobody can compare.
-    let even = |status: &StatusView| status.scenarios.iter().all(|scenario| scenario.predicted_loss <= scenario.rpo);
-    shop.sees("the standby to be near", even).await?;
+    clients.wait_for_writes(200, SOON).await?;
+    // Wait for comparable positions: writes from before the first observation cannot be compared.
+    let within_rpo =
+        |status: &StatusView| status.scenarios.iter().all(|scenario| scenario.predicted_loss <= scenario.rpo);
+    shop.wait_for_status("the standby to be near", within_rpo).await?;
 
     match disturbance {
         Disturbance::Nothing | Disturbance::Freeze => {}
-        Disturbance::Silence => site.cable.set(Mode::Blackhole).await?,
-        Disturbance::Cut => site.cable.set(Mode::Refuse).await?,
-        Disturbance::Slow => site.cable.set(Mode::Latency(Duration::from_millis(300))).await?,
+        Disturbance::Silence => site.replication_link.set(Mode::Blackhole).await?,
+        Disturbance::Cut => site.replication_link.set(Mode::Refuse).await?,
+        Disturbance::Slow => site.replication_link.set(Mode::Latency(Duration::from_millis(300))).await?,
     }
-    tokio::time::sleep(DISTURBED).await;
+    tokio::time::sleep(DISTURBANCE_DURATION).await;
     match disturbance {
         Disturbance::Freeze => site.old.sigstop()?,
         _ => site.old.kill9(),
     }
     site.others.iter_mut().for_each(Postgres::kill9);
-    let written = clients.stop().await;
+    let acked = clients.stop().await;
 
-    let over = async || anyhow::Ok(shop.client()?.runs().await?);
+    let fetch_runs = async || anyhow::Ok(shop.client()?.runs().await?);
     let run = eventually(SOON, "a decision", async || {
-        let run: Option<RunView> = over().await?.into_iter().find(|run| run.ended.is_some());
-        ensure!(run.is_some() || held(&shop.client()?.status().await?), "neither done nor held");
+        let run: Option<RunView> = fetch_runs().await?.into_iter().find(|run| run.ended.is_some());
+        ensure!(run.is_some() || is_blocked_by_data_loss(&shop.client()?.status().await?), "neither done nor held");
         Ok(run)
     })
     .await?;
-    let did = if run.is_some() { Right::FailsOver } else { Right::Holds };
+    let actual = if run.is_some() { Outcome::FailsOver } else { Outcome::Holds };
     if run.is_none() {
         site.new.promote().await?;
     } else {
@@ -181,17 +182,24 @@ async fn play(layout: Layout, disturbance: Disturbance, right: Right) -> Result<
         })
         .await?;
     }
-    let lost = written.lost_time_on(&site.new).await?;
-    println!("{layout:?}, {disturbance:?}: {did:?}; lost {lost:?} of writes");
+    let lost = acked.lost_time_on(&site.new).await?;
+    println!("{layout:?}, {disturbance:?}: {actual:?}; lost {lost:?} of writes");
     if let Some(run) = run {
         let predicted = run.predicted_loss.map(|loss| loss.get()).unwrap_or_default();
-        ensure!(lost <= predicted + SIGHT, "lost {lost:?} where {predicted:?} were predicted: {:?}", run.replication);
-        ensure!(lost <= RPO + SIGHT, "lost {lost:?} without a person's word");
-        ensure!(run.replication.iter().all(|known| known.written.is_some() && known.received.is_some()), "{run:?}");
+        ensure!(
+            lost <= predicted + OBSERVATION_SLACK,
+            "lost {lost:?} where {predicted:?} were predicted: {:?}",
+            run.replication
+        );
+        ensure!(lost <= RPO + OBSERVATION_SLACK, "lost {lost:?} without a person's word");
+        ensure!(
+            run.replication.iter().all(|evidence| evidence.written.is_some() && evidence.received.is_some()),
+            "{run:?}"
+        );
     } else {
-        ensure!(lost + SIGHT > RPO, "held, and only {lost:?} would have been lost");
+        ensure!(lost + OBSERVATION_SLACK > RPO, "held, and only {lost:?} would have been lost");
     }
-    ensure!(did == right, "{did:?}, and {right:?} is right");
+    ensure!(actual == expected, "{actual:?}, and {expected:?} is right");
     Ok(())
 }
 
@@ -200,7 +208,7 @@ macro_rules! matrix {
         #[tokio::test]
         $(#[$mark])*
         async fn $name() -> Result<()> {
-            play(Layout::$layout, Disturbance::$disturbance, Right::$right).await
+            run_case(Layout::$layout, Disturbance::$disturbance, Outcome::$right).await
         }
     )+};
 }

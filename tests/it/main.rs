@@ -1,4 +1,4 @@
-//! Every test that needs a real counterpart or a real process; `tests/fleet` starts those.
+//! Integration tests that need a real server or process. `tests/fleet` provides the fixtures.
 #[path = "../fleet/mod.rs"]
 mod fleet;
 

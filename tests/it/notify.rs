@@ -1,5 +1,5 @@
-//! Routes to people, each against what its provider documents. The receivers here are doubles that say
-//! so: they check method, path, authorization and the documented fields. Alertmanager is a real one.
+//! Tests each notification receiver against its provider's documentation. The providers are test doubles that check the
+//! method, path, authorization and documented fields. Alertmanager is real.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -17,12 +17,12 @@ use failoverd::settings::Limits;
 use serde_json::{Value, json};
 
 use crate::fleet::child::{Proc, command};
-use crate::fleet::{START, eventually, http, port, scratch_dir};
+use crate::fleet::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 use kernel::model::{Importance, Notice, NoticeKind, Severity, WallTime};
 
-/// What a receiver was sent.
+/// A request received by a mock provider.
 #[derive(Clone, Debug)]
-struct Sent {
+struct CapturedRequest {
     method: String,
     path: String,
     headers: BTreeMap<String, String>,
@@ -30,53 +30,53 @@ struct Sent {
     raw: Vec<u8>,
 }
 
-/// Status and body of an answer.
-type Answer = Arc<dyn Fn(&Sent) -> (u16, Value) + Send + Sync>;
+/// Computes the status and body of the response to a request.
+type Responder = Arc<dyn Fn(&CapturedRequest) -> (u16, Value) + Send + Sync>;
 
-/// Answers as `answer` says and keeps what came.
+/// A mock provider that records requests and answers them with `responder`.
 #[derive(Clone)]
-struct Receiver {
-    sent: Arc<Mutex<Vec<Sent>>>,
-    answer: Answer,
+struct MockProvider {
+    requests: Arc<Mutex<Vec<CapturedRequest>>>,
+    responder: Responder,
     address: String,
 }
 
-impl Receiver {
-    async fn start(answer: impl Fn(&Sent) -> (u16, Value) + Send + Sync + 'static) -> Result<Self> {
+impl MockProvider {
+    async fn start(responder: impl Fn(&CapturedRequest) -> (u16, Value) + Send + Sync + 'static) -> Result<Self> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         let address = format!("http://{}", listener.local_addr()?);
-        let this = Self { sent: Arc::default(), answer: Arc::new(answer), address };
-        let router = Router::new().fallback(take).with_state(this.clone());
+        let this = Self { requests: Arc::default(), responder: Arc::new(responder), address };
+        let router = Router::new().fallback(handle_request).with_state(this.clone());
         tokio::spawn(async move { axum::serve(listener, router).await });
         Ok(this)
     }
 
-    /// What came since this was asked last.
-    fn sent(&self) -> Vec<Sent> {
-        std::mem::take(&mut *self.sent.lock().unwrap())
+    /// Returns and clears the requests received since the last call.
+    fn take_requests(&self) -> Vec<CapturedRequest> {
+        std::mem::take(&mut *self.requests.lock().unwrap())
     }
 }
 
-async fn take(State(receiver): State<Receiver>, request: Request) -> impl IntoResponse {
+async fn handle_request(State(receiver): State<MockProvider>, request: Request) -> impl IntoResponse {
     let (parts, body) = request.into_parts();
     let raw: Bytes = axum::body::to_bytes(body, 1 << 20).await.unwrap_or_default();
     let header = |(name, value): (&axum::http::HeaderName, &axum::http::HeaderValue)| {
         (name.to_string(), value.to_str().unwrap_or_default().to_owned())
     };
-    let sent = Sent {
+    let sent = CapturedRequest {
         method: parts.method.to_string(),
         path: parts.uri.to_string(),
         headers: parts.headers.iter().map(header).collect(),
         body: serde_json::from_slice(&raw).unwrap_or(Value::Null),
         raw: raw.to_vec(),
     };
-    let (status, body) = (receiver.answer)(&sent);
-    receiver.sent.lock().unwrap().push(sent);
+    let (status, body) = (receiver.responder)(&sent);
+    receiver.requests.lock().unwrap().push(sent);
     let status = axum::http::StatusCode::from_u16(status).unwrap_or_default();
     (status, [("content-type", "application/json")], body.to_string())
 }
 
-fn route(table: Value) -> Box<dyn AnyNotifier> {
+fn build_notifier(table: Value) -> Box<dyn AnyNotifier> {
     let route: NotifyRoute = serde_json::from_value(table).unwrap();
     build(&route, "shop", &Templates::default(), &Arc::new(Clients::new(&Limits::default()))).unwrap()
 }
@@ -98,12 +98,12 @@ fn notice(kind: NoticeKind, importance: Importance) -> Notice {
     }
 }
 
-fn page(kind: NoticeKind) -> Notice {
+fn page_notice(kind: NoticeKind) -> Notice {
     notice(kind, Importance::Page)
 }
 
-/// A secret in a file, so that it is one.
-fn secret(dir: &tempfile::TempDir, text: &str) -> Value {
+/// Writes `text` to a file and returns a secret reference to it.
+fn secret_file(dir: &tempfile::TempDir, text: &str) -> Value {
     let file = dir.path().join(text.len().to_string());
     std::fs::write(&file, text).unwrap();
     json!({ "file": file })
@@ -111,23 +111,24 @@ fn secret(dir: &tempfile::TempDir, text: &str) -> Value {
 
 #[tokio::test]
 async fn pagerduty_has_one_alert_for_each_incident() -> Result<()> {
-    let pagerduty = Receiver::start(|_| (202, json!({ "status": "success" }))).await?;
+    let pagerduty = MockProvider::start(|_| (202, json!({ "status": "success" }))).await?;
     let dir = scratch_dir("notify")?;
-    let key = secret(&dir, "0123456789abcdef0123456789abcdef");
-    let route = route(json!({ "pagerduty": { "routing_key": key, "url": format!("{}/", pagerduty.address) } }));
+    let key = secret_file(&dir, "0123456789abcdef0123456789abcdef");
+    let route =
+        build_notifier(json!({ "pagerduty": { "routing_key": key, "url": format!("{}/", pagerduty.address) } }));
     assert!(route.follows_incidents());
     for kind in [NoticeKind::IncidentOpened, NoticeKind::IncidentAcknowledged, NoticeKind::IncidentClosed] {
-        route.deliver(&page(kind)).await.map_err(anyhow::Error::msg)?;
+        route.deliver(&page_notice(kind)).await.map_err(anyhow::Error::msg)?;
     }
-    let sent = pagerduty.sent();
-    let actions: Vec<&str> = sent.iter().filter_map(|one| one.body["event_action"].as_str()).collect();
+    let sent = pagerduty.take_requests();
+    let actions: Vec<&str> = sent.iter().filter_map(|item| item.body["event_action"].as_str()).collect();
     assert_eq!(actions, ["trigger", "acknowledge", "resolve"]);
-    for one in &sent {
-        assert_eq!((one.method.as_str(), one.path.as_str()), ("POST", "/v2/enqueue"));
-        assert_eq!(one.body["routing_key"], json!("0123456789abcdef0123456789abcdef"));
-        assert_eq!(one.body["dedup_key"], json!("failoverd/shop/INC-20261128-001"));
+    for item in &sent {
+        assert_eq!((item.method.as_str(), item.path.as_str()), ("POST", "/v2/enqueue"));
+        assert_eq!(item.body["routing_key"], json!("0123456789abcdef0123456789abcdef"));
+        assert_eq!(item.body["dedup_key"], json!("failoverd/shop/INC-20261128-001"));
     }
-    // What the documentation requires of a trigger.
+    // The fields that the documentation requires in a trigger event.
     let payload = &sent[0].body["payload"];
     assert_eq!((&payload["source"], &payload["severity"]), (&json!("shop"), &json!("critical")));
     assert!(payload["summary"].as_str().is_some_and(|text| text.contains("api is down")), "{payload}");
@@ -136,47 +137,50 @@ async fn pagerduty_has_one_alert_for_each_incident() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_a_provider_refuses_is_told_without_the_secret() -> Result<()> {
+async fn provider_error_does_not_leak_secret() -> Result<()> {
     let refusing =
-        Receiver::start(|sent| (400, json!({ "errors": [format!("bad key {}", sent.body["routing_key"])] }))).await?;
+        MockProvider::start(|sent| (400, json!({ "errors": [format!("bad key {}", sent.body["routing_key"])] })))
+            .await?;
     let dir = scratch_dir("notify")?;
-    let route =
-        route(json!({ "pagerduty": { "routing_key": secret(&dir, "hunter2hunter2"), "url": refusing.address } }));
-    let error = route.deliver(&page(NoticeKind::IncidentOpened)).await.unwrap_err();
+    let route = build_notifier(
+        json!({ "pagerduty": { "routing_key": secret_file(&dir, "hunter2hunter2"), "url": refusing.address } }),
+    );
+    let error = route.deliver(&page_notice(NoticeKind::IncidentOpened)).await.unwrap_err();
     assert!(error.starts_with("pagerduty: status 400") && error.contains("bad key"), "{error}");
     assert!(!error.contains("hunter2"), "{error}");
     Ok(())
 }
 
 #[tokio::test]
-async fn opsgenie_creates_adds_to_acknowledges_and_closes_by_alias() -> Result<()> {
-    let opsgenie = Receiver::start(|_| (202, json!({ "result": "Request will be processed" }))).await?;
+async fn opsgenie_alert_lifecycle_uses_alias() -> Result<()> {
+    let opsgenie = MockProvider::start(|_| (202, json!({ "result": "Request will be processed" }))).await?;
     let dir = scratch_dir("notify")?;
-    let table = json!({ "opsgenie": { "key": secret(&dir, "genie-key"), "teams": ["dba"], "url": opsgenie.address } });
-    let route = route(table);
+    let table =
+        json!({ "opsgenie": { "key": secret_file(&dir, "genie-key"), "teams": ["dba"], "url": opsgenie.address } });
+    let route = build_notifier(table);
     for kind in [
         NoticeKind::IncidentOpened,
         NoticeKind::RunParked,
         NoticeKind::IncidentAcknowledged,
         NoticeKind::IncidentClosed,
     ] {
-        route.deliver(&page(kind)).await.map_err(anyhow::Error::msg)?;
+        route.deliver(&page_notice(kind)).await.map_err(anyhow::Error::msg)?;
     }
-    let sent = opsgenie.sent();
+    let sent = opsgenie.take_requests();
     let alias = "failoverd%2Fshop%2FINC%2D20261128%2D001";
-    let paths: Vec<String> = sent.iter().map(|one| one.path.clone()).collect();
-    let of_alert = |verb: &str| format!("/v2/alerts/{alias}/{verb}?identifierType=alias");
+    let paths: Vec<String> = sent.iter().map(|item| item.path.clone()).collect();
+    let alert_path = |operation: &str| format!("/v2/alerts/{alias}/{operation}?identifierType=alias");
     assert_eq!(
         paths,
         [
             "/v2/alerts".to_owned(),
             "/v2/alerts".to_owned(),
-            of_alert("notes"),
-            of_alert("acknowledge"),
-            of_alert("close")
+            alert_path("notes"),
+            alert_path("acknowledge"),
+            alert_path("close")
         ]
     );
-    assert!(sent.iter().all(|one| one.headers.get("authorization").is_some_and(|text| text == "GenieKey genie-key")));
+    assert!(sent.iter().all(|item| item.headers.get("authorization").is_some_and(|text| text == "GenieKey genie-key")));
     let alert = &sent[0].body;
     assert_eq!((&alert["priority"], &alert["alias"]), (&json!("P1"), &json!("failoverd/shop/INC-20261128-001")));
     assert_eq!(alert["responders"], json!([{ "type": "team", "name": "dba" }]));
@@ -185,21 +189,21 @@ async fn opsgenie_creates_adds_to_acknowledges_and_closes_by_alias() -> Result<(
 }
 
 #[tokio::test]
-async fn slack_has_a_thread_for_each_incident_and_its_200_may_be_a_refusal() -> Result<()> {
-    let slack = Receiver::start(|sent| match sent.body["channel"].as_str() {
+async fn slack_threads_incidents_and_detects_error_in_200() -> Result<()> {
+    let slack = MockProvider::start(|sent| match sent.body["channel"].as_str() {
         Some("C1") => (200, json!({ "ok": true, "ts": "1700000000.000100" })),
         _ => (200, json!({ "ok": false, "error": "channel_not_found" })),
     })
     .await?;
     let dir = scratch_dir("notify")?;
-    let token = secret(&dir, "xoxb-token");
-    let talk = route(json!({ "slack": { "token": token, "channel": "C1", "url": slack.address } }));
+    let token = secret_file(&dir, "xoxb-token");
+    let notifier = build_notifier(json!({ "slack": { "token": token, "channel": "C1", "url": slack.address } }));
     for kind in [NoticeKind::IncidentOpened, NoticeKind::Holding, NoticeKind::IncidentClosed] {
-        talk.deliver(&page(kind)).await.map_err(anyhow::Error::msg)?;
+        notifier.deliver(&page_notice(kind)).await.map_err(anyhow::Error::msg)?;
     }
-    let sent = slack.sent();
-    assert!(sent.iter().all(|one| one.path == "/chat.postMessage"
-        && one.headers.get("authorization").is_some_and(|text| text == "Bearer xoxb-token")));
+    let sent = slack.take_requests();
+    assert!(sent.iter().all(|item| item.path == "/chat.postMessage"
+        && item.headers.get("authorization").is_some_and(|text| text == "Bearer xoxb-token")));
     assert_eq!(sent[0].body["thread_ts"], Value::Null, "the first one is the thread");
     assert_eq!(
         (&sent[1].body["thread_ts"], &sent[1].body["reply_broadcast"]),
@@ -207,85 +211,90 @@ async fn slack_has_a_thread_for_each_incident_and_its_200_may_be_a_refusal() -> 
     );
     assert_eq!(sent[2].body["reply_broadcast"], json!(true), "that it is over is seen in the channel");
     assert!(sent[0].body["blocks"].as_array().is_some_and(|blocks| blocks.len() >= 3));
-    let lost = route(json!({ "slack": { "token": token, "channel": "C2", "url": slack.address } }));
-    let error = lost.deliver(&page(NoticeKind::IncidentOpened)).await.unwrap_err();
+    let unknown_channel = build_notifier(json!({ "slack": { "token": token, "channel": "C2", "url": slack.address } }));
+    let error = unknown_channel.deliver(&page_notice(NoticeKind::IncidentOpened)).await.unwrap_err();
     assert!(error.contains("channel_not_found"), "{error}");
-    let hook = route(json!({ "slack": { "webhook": format!("{}/services/T/B/x", slack.address) } }));
-    hook.deliver(&page(NoticeKind::IncidentOpened)).await.map_err(anyhow::Error::msg)?;
-    assert_eq!(slack.sent().last().map(|one| one.path.clone()), Some("/services/T/B/x".into()));
+    let hook = build_notifier(json!({ "slack": { "webhook": format!("{}/services/T/B/x", slack.address) } }));
+    hook.deliver(&page_notice(NoticeKind::IncidentOpened)).await.map_err(anyhow::Error::msg)?;
+    assert_eq!(slack.take_requests().last().map(|item| item.path.clone()), Some("/services/T/B/x".into()));
     Ok(())
 }
 
-/// A page that keeps its incidents, as far as the route asks of it.
+/// The mock stores incidents, as far as the notifier needs.
 #[tokio::test]
-async fn a_status_page_has_one_incident_and_says_only_what_the_file_says() -> Result<()> {
+async fn statuspage_gets_one_incident_with_configured_text_only() -> Result<()> {
     let incidents: Arc<Mutex<Vec<Value>>> = Arc::default();
-    let kept = Arc::clone(&incidents);
-    let statuspage = Receiver::start(move |sent| {
-        let mut kept = kept.lock().unwrap();
+    let stored = Arc::clone(&incidents);
+    let statuspage = MockProvider::start(move |sent| {
+        let mut stored = stored.lock().unwrap();
         match (sent.method.as_str(), sent.path.as_str()) {
             ("GET", "/v1/pages/p1/incidents/unresolved") => {
-                (200, kept.iter().filter(|one| one["status"] != json!("resolved")).cloned().collect())
+                (200, stored.iter().filter(|item| item["status"] != json!("resolved")).cloned().collect())
             }
             ("POST", "/v1/pages/p1/incidents") => {
                 let mut incident = sent.body["incident"].clone();
-                incident["id"] = json!(format!("i{}", kept.len()));
-                kept.push(incident.clone());
+                incident["id"] = json!(format!("i{}", stored.len()));
+                stored.push(incident.clone());
                 (201, incident)
             }
             ("PATCH", "/v1/pages/p1/incidents/i0") => {
-                kept[0]["status"] = sent.body["incident"]["status"].clone();
-                kept[0]["body"] = sent.body["incident"]["body"].clone();
-                (200, kept[0].clone())
+                stored[0]["status"] = sent.body["incident"]["status"].clone();
+                stored[0]["body"] = sent.body["incident"]["body"].clone();
+                (200, stored[0].clone())
             }
             _ => (404, json!({ "error": "Not found" })),
         }
     })
     .await?;
     let dir = scratch_dir("notify")?;
-    let route = route(json!({ "statuspage": {
-        "key": secret(&dir, "page-key"), "page": "p1", "title": "Checkout is not available",
+    let route = build_notifier(json!({ "statuspage": {
+        "key": secret_file(&dir, "page-key"), "page": "p1", "title": "Checkout is not available",
         "components": ["c1"], "resolved": "Checkout works again.", "url": statuspage.address,
     } }));
-    // Delivered twice, since nobody can be sure that it was delivered once.
+    // Delivered twice, because delivery is at least once.
     for kind in [NoticeKind::IncidentOpened, NoticeKind::IncidentOpened, NoticeKind::Holding, NoticeKind::RunStarted] {
-        route.deliver(&page(kind)).await.map_err(anyhow::Error::msg)?;
+        route.deliver(&page_notice(kind)).await.map_err(anyhow::Error::msg)?;
     }
     {
-        let kept = incidents.lock().unwrap();
-        assert_eq!(kept.len(), 1, "{kept:?}");
-        assert_eq!((&kept[0]["name"], &kept[0]["status"]), (&json!("Checkout is not available"), &json!("identified")));
-        assert_eq!((&kept[0]["impact_override"], &kept[0]["component_ids"]), (&json!("critical"), &json!(["c1"])));
+        let stored = incidents.lock().unwrap();
+        assert_eq!(stored.len(), 1, "{stored:?}");
+        assert_eq!(
+            (&stored[0]["name"], &stored[0]["status"]),
+            (&json!("Checkout is not available"), &json!("identified"))
+        );
+        assert_eq!((&stored[0]["impact_override"], &stored[0]["component_ids"]), (&json!("critical"), &json!(["c1"])));
     }
     for _ in 0..2 {
-        route.deliver(&page(NoticeKind::IncidentClosed)).await.map_err(anyhow::Error::msg)?;
+        route.deliver(&page_notice(NoticeKind::IncidentClosed)).await.map_err(anyhow::Error::msg)?;
     }
-    let kept = incidents.lock().unwrap().clone();
+    let stored = incidents.lock().unwrap().clone();
     assert_eq!(
-        (kept.len(), &kept[0]["status"], &kept[0]["body"]),
+        (stored.len(), &stored[0]["status"], &stored[0]["body"]),
         (1, &json!("resolved"), &json!("Checkout works again."))
     );
-    let said: String = statuspage.sent().iter().map(|one| String::from_utf8_lossy(&one.raw).into_owned()).collect();
-    assert!(!said.contains("api is down") && !said.contains("first bad"), "customers read it: {said}");
+    let bodies: String =
+        statuspage.take_requests().iter().map(|item| String::from_utf8_lossy(&item.raw).into_owned()).collect();
+    assert!(!bodies.contains("api is down") && !bodies.contains("first bad"), "customers read it: {bodies}");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_signed_webhook_can_be_checked_by_its_receiver() -> Result<()> {
-    let receiver = Receiver::start(|_| (204, Value::Null)).await?;
+async fn webhook_signature_is_verifiable() -> Result<()> {
+    let receiver = MockProvider::start(|_| (204, Value::Null)).await?;
     let dir = scratch_dir("notify")?;
-    let route =
-        route(json!({ "webhook": { "url": format!("{}/hook", receiver.address), "secret": secret(&dir, "hunter2") } }));
-    route.deliver(&page(NoticeKind::IncidentOpened)).await.map_err(anyhow::Error::msg)?;
-    let sent = receiver.sent().pop().context("nothing came")?;
+    let route = build_notifier(
+        json!({ "webhook": { "url": format!("{}/hook", receiver.address), "secret": secret_file(&dir, "hunter2") } }),
+    );
+    route.deliver(&page_notice(NoticeKind::IncidentOpened)).await.map_err(anyhow::Error::msg)?;
+    let sent = receiver.take_requests().pop().context("nothing came")?;
     let signature = sent.headers.get("x-failoverd-signature").context("no signature")?;
     let (time, signed) =
         signature.strip_prefix("t=").and_then(|rest| rest.split_once(",v1=")).context("another form")?;
     let file = dir.path().join("signed");
     std::fs::write(&file, [format!("{time}.").as_bytes(), &sent.raw].concat())?;
     let output = command("openssl").args(["dgst", "-sha256", "-hmac", "hunter2", "-r"]).arg(&file).output()?;
-    let other = String::from_utf8(output.stdout)?;
-    assert_eq!(other.split(' ').next(), Some(signed));
+    let digest = String::from_utf8(output.stdout)?;
+    assert_eq!(digest.split(' ').next(), Some(signed));
     Ok(())
 }
 
@@ -309,28 +318,28 @@ impl Alertmanager {
         let url = format!("http://127.0.0.1:{port}");
         let ready = format!("{url}/-/ready");
         server
-            .ready(START, "Alertmanager to be ready", async || {
-                http().get(&ready).send().await?.error_for_status()?;
+            .wait_ready(START_TIMEOUT, "Alertmanager to be ready", async || {
+                http_client().get(&ready).send().await?.error_for_status()?;
                 Ok(())
             })
             .await?;
         Ok(Self { url, _server: server, _dir: dir })
     }
 
-    async fn active(&self) -> Result<Vec<Value>> {
+    async fn active_alerts(&self) -> Result<Vec<Value>> {
         let url = format!("{}/api/v2/alerts?active=true", self.url);
-        Ok(http().get(url).send().await?.error_for_status()?.json().await?)
+        Ok(http_client().get(url).send().await?.error_for_status()?.json().await?)
     }
 }
 
 #[tokio::test]
-async fn a_real_alertmanager_shows_one_alert_until_the_incident_is_over() -> Result<()> {
+async fn alertmanager_shows_one_alert_until_incident_closes() -> Result<()> {
     let alertmanager = Alertmanager::start().await?;
-    let route = route(json!({ "alertmanager": { "url": alertmanager.url, "labels": { "team": "dba" } } }));
+    let route = build_notifier(json!({ "alertmanager": { "url": alertmanager.url, "labels": { "team": "dba" } } }));
     for kind in [NoticeKind::IncidentOpened, NoticeKind::RunParked] {
-        route.deliver(&page(kind)).await.map_err(anyhow::Error::msg)?;
+        route.deliver(&page_notice(kind)).await.map_err(anyhow::Error::msg)?;
     }
-    let alerts = alertmanager.active().await?;
+    let alerts = alertmanager.active_alerts().await?;
     assert_eq!(alerts.len(), 1, "{alerts:?}");
     let starts: jiff::Timestamp = alerts[0]["startsAt"].as_str().context("a beginning")?.parse()?;
     assert!(starts <= jiff::Timestamp::now(), "{starts}");
@@ -341,7 +350,7 @@ async fn a_real_alertmanager_shows_one_alert_until_the_incident_is_over() -> Res
     );
     route.deliver(&notice(NoticeKind::IncidentClosed, Importance::Info)).await.map_err(anyhow::Error::msg)?;
     eventually(Duration::from_secs(20), "the alert to be over", async || {
-        let alerts = alertmanager.active().await?;
+        let alerts = alertmanager.active_alerts().await?;
         ensure!(alerts.is_empty(), "{alerts:?}");
         Ok(())
     })
@@ -350,26 +359,27 @@ async fn a_real_alertmanager_shows_one_alert_until_the_incident_is_over() -> Res
 
 /// <https://developer.statuspage.io/#operation/getPagesPageIdIncidentsUnresolved>
 #[tokio::test]
-async fn an_incident_is_resolved_behind_a_long_list() -> Result<()> {
-    let statuspage = Receiver::start(|sent| match sent.path.ends_with("?page=2") {
+async fn statuspage_resolves_incident_on_later_page() -> Result<()> {
+    let statuspage = MockProvider::start(|sent| match sent.path.ends_with("?page=2") {
         true => {
             (200, json!([{ "id": "ours", "metadata": { "failoverd": { "key": "failoverd/shop/INC-20261128-001" } } }]))
         }
         false => (200, json!(vec![json!({ "id": "other", "body": "x".repeat(2000) }); 100])),
     })
     .await?;
-    let route = route(json!({ "statuspage": { "key": "k", "page": "p", "title": "t", "url": statuspage.address } }));
-    route.deliver(&page(NoticeKind::IncidentClosed)).await.map_err(anyhow::Error::msg)?;
-    assert_eq!(statuspage.sent().pop().context("a call")?.path, "/v1/pages/p/incidents/ours");
+    let route =
+        build_notifier(json!({ "statuspage": { "key": "k", "page": "p", "title": "t", "url": statuspage.address } }));
+    route.deliver(&page_notice(NoticeKind::IncidentClosed)).await.map_err(anyhow::Error::msg)?;
+    assert_eq!(statuspage.take_requests().pop().context("a call")?.path, "/v1/pages/p/incidents/ours");
     Ok(())
 }
 
 #[tokio::test]
-async fn teams_gets_a_card_that_fits_and_whose_text_stays_text() -> Result<()> {
-    let teams = Receiver::start(|_| (202, json!({}))).await?;
-    let notice = Notice { body: "[a](https://b.example)\n".repeat(5000), ..page(NoticeKind::IncidentOpened) };
-    route(json!({ "teams": { "url": teams.address } })).deliver(&notice).await.map_err(anyhow::Error::msg)?;
-    let sent = teams.sent().remove(0);
+async fn teams_card_fits_size_limit_and_is_not_markdown() -> Result<()> {
+    let teams = MockProvider::start(|_| (202, json!({}))).await?;
+    let notice = Notice { body: "[a](https://b.example)\n".repeat(5000), ..page_notice(NoticeKind::IncidentOpened) };
+    build_notifier(json!({ "teams": { "url": teams.address } })).deliver(&notice).await.map_err(anyhow::Error::msg)?;
+    let sent = teams.take_requests().remove(0);
     assert!(sent.raw.len() * 2 < 28_000 && sent.body["type"] == "message");
     let run = &sent.body["attachments"][0]["content"]["body"][1]["inlines"][0];
     assert_eq!(*run, json!({ "type": "TextRun", "text": "[a](https://b.example)" }));
@@ -377,30 +387,31 @@ async fn teams_gets_a_card_that_fits_and_whose_text_stays_text() -> Result<()> {
 }
 
 #[tokio::test]
-async fn jira_has_an_alert_of_its_own_for_a_question() -> Result<()> {
-    let jira = Receiver::start(|_| (202, json!({}))).await?;
-    route(json!({ "jsm": { "key": "k", "url": jira.address } }))
-        .deliver(&page(NoticeKind::ApprovalAsked))
+async fn jira_creates_separate_alert_for_approval_request() -> Result<()> {
+    let jira = MockProvider::start(|_| (202, json!({}))).await?;
+    build_notifier(json!({ "jsm": { "key": "k", "url": jira.address } }))
+        .deliver(&page_notice(NoticeKind::ApprovalAsked))
         .await
         .map_err(anyhow::Error::msg)?;
-    let sent = jira.sent().remove(0);
+    let sent = jira.take_requests().remove(0);
     assert_eq!((sent.path.as_str(), sent.headers["authorization"].as_str()), ("/v2/alerts", "GenieKey k"));
     assert_eq!(sent.body["alias"], "failoverd/shop/INC-20261128-001/question");
     Ok(())
 }
 
 #[tokio::test]
-async fn an_entry_that_eventbridge_did_not_take_is_not_delivered() -> Result<()> {
-    let bus =
-        Receiver::start(|_| (200, json!({ "FailedEntryCount": 1, "Entries": [{ "ErrorCode": "InternalFailure" }] })))
-            .await?;
-    let clients = crate::actions::aws(url::Url::parse(&bus.address)?.port().context("a port")?);
+async fn eventbridge_failed_entry_is_a_delivery_error() -> Result<()> {
+    let bus = MockProvider::start(|_| {
+        (200, json!({ "FailedEntryCount": 1, "Entries": [{ "ErrorCode": "InternalFailure" }] }))
+    })
+    .await?;
+    let clients = crate::actions::aws_clients(url::Url::parse(&bus.address)?.port().context("a port")?);
     let route = build(
         &serde_json::from_value(json!({ "eventbridge": { "region": "us-west-2" } }))?,
         "shop",
         &Templates::default(),
         &clients,
     )?;
-    assert!(route.deliver(&page(NoticeKind::IncidentOpened)).await.unwrap_err().contains("InternalFailure"));
+    assert!(route.deliver(&page_notice(NoticeKind::IncidentOpened)).await.unwrap_err().contains("InternalFailure"));
     Ok(())
 }

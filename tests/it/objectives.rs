@@ -1,14 +1,14 @@
-//! What is left of a failover and of a drill of the examples: report, matrix and replay, held against
-//! files that a person has read. Times, ports, checksums and names of the day are taken out of both.
+//! Snapshot tests for the report, matrix and replay that a failover or drill of the examples produces. Times, ports,
+//! checksums and dated ids are normalized.
 
 use anyhow::{Context, Result, ensure};
 use regex::Regex;
 
-use crate::fleet::process::Finished;
-use crate::rig::{PATIENCE, Rig, is_over};
+use crate::fleet::process::ProcessOutput;
+use crate::rig::{DaemonFixture, WAIT_TIMEOUT, is_finished_or_stopped};
 
-/// Everything that is another one in each run, by what it is.
-const CHANGING: &[(&str, &str)] = &[
+/// Patterns that differ between runs, with their placeholders.
+const VOLATILE_PATTERNS: &[(&str, &str)] = &[
     (r"(INC|RUN)-\d{8}-\d{3}", "$1-DAY-NNN"),
     (r"\d{4}-\d{2}-\d{2}[T ]\d{2}:\d{2}:\d{2}(\.\d+)?( UTC|Z)?", "TIME"),
     (r"\d{4}-\d{2}-\d{2}", "DAY"),
@@ -24,11 +24,12 @@ const CHANGING: &[(&str, &str)] = &[
     (r" {2,}", " "),
 ];
 
-/// The lines without what changes, in an order that does not depend on who came first.
-pub fn settled(text: &str) -> Result<String> {
+/// Replaces the volatile parts of `text`, then sorts and deduplicates its lines so that timing does not affect the
+/// result.
+pub fn normalize(text: &str) -> Result<String> {
     let mut text = text.to_owned();
-    for (pattern, instead) in CHANGING {
-        text = Regex::new(pattern)?.replace_all(&text, *instead).into_owned();
+    for (pattern, placeholder) in VOLATILE_PATTERNS {
+        text = Regex::new(pattern)?.replace_all(&text, *placeholder).into_owned();
     }
     let mut lines: Vec<&str> = text.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
     lines.sort_unstable();
@@ -36,42 +37,43 @@ pub fn settled(text: &str) -> Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// A part of a report in Markdown: from its heading to the next of that rank.
-fn part<'a>(report: &'a str, heading: &str) -> Result<&'a str> {
-    let begin = report.find(&format!("\n## {heading}")).with_context(|| format!("no {heading} in {report}"))? + 1;
-    let rest = &report[begin..];
+/// Returns a section of a Markdown report, from its heading to the next heading of the same level.
+fn section<'a>(report: &'a str, heading: &str) -> Result<&'a str> {
+    let start = report.find(&format!("\n## {heading}")).with_context(|| format!("no {heading} in {report}"))? + 1;
+    let rest = &report[start..];
     Ok(&rest[..rest[3..].find("\n## ").map_or(rest.len(), |end| end + 3)])
 }
 
-fn printed(done: Finished) -> Result<String> {
-    ensure!(done.status.success(), "{}\n{}{}", done.status, done.stdout, done.stderr);
-    Ok(done.stdout)
+fn successful_stdout(output: ProcessOutput) -> Result<String> {
+    ensure!(output.status.success(), "{}\n{}{}", output.status, output.stdout, output.stderr);
+    Ok(output.stdout)
 }
 
 #[tokio::test]
-async fn a_regional_failover_leaves_report_matrix_and_replay() -> Result<()> {
-    let mut rig = Rig::start(&[]).await?;
-    let mut daemon = rig.outage().await?;
-    let run = daemon.run("the failover", is_over).await?;
+async fn regional_failover_produces_report_matrix_and_replay() -> Result<()> {
+    let mut fixture = DaemonFixture::start(&[]).await?;
+    let mut daemon = fixture.start_outage().await?;
+    let run = daemon.wait_for_run("the failover", is_finished_or_stopped).await?;
     ensure!(run.ended.is_some(), "{run:?}");
     let incident = run.incident.context("its incident")?;
-    daemon.ends().await?;
+    daemon.shut_down().await?;
 
-    let state = format!("--state={}", rig.state().display());
-    let report = printed(rig.verb(&["report", incident.as_str(), &state]).run(PATIENCE).await?)?;
-    let parts = [part(&report, "Objectives")?, part(&report, "Action items")?].join("\n");
-    insta::assert_snapshot!("regional_failover_report", settled(&parts)?);
+    let state = format!("--state={}", fixture.state_path().display());
+    let report = successful_stdout(fixture.command(&["report", incident.as_str(), &state]).run(WAIT_TIMEOUT).await?)?;
+    let sections = [section(&report, "Objectives")?, section(&report, "Action items")?].join("\n");
+    insta::assert_snapshot!("regional_failover_report", normalize(&sections)?);
     let headings: Vec<&str> = report.lines().filter(|line| line.starts_with('#')).collect();
-    insta::assert_snapshot!("regional_failover_report_headings", settled(&headings.join("\n"))?);
+    insta::assert_snapshot!("regional_failover_report_headings", normalize(&headings.join("\n"))?);
     for step in &run.steps {
         ensure!(report.contains(&format!("| {} |", step.name)), "step {} is not in it: {report}", step.name);
     }
 
-    let matrix = printed(rig.verb(&["matrix", "--markdown", &state]).run(PATIENCE).await?)?;
-    insta::assert_snapshot!("regional_failover_matrix", settled(&matrix)?);
+    let matrix = successful_stdout(fixture.command(&["matrix", "--markdown", &state]).run(WAIT_TIMEOUT).await?)?;
+    insta::assert_snapshot!("regional_failover_matrix", normalize(&matrix)?);
 
-    let state = rig.state().display().to_string();
-    let replay = printed(rig.verb(&["replay", incident.as_str(), "--state", &state]).run(PATIENCE).await?)?;
+    let state = fixture.state_path().display().to_string();
+    let replay =
+        successful_stdout(fixture.command(&["replay", incident.as_str(), "--state", &state]).run(WAIT_TIMEOUT).await?)?;
     ensure!(replay.contains("byte for byte"), "{replay}");
     Ok(())
 }

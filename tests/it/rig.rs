@@ -1,5 +1,4 @@
-//! What the tests of the whole daemon share: a world, a configuration made for the test, and
-//! failoverd as a process on it.
+//! The shared fixture of end-to-end daemon tests: a `World`, a per-test configuration, and a failoverd process.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,18 +13,18 @@ use rustix::process::Signal;
 
 use crate::fleet::canary;
 use crate::fleet::kube::Kube;
-use crate::fleet::kube_standin::KubeStandIn;
-use crate::fleet::process::Running;
+use crate::fleet::kube_standin::FakeApiServer;
+use crate::fleet::process::RunningProcess;
 use crate::fleet::world::World;
 
-/// Nothing that these tests wait for takes longer on a loaded machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for every wait, long enough for a loaded machine.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A replacement in the text of `demo.toml`: what stands there exactly once, and what is put there.
+/// A (from, to) replacement in `demo.toml`. The `from` text must occur exactly once.
 pub type Edit = (&'static str, &'static str);
 
-/// Quicker than the demo, and patient where a loaded machine is late.
-const QUICK: &[Edit] = &[
+/// Shorter intervals than the demo, and longer timeouts for loaded machines.
+const FAST_TIMINGS: &[Edit] = &[
     ("startup_grace = \"1s\"", "startup_grace = \"300ms\"\ntilt_for = \"200ms\""),
     (
         "interval = \"200ms\"\ntimeout = \"500ms\"\nfall = 3\nrise = 2",
@@ -35,36 +34,35 @@ const QUICK: &[Edit] = &[
     ("for = \"500ms\"", "for = \"100ms\""),
 ];
 
-/// A world with its configuration. Each life of the daemon on it shares one state, until
-/// [`Rig::reset`].
-pub struct Rig {
+/// A `World` and its configuration. All daemon processes started on it share one state until [`DaemonFixture::reset`].
+pub struct DaemonFixture {
     pub world: World,
     config: PathBuf,
     env: Vec<(String, String)>,
     generation: u32,
-    /// Requests that the Kubernetes API had seen at the last reset.
-    seen: usize,
+    /// Number of Kubernetes API requests at the last reset.
+    kube_requests_at_reset: usize,
 }
 
-impl Rig {
-    /// Starts a world; the configuration is the demo's, made quick and then edited.
+impl DaemonFixture {
+    /// Starts the environment with the demo configuration, after applying the fast timings and `edits`.
     pub async fn start(edits: &[Edit]) -> Result<Self> {
-        let world = World::start(Kube::stand_in().await?).await?;
-        // As long as is needed for a change to be seen pending.
+        let world = World::start(Kube::fake().await?).await?;
+        // Just long enough for a change to be observed as pending.
         for delay in ["rds_promote", "route53_insync"] {
             world.moto.set_delay(delay, Duration::from_millis(100)).await?;
         }
         world.inbox().await?;
         let config = world.dir().join("failoverd.toml");
-        let rig = Self { world, config, env: Vec::new(), generation: 0, seen: 0 };
-        rig.configure(edits)?;
-        Ok(rig)
+        let fixture = Self { world, config, env: Vec::new(), generation: 0, kube_requests_at_reset: 0 };
+        fixture.configure(edits)?;
+        Ok(fixture)
     }
 
-    /// Writes the configuration anew, from the start.
+    /// Regenerates the configuration from `demo.toml` with these edits.
     pub fn configure(&self, edits: &[Edit]) -> Result<()> {
-        let mut text = std::fs::read_to_string(World::config())?;
-        for (from, to) in QUICK.iter().chain(edits) {
+        let mut text = std::fs::read_to_string(World::config_path())?;
+        for (from, to) in FAST_TIMINGS.iter().chain(edits) {
             ensure!(
                 text.matches(from).count() == 1,
                 "{from:?} does not stand in the configuration exactly once:\n{text}"
@@ -74,236 +72,252 @@ impl Rig {
         std::fs::write(&self.config, text).context("writing the configuration")
     }
 
-    /// The world as at the start, and a state of its own.
+    /// Restores the initial environment and switches to a new, empty state.
     pub async fn reset(&mut self) -> Result<()> {
         self.world.reset().await?;
-        self.stand_in().clear_faults();
+        self.fake_kube().clear_faults();
         self.generation += 1;
-        self.seen = self.stand_in().seen().len();
+        self.kube_requests_at_reset = self.fake_kube().recorded_requests().len();
         Ok(())
     }
 
-    /// The Kubernetes API.
-    pub fn stand_in(&self) -> &KubeStandIn {
+    /// Returns the fake Kubernetes API.
+    pub fn fake_kube(&self) -> &FakeApiServer {
         match &self.world.kube {
-            Kube::StandIn(stand_in) => stand_in,
+            Kube::Fake(fake) => fake,
             Kube::Real(_) => unreachable!("the rig starts a stand-in"),
         }
     }
 
-    /// How often a deployment was patched since the last reset.
-    pub fn patches(&self) -> usize {
-        self.stand_in().seen()[self.seen..].iter().filter(|seen| seen.verb == "patch").count()
+    /// Returns the number of Kubernetes patch requests since the last reset.
+    pub fn patch_count(&self) -> usize {
+        self.fake_kube().recorded_requests()[self.kube_requests_at_reset..]
+            .iter()
+            .filter(|request| request.verb == "patch")
+            .count()
     }
 
-    /// Where the journal is.
-    pub fn state(&self) -> PathBuf {
+    /// Returns the path of the journal.
+    pub fn state_path(&self) -> PathBuf {
         self.world.dir().join(format!("state-{}.db", self.generation))
     }
 
-    /// A life of the daemon.
-    pub fn life(&self) -> Result<Daemon> {
-        self.life_until(None)
+    /// Starts a daemon process.
+    pub fn start_daemon(&self) -> Result<Daemon> {
+        self.start_daemon_crashing_at(None)
     }
 
-    /// A life in which everything is well, and then the primary region dies.
-    pub async fn outage(&mut self) -> Result<Daemon> {
-        let mut daemon = self.life()?;
-        daemon.healthy().await?;
+    /// Starts a daemon, waits until it is healthy, and kills the primary region.
+    pub async fn start_outage(&mut self) -> Result<Daemon> {
+        let mut daemon = self.start_daemon()?;
+        daemon.wait_healthy().await?;
         self.world.kill_primary();
         Ok(daemon)
     }
 
-    /// A life of the daemon that ends as suddenly as by `kill -9` where it comes to the crash point.
-    pub fn life_until(&self, crash_at: Option<&str>) -> Result<Daemon> {
-        let crash_at = crash_at.map(|at| (failoverd::state::crash::VARIABLE, at));
+    /// Starts a daemon that exits abruptly, as with `kill -9`, when it reaches `crash_at`.
+    pub fn start_daemon_crashing_at(&self, crash_at: Option<&str>) -> Result<Daemon> {
+        let crash_at = crash_at.map(|point| (failoverd::state::crash::VARIABLE, point));
         let command = crate::fleet::process::Failoverd::new(env!("CARGO_BIN_EXE_failoverd"));
-        let running = self.dress(command.arg("run")).envs(crash_at).start()?;
-        Ok(Daemon { running, client: Client::new(&self.world.socket())? })
+        let running = self.with_config(command.arg("run")).envs(crash_at).start()?;
+        Ok(Daemon { process: running, client: Client::new(&self.world.socket())? })
     }
 
-    /// A variable of every life from here on.
+    /// Sets an environment variable for every process started from now on.
     pub fn set_env(&mut self, name: &str, value: &str) {
         self.env.push((name.to_owned(), value.to_owned()));
     }
 
-    /// Will the next life go on by itself: is it written down that the primary database fell, or had a
-    /// run begun already? Before both nobody knows whether the primary took writes after what is
-    /// written there, and the next life leaves it to a person to accept their loss.
-    pub fn goes_on_by_itself(&self) -> Result<bool> {
-        let fell = |known: &ReplicationEvidence| known.down_since.is_some();
-        Ok(read_records(&self.state())?.iter().any(|record| match &record.entry {
+    /// Returns true if a restarted daemon will continue without an operator: the journal records that the primary
+    /// database went down, or that a run started. Otherwise the primary may have accepted later writes, and an operator
+    /// must accept their loss.
+    pub fn resumes_automatically(&self) -> Result<bool> {
+        let went_down = |evidence: &ReplicationEvidence| evidence.down_since.is_some();
+        Ok(read_records(&self.state_path())?.iter().any(|record| match &record.entry {
             Entry::IncidentOpened { replication, .. } | Entry::ReplicationSeen { replication, .. } => {
-                replication.iter().any(fell)
+                replication.iter().any(went_down)
             }
             Entry::RunStarted { .. } => true,
             _ => false,
         }))
     }
 
-    /// The subjects of what is still in the outbox of a daemon that has ended.
-    pub fn unsent(&self) -> Result<Vec<String>> {
-        let (_journal, mut outbox, _authority) = SqliteState::open(&self.state())?.split();
-        let mut left = Vec::new();
+    /// Returns the subjects of the notices left in the outbox of a stopped daemon.
+    pub fn undelivered_subjects(&self) -> Result<Vec<String>> {
+        let (_journal, mut outbox, _authority) = SqliteState::open(&self.state_path())?.split();
+        let mut subjects = Vec::new();
         for route in outbox.waiting()? {
             let items = outbox.pending(&route, 1000)?.into_iter();
-            left.extend(items.map(|item| format!("{route}: {}", item.notice.subject)));
+            subjects.extend(items.map(|item| format!("{route}: {}", item.notice.subject)));
         }
-        Ok(left)
+        Ok(subjects)
     }
 
-    /// A verb on this configuration and state.
-    pub fn verb(&self, args: &[&str]) -> crate::fleet::process::Failoverd {
-        self.dress(crate::fleet::process::Failoverd::new(env!("CARGO_BIN_EXE_failoverd")).args(args))
+    /// Builds a subcommand with this configuration and state.
+    pub fn command(&self, args: &[&str]) -> crate::fleet::process::Failoverd {
+        self.with_config(crate::fleet::process::Failoverd::new(env!("CARGO_BIN_EXE_failoverd")).args(args))
     }
 
-    fn dress(&self, command: crate::fleet::process::Failoverd) -> crate::fleet::process::Failoverd {
-        let state = format!("sqlite:{}", self.state().display());
+    fn with_config(&self, command: crate::fleet::process::Failoverd) -> crate::fleet::process::Failoverd {
+        let state = format!("sqlite:{}", self.state_path().display());
         command
             .arg("--config")
             .arg(&self.config)
             .envs(self.world.env())
             .env("FAILOVERD__DAEMON__STATE", state)
-            // What is called is counted here: nothing is looked at beside the run.
+            // Tests count API calls, so disable the readiness checks, which would add calls of their own.
             .env("FAILOVERD__READINESS__EVERY", "0s")
             .envs(self.env.iter().map(|(name, value)| (name, value)))
     }
 
-    /// What the chat was told: the notices, in order.
-    pub fn told(&self) -> Vec<serde_json::Value> {
-        self.world.chat.seen().iter().filter_map(|seen| serde_json::from_str(&seen.body).ok()).collect()
+    /// Returns the notices that the chat webhook received, in order.
+    pub fn chat_notices(&self) -> Vec<serde_json::Value> {
+        self.world
+            .chat
+            .recorded_requests()
+            .iter()
+            .filter_map(|request| serde_json::from_str(&request.body).ok())
+            .collect()
     }
 }
 
-impl Drop for Rig {
+impl Drop for DaemonFixture {
     fn drop(&mut self) {
-        // Journals, histories, recordings: of every generation.
+        // Scan the journals, histories and recordings of every generation for secrets.
         for entry in std::fs::read_dir(self.world.dir()).into_iter().flatten().flatten() {
             let path = entry.path();
             if !entry.file_name().to_string_lossy().starts_with("state-") {
                 continue;
             }
             if path.is_dir() {
-                canary::look_below(&path);
+                canary::assert_no_secret_in_dir(&path);
             } else {
-                canary::look(&path.display().to_string(), &std::fs::read(&path).unwrap_or_default());
+                canary::assert_no_secret(&path.display().to_string(), &std::fs::read(&path).unwrap_or_default());
             }
         }
     }
 }
 
-/// One life of the daemon.
+/// A running daemon process and its control client.
 pub struct Daemon {
-    pub running: Running,
+    pub process: RunningProcess,
     pub client: Client,
 }
 
 impl Daemon {
-    /// Waits for something in the status; `None` names what is missing.
-    pub async fn status(&mut self, what: &str, mut holds: impl FnMut(&StatusView) -> Result<()>) -> Result<StatusView> {
+    /// Waits until the status passes `check`, whose error describes what is missing.
+    pub async fn wait_for_status(
+        &mut self,
+        description: &str,
+        mut check: impl FnMut(&StatusView) -> Result<()>,
+    ) -> Result<StatusView> {
         let client = &self.client;
-        self.running
-            .ready(PATIENCE, what, async || {
+        self.process
+            .wait_ready(WAIT_TIMEOUT, description, async || {
                 let status = client.status().await?;
-                holds(&status)?;
+                check(&status)?;
                 Ok(status)
             })
             .await
     }
 
-    /// Waits until everything that ought to be up is, and the start-up grace is over.
-    pub async fn healthy(&mut self) -> Result<()> {
+    /// Waits until all expected probes are up and the startup grace period has expired.
+    pub async fn wait_healthy(&mut self) -> Result<()> {
         let healthy = |status: &StatusView| {
             for probe in status.probes.iter().filter(|probe| probe.name.as_str() != "new-primary") {
                 ensure!(probe.health == Health::Up, "{} is {}: {}", probe.name, probe.health, probe.why);
             }
-            let grace = guard(&status.scenarios[0], "startup_grace");
+            let grace = find_guard(&status.scenarios[0], "startup_grace");
             ensure!(grace.is_none_or(|guard| guard.passes), "{grace:?}");
             Ok(())
         };
-        self.status("everything to be up", healthy).await.map(drop)
+        self.wait_for_status("everything to be up", healthy).await.map(drop)
     }
 
-    /// Waits for something in the newest run.
-    pub async fn run(&mut self, what: &str, mut holds: impl FnMut(&RunView) -> bool) -> Result<RunView> {
+    /// Waits until the latest run satisfies `predicate`.
+    pub async fn wait_for_run(
+        &mut self,
+        description: &str,
+        mut predicate: impl FnMut(&RunView) -> bool,
+    ) -> Result<RunView> {
         let client = &self.client;
-        self.running
-            .ready(PATIENCE, what, async || {
+        self.process
+            .wait_ready(WAIT_TIMEOUT, description, async || {
                 let run = client.runs().await?.into_iter().next().context("there is no run")?;
-                ensure!(holds(&run), "{}", describe(&run));
+                ensure!(predicate(&run), "{}", describe_run(&run));
                 Ok(run)
             })
             .await
     }
 
-    /// The first scenario, as `failoverd explain` shows it.
+    /// Returns the first scenario, as `failoverd explain` shows it.
     pub async fn explain(&self) -> Result<ScenarioView> {
         let scenarios = self.client.explain(None).await?;
         scenarios.into_iter().next().context("there is no scenario")
     }
 
-    /// Waits until the first scenario holds for this reason (its stable name).
-    pub async fn holds(&mut self, reason: &str) -> Result<ScenarioView> {
+    /// Waits until the decision for the first scenario is a hold with this stable reason name.
+    pub async fn wait_for_hold(&mut self, reason: &str) -> Result<ScenarioView> {
         let client = &self.client;
-        self.running
-            .ready(PATIENCE, &format!("a hold for {reason:?}"), async || {
-                let found = client.explain(None).await?.into_iter().next().context("there is no scenario")?;
-                let name = match &found.decision {
+        self.process
+            .wait_ready(WAIT_TIMEOUT, &format!("a hold for {reason:?}"), async || {
+                let scenario = client.explain(None).await?.into_iter().next().context("there is no scenario")?;
+                let name = match &scenario.decision {
                     Some(kernel::model::Decision::Hold(reason)) => reason.name(),
                     Some(_) => "another decision",
                     None => "no decision",
                 };
-                ensure!(name == reason, "it is {:?}", found.decision);
-                Ok(found)
+                ensure!(name == reason, "it is {:?}", scenario.decision);
+                Ok(scenario)
             })
             .await
     }
 
-    /// SIGTERM, and waits for the orderly end.
-    pub async fn ends(&mut self) -> Result<()> {
-        let status = self.running.terminate(Duration::from_secs(20)).await?;
-        ensure!(status.success(), "the daemon ended with {status}:\n{}", self.running.stderr());
+    /// Sends SIGTERM and waits for a successful exit.
+    pub async fn shut_down(&mut self) -> Result<()> {
+        let status = self.process.terminate(Duration::from_secs(20)).await?;
+        ensure!(status.success(), "the daemon ended with {status}:\n{}", self.process.stderr());
         Ok(())
     }
 
-    /// Waits until it was killed by its crash point.
-    pub async fn dies(&mut self) -> Result<()> {
-        let status = self.running.wait_exit(PATIENCE).await?;
+    /// Waits until the daemon is killed by its crash point.
+    pub async fn wait_for_crash(&mut self) -> Result<()> {
+        let status = self.process.wait_exit(WAIT_TIMEOUT).await?;
         let signal = std::os::unix::process::ExitStatusExt::signal(&status);
-        ensure!(signal == Some(Signal::KILL.as_raw()), "it ended with {status}:\n{}", self.running.stderr());
+        ensure!(signal == Some(Signal::KILL.as_raw()), "it ended with {status}:\n{}", self.process.stderr());
         Ok(())
     }
 }
 
-/// A guard by its stable name.
-pub fn guard<'a>(scenario: &'a ScenarioView, name: &str) -> Option<&'a GuardView> {
+/// Returns the guard with this stable name.
+pub fn find_guard<'a>(scenario: &'a ScenarioView, name: &str) -> Option<&'a GuardView> {
     scenario.guards.iter().find(|guard| guard.name == name)
 }
 
-/// Has the run ended, or does it wait for a person?
-pub fn is_over(run: &RunView) -> bool {
-    run.ended.is_some() || parked(run).is_some()
+/// Returns true if the run has finished or is waiting for an operator.
+pub fn is_finished_or_stopped(run: &RunView) -> bool {
+    run.ended.is_some() || stopped_step(run).is_some()
 }
 
-/// The first step that waits for a person because it could not be done.
-pub fn parked(run: &RunView) -> Option<&StepView> {
+/// Returns the first step that failed and is waiting for an operator.
+pub fn stopped_step(run: &RunView) -> Option<&StepView> {
     run.steps.iter().find(|step| step.state == StepStateView::Parked)
 }
 
-/// A step by its name.
-pub fn step<'a>(run: &'a RunView, name: &str) -> &'a StepView {
+/// Returns the step with this name.
+pub fn find_step<'a>(run: &'a RunView, name: &str) -> &'a StepView {
     run.steps.iter().find(|step| step.name.as_str() == name).unwrap_or_else(|| panic!("there is no step {name}"))
 }
 
-/// A run in one line.
-pub fn describe(run: &RunView) -> String {
+/// Formats a run as one line.
+pub fn describe_run(run: &RunView) -> String {
     let steps: Vec<String> =
         run.steps.iter().map(|step| format!("{} {:?} {}", step.name, step.state, step.detail)).collect();
     let aborting = run.aborting_by.as_deref().unwrap_or_default();
     format!("{} {:?} {aborting}: {}", run.id, run.result, steps.join("; "))
 }
 
-/// The newest run.
-pub async fn newest(daemon: &Daemon) -> Result<RunView> {
+/// Returns the latest run.
+pub async fn latest_run(daemon: &Daemon) -> Result<RunView> {
     daemon.client.runs().await?.into_iter().next().context("there is no run")
 }

@@ -1,11 +1,11 @@
-//! Two services of one region fall together, and need the same database.
+//! Two services in one region fail together and depend on the same database.
 
 use anyhow::{Result, ensure};
 use kernel::model::RunResult;
 
 use crate::fleet::eventually;
-use crate::fleet::moto::{Fault, Kind};
-use crate::rig::{Daemon, PATIENCE, Rig};
+use crate::fleet::moto::{Fault, FaultKind};
+use crate::rig::{Daemon, DaemonFixture, WAIT_TIMEOUT};
 
 const BILLING: &str = r#"[scenarios.billing]
 service = "billing"
@@ -28,45 +28,45 @@ estimate = "100ms"
 
 [notify.critical]"#;
 
-async fn start() -> Result<Rig> {
-    Rig::start(&[("[notify.critical]", BILLING)]).await
+async fn start_fixture() -> Result<DaemonFixture> {
+    DaemonFixture::start(&[("[notify.critical]", BILLING)]).await
 }
 
-/// Both services are failed over, and what they share was changed once.
-async fn both_move(rig: &Rig, daemon: &Daemon) -> Result<()> {
+/// Checks that both services fail over, and that their shared database is promoted once.
+async fn assert_both_fail_over(fixture: &DaemonFixture, daemon: &Daemon) -> Result<()> {
     let done = async || {
         let runs = daemon.client.runs().await?;
         let done = runs.iter().filter(|run| run.result == Some(RunResult::Done)).count();
-        ensure!(done == 2, "{:#?}", runs.iter().map(crate::rig::describe).collect::<Vec<_>>());
+        ensure!(done == 2, "{:#?}", runs.iter().map(crate::rig::describe_run).collect::<Vec<_>>());
         Ok(())
     };
-    eventually(PATIENCE, "both runs to be done", done).await?;
-    let promoted = rig.world.moto.calls_of("PromoteReadReplica").await?;
-    ensure!(promoted.iter().filter(|call| call.carried_out).count() == 1, "{promoted:#?}");
-    let moved = rig.world.chat.seen().iter().filter(|seen| seen.body == "billing has moved.").count();
+    eventually(WAIT_TIMEOUT, "both runs to be done", done).await?;
+    let promotions = fixture.world.moto.calls_of("PromoteReadReplica").await?;
+    ensure!(promotions.iter().filter(|call| call.executed).count() == 1, "{promotions:#?}");
+    let moved = fixture.world.chat.recorded_requests().iter().filter(|seen| seen.body == "billing has moved.").count();
     ensure!(moved == 1, "told {moved} times");
-    let differences = rig.world.differences().await?;
+    let differences = fixture.world.differences().await?;
     ensure!(differences.is_empty(), "{differences:#?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_services_with_one_database_promote_it_once() -> Result<()> {
-    let mut rig = start().await?;
-    let daemon = rig.outage().await?;
-    both_move(&rig, &daemon).await
+    let mut fixture = start_fixture().await?;
+    let daemon = fixture.start_outage().await?;
+    assert_both_fail_over(&fixture, &daemon).await
 }
 
-/// As when all customers of a region that is lost call the API of the other one at the same time.
+/// Simulates all customers of a lost region calling the other region's API at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_api_that_throttles_everything_for_a_while_delays_both_and_stops_neither() -> Result<()> {
-    let mut rig = start().await?;
-    let mut daemon = rig.life()?;
-    daemon.healthy().await?;
-    let throttled = rig.world.moto.fault(Fault::new(Kind::Throttle).times(15)).await?;
-    rig.world.kill_primary();
-    both_move(&rig, &daemon).await?;
-    ensure!(rig.world.moto.fault_hits(throttled).await? == 15, "it was not throttled");
+async fn temporary_throttling_delays_both_runs_but_stops_neither() -> Result<()> {
+    let mut fixture = start_fixture().await?;
+    let mut daemon = fixture.start_daemon()?;
+    daemon.wait_healthy().await?;
+    let throttled = fixture.world.moto.inject_fault(Fault::new(FaultKind::Throttle).times(15)).await?;
+    fixture.world.kill_primary();
+    assert_both_fail_over(&fixture, &daemon).await?;
+    ensure!(fixture.world.moto.fault_hits(throttled).await? == 15, "it was not throttled");
     Ok(())
 }
 
@@ -83,34 +83,36 @@ after = ["ledger"]
 [scenarios.billing]"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_whose_dependency_has_no_plan_says_so_and_moves_on_a_person_s_word() -> Result<()> {
-    let mut rig = Rig::start(&[("[notify.critical]", BILLING), ("[scenarios.billing]", NEEDS_LEDGER)]).await?;
-    let mut daemon = rig.outage().await?;
-    let is_told = async || {
-        let told = rig.told();
+async fn dependency_without_plan_pages_and_needs_manual_failover() -> Result<()> {
+    let mut fixture =
+        DaemonFixture::start(&[("[notify.critical]", BILLING), ("[scenarios.billing]", NEEDS_LEDGER)]).await?;
+    let mut daemon = fixture.start_outage().await?;
+    let was_paged = async || {
+        let notices = fixture.chat_notices();
         let is_page = |notice: &serde_json::Value| {
             let text = notice.to_string();
             notice["importance"] == "page" && text.contains("it comes after ledger, which cannot be brought back")
         };
-        ensure!(told.iter().any(is_page), "{told:#?}");
+        ensure!(notices.iter().any(is_page), "{notices:#?}");
         Ok(())
     };
-    eventually(PATIENCE, "a page that says why", is_told).await?;
-    daemon.run("the service that needs nobody to move", |run| run.result == Some(RunResult::Done)).await?;
-    daemon.holds("service_stuck").await?;
+    eventually(WAIT_TIMEOUT, "a page that says why", was_paged).await?;
+    daemon.wait_for_run("the service that needs nobody to move", |run| run.result == Some(RunResult::Done)).await?;
+    daemon.wait_for_hold("service_stuck").await?;
     ensure!(daemon.client.runs().await?.len() == 1, "billing did not wait");
 
-    let by_hand = rig.verb(&["failover", "billing", "--yes"]).run(PATIENCE).await?;
-    ensure!(by_hand.status.success(), "{}", by_hand.stderr);
-    both_move(&rig, &daemon).await
+    let manual = fixture.command(&["failover", "billing", "--yes"]).run(WAIT_TIMEOUT).await?;
+    ensure!(manual.status.success(), "{}", manual.stderr);
+    assert_both_fail_over(&fixture, &daemon).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn services_that_wait_for_each_other_are_refused_at_the_start() -> Result<()> {
-    let circle = ("[services.billing]", "[services.ledger]\nafter = [\"billing\"]\n\n[services.billing]");
-    let rig = Rig::start(&[("[notify.critical]", BILLING), ("[scenarios.billing]", NEEDS_LEDGER), circle]).await?;
-    let ended = rig.verb(&["run"]).run(PATIENCE).await?;
-    let told = "`billing` waits for itself: billing after ledger after billing";
-    ensure!(!ended.status.success() && ended.stderr.contains(told), "{}", ended.stderr);
+async fn dependency_cycle_is_rejected_at_startup() -> Result<()> {
+    let cycle = ("[services.billing]", "[services.ledger]\nafter = [\"billing\"]\n\n[services.billing]");
+    let fixture =
+        DaemonFixture::start(&[("[notify.critical]", BILLING), ("[scenarios.billing]", NEEDS_LEDGER), cycle]).await?;
+    let output = fixture.command(&["run"]).run(WAIT_TIMEOUT).await?;
+    let expected = "`billing` waits for itself: billing after ledger after billing";
+    ensure!(!output.status.success() && output.stderr.contains(expected), "{}", output.stderr);
     Ok(())
 }

@@ -1,6 +1,5 @@
-//! Many eyes: a daemon and two witnesses as real processes, over mutual TLS with certificates of
-//! `failoverd certs`. Each sees the service, and each other, through a proxy of its own, so that any one way
-//! can be cut.
+//! Quorum tests with a daemon and two witnesses as real processes, over mutual TLS with certificates from
+//! `failoverd certs`. Every link to the service or between vantages has its own proxy, so each can be cut separately.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,46 +12,47 @@ use kernel::report::view::{ProbeView, RunView, StatusView};
 use tempfile::TempDir;
 
 use crate::fleet::http_app::HttpApp;
-use crate::fleet::process::{Failoverd, Finished, Running};
+use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
 use crate::fleet::proxy::{Mode, Proxy};
-use crate::fleet::{eventually, http, port, scratch_dir};
+use crate::fleet::{eventually, http_client, port, scratch_dir};
 
-const PATIENCE: Duration = Duration::from_secs(20);
-/// A few intervals after every vote is there: whatever trips wrongly has tripped.
-const QUIET: Duration = Duration::from_secs(3);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+/// A few probe intervals after all votes have arrived: enough for a false failover to start.
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");
 
-/// A vantage that runs.
+/// A running daemon or witness.
 struct Vantage {
-    process: Running,
-    /// Its way to the service.
-    eye: Proxy,
-    metrics: u16,
+    process: RunningProcess,
+    /// The proxy through which this vantage probes the service.
+    service_link: Proxy,
+    metrics_port: u16,
 }
 
-struct Eyes {
-    folder: TempDir,
+struct Fixture {
+    dir: TempDir,
     app: HttpApp,
-    /// The daemon's way to each witness.
-    ways: [Proxy; 2],
+    /// The daemon's proxy to each witness.
+    witness_links: [Proxy; 2],
     daemon: Option<Vantage>,
     witnesses: Vec<Vantage>,
 }
 
-async fn failoverd(arguments: &[&str]) -> Result<Finished> {
-    Failoverd::new(BINARY).args(arguments).run(PATIENCE).await
+async fn run_failoverd(arguments: &[&str]) -> Result<ProcessOutput> {
+    Failoverd::new(BINARY).args(arguments).run(WAIT_TIMEOUT).await
 }
 
-async fn certs(folder: &Path, arguments: &[&str]) -> Result<Finished> {
-    let place = folder.display().to_string();
-    let done = failoverd(&[&["certs"], arguments, &["--folder", &place]].concat()).await?;
-    ensure!(done.status.success(), "{arguments:?}: {}", done.stderr);
-    Ok(done)
+async fn run_certs(base_dir: &Path, arguments: &[&str]) -> Result<ProcessOutput> {
+    let dir_arg = base_dir.display().to_string();
+    let output = run_failoverd(&[&["certs"], arguments, &["--folder", &dir_arg]].concat()).await?;
+    ensure!(output.status.success(), "{arguments:?}: {}", output.stderr);
+    Ok(output)
 }
 
-/// `{name}` of each vantage stands for its own files: `TLS` names them.
-fn config(folder: &Path, ways: &[u16; 2], listens: &[u16; 2]) -> String {
+/// Returns the configuration that all vantages share. The TLS paths are relative, so each vantage uses the files in its
+/// own working directory.
+fn render_config(base_dir: &Path, links: &[u16; 2], listen_ports: &[u16; 2]) -> String {
     format!(
         r#"
 [daemon]
@@ -96,21 +96,21 @@ plan = "p"
 [plans.p.steps.rest]
 wait = "10ms"
 "#,
-        ways[0],
-        listens[0],
-        ways[1],
-        listens[1],
-        dir = folder.display(),
+        links[0],
+        listen_ports[0],
+        links[1],
+        listen_ports[1],
+        dir = base_dir.display(),
     )
 }
 
-impl Eyes {
-    async fn open() -> Result<Self> {
-        Self::open_as(str::to_owned, &["eu", "ap"]).await
+impl Fixture {
+    async fn start_default() -> Result<Self> {
+        Self::start_with(str::to_owned, &["eu", "ap"]).await
     }
 
-    /// A daemon in the backup region, one witness in the primary's, and an anchor.
-    async fn open_in_two_regions() -> Result<Self> {
+    /// Starts a daemon in the backup region and one witness in the primary region, with an anchor.
+    async fn start_in_two_regions() -> Result<Self> {
         let two_regions = |config: &str| {
             let (before, rest) = config.split_once("[witnesses.ap]").unwrap_or_default();
             let (_, after) = rest.split_once("[regions.us-east-1]").unwrap_or_default();
@@ -118,83 +118,90 @@ impl Eyes {
             let anchor = rest.split_once("127.0.0.1:").and_then(|(_, port)| port.split_once('"')).unwrap_or_default().0;
             format!("{before}[anchors]\ntcp = [\"127.0.0.1:{anchor}\"]\n[regions.us-east-1]{after}")
         };
-        Self::open_as(two_regions, &["eu"]).await
+        Self::start_with(two_regions, &["eu"]).await
     }
 
-    async fn open_as(change: impl Fn(&str) -> String, witnesses: &[&str]) -> Result<Self> {
-        let folder = scratch_dir("eyes")?;
-        let dir = folder.path();
-        certs(dir, &["init"]).await?;
+    async fn start_with(change: impl Fn(&str) -> String, witnesses: &[&str]) -> Result<Self> {
+        let base_dir = scratch_dir("eyes")?;
+        let dir = base_dir.path();
+        run_certs(dir, &["init"]).await?;
         let eu = if witnesses.len() == 1 { "us-east-1" } else { "eu-central-1" };
         for (name, domain) in [("shop", "us-west-2"), ("eu", eu), ("ap", "ap-east-1")] {
-            certs(dir, &["issue", name, "--domain", domain, "--host", "127.0.0.1"]).await?;
-            own_files(dir, name, name)?;
+            run_certs(dir, &["issue", name, "--domain", domain, "--host", "127.0.0.1"]).await?;
+            install_certificate(dir, name, name)?;
         }
-        let listens = [port()?, port()?];
-        let ways = [Proxy::to_port(listens[0]).await?, Proxy::to_port(listens[1]).await?];
-        std::fs::write(dir.join("failoverd.toml"), change(&config(dir, &[ways[0].port(), ways[1].port()], &listens)))?;
+        let listen_ports = [port()?, port()?];
+        let links = [Proxy::to_port(listen_ports[0]).await?, Proxy::to_port(listen_ports[1]).await?];
+        std::fs::write(
+            dir.join("failoverd.toml"),
+            change(&render_config(dir, &[links[0].port(), links[1].port()], &listen_ports)),
+        )?;
         let app = HttpApp::start("us-east-1").await?;
-        let mut eyes = Self { folder, app, ways, daemon: None, witnesses: Vec::new() };
+        let mut fixture = Self { dir: base_dir, app, witness_links: links, daemon: None, witnesses: Vec::new() };
         for name in witnesses {
-            let witness = eyes.start(&["witness", name], name).await?;
-            eyes.witnesses.push(witness);
+            let witness = fixture.start_vantage(&["witness", name], name).await?;
+            fixture.witnesses.push(witness);
         }
-        eyes.daemon = Some(eyes.start(&["run"], "shop").await?);
-        Ok(eyes)
+        fixture.daemon = Some(fixture.start_vantage(&["run"], "shop").await?);
+        Ok(fixture)
     }
 
-    /// With its own certificate, its own eye, and a port of its own for the metrics.
-    async fn start(&self, verb: &[&str], name: &str) -> Result<Vantage> {
-        let (eye, metrics) = (Proxy::to_port(self.app.port()).await?, port()?);
+    /// Starts a vantage with its own certificate, service proxy and metrics port.
+    async fn start_vantage(&self, args: &[&str], name: &str) -> Result<Vantage> {
+        let (service_link, metrics) = (Proxy::to_port(self.app.port()).await?, port()?);
         let process = Failoverd::new(BINARY)
-            .args(verb)
-            .args(["--config", &self.folder.path().join("failoverd.toml").display().to_string()])
-            .dir(self.home(name))
-            .env("API", format!("http://127.0.0.1:{}/health", eye.port()))
+            .args(args)
+            .args(["--config", &self.dir.path().join("failoverd.toml").display().to_string()])
+            .dir(self.home_dir(name))
+            .env("API", format!("http://127.0.0.1:{}/health", service_link.port()))
             .env("FAILOVERD__METRICS__LISTEN", format!("127.0.0.1:{metrics}"))
             .env("FAILOVERD_LOG", "failoverd::daemon::sight_log=debug,info")
             .start()?;
-        Ok(Vantage { process, eye, metrics })
+        Ok(Vantage { process, service_link, metrics_port: metrics })
     }
 
-    fn home(&self, name: &str) -> PathBuf {
-        self.folder.path().join(format!("home-{name}"))
+    fn home_dir(&self, name: &str) -> PathBuf {
+        self.dir.path().join(format!("home-{name}"))
     }
 
     fn client(&self) -> Result<Client> {
-        Ok(Client::new(&self.folder.path().join("failoverd.sock"))?)
+        Ok(Client::new(&self.dir.path().join("failoverd.sock"))?)
     }
 
     fn daemon(&mut self) -> Result<&mut Vantage> {
         self.daemon.as_mut().context("there is no daemon")
     }
 
-    /// Waits until the daemon's view of the service is as wanted.
-    async fn sees(&mut self, what: &str, wanted: impl Fn(&ProbeView) -> bool) -> Result<StatusView> {
+    /// Waits until the daemon's view of the service satisfies `predicate`.
+    async fn wait_for_probe(
+        &mut self,
+        description: &str,
+        predicate: impl Fn(&ProbeView) -> bool,
+    ) -> Result<StatusView> {
         let client = self.client()?;
         let daemon = self.daemon()?;
         daemon
             .process
-            .ready(PATIENCE, what, async || {
+            .wait_ready(WAIT_TIMEOUT, description, async || {
                 let status = client.status().await?;
                 let api = status.probes.first().context("no probe")?;
-                ensure!(wanted(api), "{api:?}");
+                ensure!(predicate(api), "{api:?}");
                 Ok(status)
             })
             .await
     }
 
-    async fn all_up(&mut self) -> Result<()> {
-        self.sees("everybody to see it up", |api| api.health == Health::Up).await?;
-        self.metric("failoverd_witness_up{witness=\"ap\"} 1").await?;
-        self.metric("failoverd_witness_up{witness=\"eu\"} 1").await
+    async fn wait_all_up(&mut self) -> Result<()> {
+        self.wait_for_probe("everybody to see it up", |api| api.health == Health::Up).await?;
+        self.wait_for_metric("failoverd_witness_up{witness=\"ap\"} 1").await?;
+        self.wait_for_metric("failoverd_witness_up{witness=\"eu\"} 1").await
     }
 
-    async fn metric(&self, line: &str) -> Result<()> {
+    async fn wait_for_metric(&self, line: &str) -> Result<()> {
         let daemon = self.daemon.as_ref().context("there is no daemon")?;
-        let url = format!("http://127.0.0.1:{}/metrics", daemon.metrics);
-        eventually(PATIENCE, line, async || {
-            let text = http().get(&url).send().await?.text().await?;
+        let url = format!("http://127.0.0.1:{}/metrics", daemon.metrics_port);
+        eventually(WAIT_TIMEOUT, line, async || {
+            let text = http_client().get(&url).send().await?.text().await?;
             let related: Vec<&str> = text.lines().filter(|line| line.contains("witness")).collect();
             ensure!(text.contains(line), "{related:#?}");
             Ok(())
@@ -202,38 +209,39 @@ impl Eyes {
         .await
     }
 
-    /// Nothing was begun, and nothing is.
-    async fn nothing_trips(&self) -> Result<()> {
-        // That something does not come cannot be waited for otherwise.
-        tokio::time::sleep(QUIET).await;
+    /// Checks that no run starts during the quiet period.
+    async fn assert_no_failover(&self) -> Result<()> {
+        // The absence of an event can only be checked by waiting.
+        tokio::time::sleep(QUIET_PERIOD).await;
         let runs = self.client()?.runs().await?;
         ensure!(runs.is_empty(), "it failed over: {runs:#?}");
         Ok(())
     }
 }
 
-/// Puts the files of `whose` where the vantage `name` looks for its own.
-fn own_files(folder: &Path, name: &str, whose: &str) -> Result<()> {
-    let home = folder.join(format!("home-{name}"));
+/// Installs the certificate and key of `owner` as those of the vantage `name`.
+fn install_certificate(base_dir: &Path, name: &str, owner: &str) -> Result<()> {
+    let home = base_dir.join(format!("home-{name}"));
     std::fs::create_dir_all(&home)?;
-    for (from, to) in [("ca.pem", "ca.pem"), (&format!("{whose}.pem"), "own.pem"), (&format!("{whose}.key"), "own.key")]
+    for (from, to) in [("ca.pem", "ca.pem"), (&format!("{owner}.pem"), "own.pem"), (&format!("{owner}.key"), "own.key")]
     {
-        std::fs::copy(folder.join(from), home.join(to))?;
+        std::fs::copy(base_dir.join(from), home.join(to))?;
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn two_of_three_vantages_bring_a_region_down() -> Result<()> {
-    let mut eyes = Eyes::open().await?;
-    eyes.all_up().await?;
-    // One witness is blind: the other and the daemon are enough.
-    eyes.witnesses[1].process.kill9();
-    eyes.app.kill9();
-    let client = eyes.client()?;
-    eyes.daemon()?
+async fn two_of_three_vantages_form_a_quorum() -> Result<()> {
+    let mut fixture = Fixture::start_default().await?;
+    fixture.wait_all_up().await?;
+    // With one witness dead, the other and the daemon still form a quorum.
+    fixture.witnesses[1].process.kill9();
+    fixture.app.kill9();
+    let client = fixture.client()?;
+    fixture
+        .daemon()?
         .process
-        .ready(PATIENCE, "the failover", async || {
+        .wait_ready(WAIT_TIMEOUT, "the failover", async || {
             let runs = client.runs().await?;
             ensure!(runs.first().is_some_and(|run| run.ended.is_some()), "{runs:?}");
             Ok(())
@@ -241,136 +249,140 @@ async fn two_of_three_vantages_bring_a_region_down() -> Result<()> {
         .await?;
     let incident = client.incidents().await?.pop().context("no incident")?;
     ensure!(incident.closed.is_none(), "the outage goes on");
-    // Each vantage's log tells when it changed its mind, the daemon's also when the quorum did.
-    let (daemon, witness) = (eyes.daemon()?.process.stderr(), eyes.witnesses[0].process.stderr());
+    // Each vantage logs its vote changes, and the daemon also logs verdict changes.
+    let (daemon, witness) = (fixture.daemon()?.process.stderr(), fixture.witnesses[0].process.stderr());
     ensure!(daemon.contains(r#""vote":"down","verdict":"down","unix_us":"#), "{daemon}");
     ensure!(witness.contains(r#""vote":"down""#), "{witness}");
-    eyes.metric("failoverd_witness_up{witness=\"ap\"} 0").await
+    fixture.wait_for_metric("failoverd_witness_up{witness=\"ap\"} 0").await
 }
 
-/// The region falls and takes its witness along: half of the quorum is left, and a person is asked.
+/// The region fails together with its witness. Only half of the quorum remains, so approval is requested.
 #[tokio::test]
-async fn where_the_witness_falls_with_its_region_a_person_is_asked() -> Result<()> {
-    let mut eyes = Eyes::open_in_two_regions().await?;
-    eyes.sees("both to see it up", |api| api.health == Health::Up).await?;
-    eyes.metric("failoverd_witness_up{witness=\"eu\"} 1").await?;
-    eyes.witnesses[0].process.kill9();
-    eyes.app.kill9();
-    let client = eyes.client()?;
-    let asked = async || {
+async fn witness_lost_with_its_region_requires_approval() -> Result<()> {
+    let mut fixture = Fixture::start_in_two_regions().await?;
+    fixture.wait_for_probe("both to see it up", |api| api.health == Health::Up).await?;
+    fixture.wait_for_metric("failoverd_witness_up{witness=\"eu\"} 1").await?;
+    fixture.witnesses[0].process.kill9();
+    fixture.app.kill9();
+    let client = fixture.client()?;
+    let approval_requested = async || {
         let scenario = client.status().await?.scenarios.pop().context("no scenario")?;
         ensure!(matches!(scenario.decision, Some(Decision::AskApproval { .. })), "{:?}", scenario.decision);
         scenario.incident.context("no incident")
     };
-    let incident = eyes.daemon()?.process.ready(PATIENCE, "the question", asked).await?;
-    eyes.nothing_trips().await?;
+    let incident = fixture.daemon()?.process.wait_ready(WAIT_TIMEOUT, "the question", approval_requested).await?;
+    fixture.assert_no_failover().await?;
     let vantages = client.status().await?.vantages;
     ensure!(vantages.len() == 2 && !vantages[0].silent && vantages[1].silent, "{vantages:?}");
     client.command(&Command::Approve { incident, plan_hash: None, epoch: None, allow_data_loss: None }).await?;
-    eyes.daemon()?
+    fixture
+        .daemon()?
         .process
-        .ready(PATIENCE, "the failover", async || {
+        .wait_ready(WAIT_TIMEOUT, "the failover", async || {
             let runs = client.runs().await?;
-            let done = |run: &RunView| run.ended.is_some() && run.trigger.contains("without a quorum");
-            ensure!(runs.first().is_some_and(done), "{runs:?}");
+            let is_approved_run = |run: &RunView| run.ended.is_some() && run.trigger.contains("without a quorum");
+            ensure!(runs.first().is_some_and(is_approved_run), "{runs:?}");
             Ok(())
         })
         .await
 }
 
 #[tokio::test]
-async fn what_only_one_vantage_sees_down_is_its_own_trouble() -> Result<()> {
-    let mut eyes = Eyes::open().await?;
-    eyes.all_up().await?;
+async fn single_down_vote_does_not_fail_over() -> Result<()> {
+    let mut fixture = Fixture::start_default().await?;
+    fixture.wait_all_up().await?;
     // The daemon is cut off from the service.
-    eyes.daemon()?.eye.set(Mode::Blackhole).await?;
-    eyes.sees("our own vote against both others", |api| api.why.contains("timeout")).await?;
-    eyes.nothing_trips().await?;
-    eyes.daemon()?.eye.set(Mode::Pass).await?;
-    // And a witness that says "down", whatever is.
-    eyes.witnesses[0].eye.set(Mode::Refuse).await?;
-    eyes.sees("ours and the other's", |api| api.health == Health::Up && api.why.is_empty()).await?;
-    eyes.nothing_trips().await
+    fixture.daemon()?.service_link.set(Mode::Blackhole).await?;
+    fixture.wait_for_probe("our own vote against both others", |api| api.why.contains("timeout")).await?;
+    fixture.assert_no_failover().await?;
+    fixture.daemon()?.service_link.set(Mode::Pass).await?;
+    // Next, a witness votes "down" although the service is up.
+    fixture.witnesses[0].service_link.set(Mode::Refuse).await?;
+    fixture.wait_for_probe("ours and the other's", |api| api.health == Health::Up && api.why.is_empty()).await?;
+    fixture.assert_no_failover().await
 }
 
 #[tokio::test]
-async fn nobody_fails_over_alone() -> Result<()> {
-    let mut eyes = Eyes::open().await?;
-    eyes.all_up().await?;
-    // Cut off from both witnesses, in one direction each: the question, or only the answer, is lost.
-    eyes.ways[0].set(Mode::Blackhole).await?;
-    eyes.ways[1].set(Mode::LoseAnswers).await?;
-    eyes.app.kill9();
-    // Without anchors a daemon that no witness answers takes itself for the one that is cut off.
-    eyes.sees("a vote that does not count", |api| {
-        // An answer that was on its way may have come after the first failed check: then it is a vote too few.
-        let alone = ["no witness answers", "too few votes"].iter().any(|why| api.why.starts_with(why));
-        api.health == Health::Unknown
-            && alone
-            && api.why.contains("; no answer of")
-            && api.why.contains("connection_re")
-    })
-    .await?;
-    eyes.nothing_trips().await?;
-    eyes.ways[0].set(Mode::Pass).await?;
-    eyes.sees("the quorum, once a witness is heard again", |api| api.health == Health::Down).await.map(drop)
+async fn isolated_daemon_does_not_fail_over() -> Result<()> {
+    let mut fixture = Fixture::start_default().await?;
+    fixture.wait_all_up().await?;
+    // Cut both witness links: one loses the requests, the other only the responses.
+    fixture.witness_links[0].set(Mode::Blackhole).await?;
+    fixture.witness_links[1].set(Mode::DropResponses).await?;
+    fixture.app.kill9();
+    // Without anchors, a daemon that reaches no witness assumes that it is the one that is cut off.
+    fixture
+        .wait_for_probe("a vote that does not count", |api| {
+            // A response in flight may arrive after the first failed check. The reason is then "too few votes".
+            let isolated = ["no witness answers", "too few votes"].iter().any(|reason| api.why.starts_with(reason));
+            api.health == Health::Unknown
+                && isolated
+                && api.why.contains("; no answer of")
+                && api.why.contains("connection_re")
+        })
+        .await?;
+    fixture.assert_no_failover().await?;
+    fixture.witness_links[0].set(Mode::Pass).await?;
+    fixture
+        .wait_for_probe("the quorum, once a witness is heard again", |api| api.health == Health::Down)
+        .await
+        .map(drop)
 }
 
 #[tokio::test]
-async fn a_witness_with_another_ones_certificate_does_not_start_and_one_of_another_authority_is_not_heard() -> Result<()>
-{
-    let mut eyes = Eyes::open().await?;
-    eyes.all_up().await?;
-    // A new one of its own is used, also where nobody tells it so.
+async fn witness_with_wrong_or_untrusted_certificate_is_rejected() -> Result<()> {
+    let mut fixture = Fixture::start_default().await?;
+    fixture.wait_all_up().await?;
+    // A renewed certificate is picked up without a reload.
     for file in ["eu.pem", "eu.key"] {
-        std::fs::remove_file(eyes.folder.path().join(file))?;
+        std::fs::remove_file(fixture.dir.path().join(file))?;
     }
-    certs(eyes.folder.path(), &["issue", "eu", "--domain", "eu-central-1", "--host", "127.0.0.1"]).await?;
-    own_files(eyes.folder.path(), "eu", "eu")?;
-    eyes.witnesses[0].process.wait_log(PATIENCE, "the certificates were renewed").await?;
-    eyes.metric("failoverd_witness_up{witness=\"eu\"} 1").await?;
-    eyes.witnesses[0].process.kill9();
-    own_files(eyes.folder.path(), "eu", "ap")?;
-    let mut wrong = eyes.start(&["witness", "eu"], "eu").await?;
-    let status = wrong.process.wait_exit(PATIENCE).await?;
+    run_certs(fixture.dir.path(), &["issue", "eu", "--domain", "eu-central-1", "--host", "127.0.0.1"]).await?;
+    install_certificate(fixture.dir.path(), "eu", "eu")?;
+    fixture.witnesses[0].process.wait_log(WAIT_TIMEOUT, "the certificates were renewed").await?;
+    fixture.wait_for_metric("failoverd_witness_up{witness=\"eu\"} 1").await?;
+    fixture.witnesses[0].process.kill9();
+    install_certificate(fixture.dir.path(), "eu", "ap")?;
+    let mut impostor = fixture.start_vantage(&["witness", "eu"], "eu").await?;
+    let status = impostor.process.wait_exit(WAIT_TIMEOUT).await?;
     ensure!(status.code() == Some(2), "{status}");
-    let said = wrong.process.stderr();
-    ensure!(said.contains("the certificate of ap in ap-east-1") && said.contains("certs issue eu"), "{said}");
-    // The right names, signed by somebody else.
+    let stderr = impostor.process.stderr();
+    ensure!(stderr.contains("the certificate of ap in ap-east-1") && stderr.contains("certs issue eu"), "{stderr}");
+    // A certificate with the right names, signed by another CA.
     let other = scratch_dir("other")?;
-    certs(other.path(), &["init"]).await?;
-    certs(other.path(), &["issue", "eu", "--domain", "eu-central-1", "--host", "127.0.0.1"]).await?;
-    own_files(other.path(), "eu", "eu")?;
+    run_certs(other.path(), &["init"]).await?;
+    run_certs(other.path(), &["issue", "eu", "--domain", "eu-central-1", "--host", "127.0.0.1"]).await?;
+    install_certificate(other.path(), "eu", "eu")?;
     for file in ["ca.pem", "own.pem", "own.key"] {
-        std::fs::copy(other.path().join("home-eu").join(file), eyes.home("eu").join(file))?;
+        std::fs::copy(other.path().join("home-eu").join(file), fixture.home_dir("eu").join(file))?;
     }
-    let _stranger = eyes.start(&["witness", "eu"], "eu").await?;
-    eyes.metric("failoverd_witness_up{witness=\"eu\"} 0").await?;
-    eyes.app.kill9();
-    eyes.witnesses[1].process.kill9();
-    eyes.sees("no quorum", |api| api.health == Health::Unknown).await?;
-    eyes.nothing_trips().await
+    let _untrusted = fixture.start_vantage(&["witness", "eu"], "eu").await?;
+    fixture.wait_for_metric("failoverd_witness_up{witness=\"eu\"} 0").await?;
+    fixture.app.kill9();
+    fixture.witnesses[1].process.kill9();
+    fixture.wait_for_probe("no quorum", |api| api.health == Health::Unknown).await?;
+    fixture.assert_no_failover().await
 }
 
 #[tokio::test]
-async fn certificates_say_whose_they_are_and_replace_none() -> Result<()> {
-    let folder = scratch_dir("certs")?;
-    let place = folder.path().display().to_string();
-    let issue = ["certs", "issue", "eu", "--domain", "eu-central-1", "--host", "eu.example", "--folder", &place];
-    let done = failoverd(&issue).await?;
-    ensure!(!done.status.success() && done.stderr.contains("certs init"), "{done:?}");
-    certs(folder.path(), &["init"]).await?;
-    ensure!(failoverd(&issue).await?.status.success());
-    let shown = failoverd(&["certs", "show", &folder.path().join("eu.pem").display().to_string()]).await?;
+async fn certs_show_identity_and_never_overwrite() -> Result<()> {
+    let base_dir = scratch_dir("certs")?;
+    let dir_arg = base_dir.path().display().to_string();
+    let issue = ["certs", "issue", "eu", "--domain", "eu-central-1", "--host", "eu.example", "--folder", &dir_arg];
+    let output = run_failoverd(&issue).await?;
+    ensure!(!output.status.success() && output.stderr.contains("certs init"), "{output:?}");
+    run_certs(base_dir.path(), &["init"]).await?;
+    ensure!(run_failoverd(&issue).await?.status.success());
+    let shown = run_failoverd(&["certs", "show", &base_dir.path().join("eu.pem").display().to_string()]).await?;
     ensure!(shown.stdout.starts_with("vantage eu in eu-central-1, valid for 82"), "{shown:?}");
-    let key = folder.path().join("eu.key");
+    let key = base_dir.path().join("eu.key");
     let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(&key)?.permissions());
     ensure!(mode & 0o777 == 0o600, "{mode:o}");
     let before = std::fs::read(&key)?;
-    let again = failoverd(&issue).await?;
-    ensure!(!again.status.success() && again.stderr.contains("is there already"), "{again:?}");
-    ensure!(std::fs::read(&key)? == before && !again.stderr.contains("PRIVATE"), "the key is as it was");
-    let slash = failoverd(&["certs", "issue", "../eu", "--domain", "d", "--folder", &place]).await?;
-    ensure!(slash.status.code() == Some(2) && slash.stderr.contains("is not a name"), "{slash:?}");
+    let reissued = run_failoverd(&issue).await?;
+    ensure!(!reissued.status.success() && reissued.stderr.contains("is there already"), "{reissued:?}");
+    ensure!(std::fs::read(&key)? == before && !reissued.stderr.contains("PRIVATE"), "the key is as it was");
+    let traversal = run_failoverd(&["certs", "issue", "../eu", "--domain", "d", "--folder", &dir_arg]).await?;
+    ensure!(traversal.status.code() == Some(2) && traversal.stderr.contains("is not a name"), "{traversal:?}");
     Ok(())
 }

@@ -1,63 +1,62 @@
-//! An example in virtual time: probes that see what the play says, targets that do as they are told, and a person who
-//! answers.
+//! Runs an example in virtual time, with scripted probes, targets that accept every call, and a simulated operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use failoverd::config::Loaded;
 use failoverd::services::ProbeKind;
-use failoverd::services::registry::actions::kind_of;
+use failoverd::services::registry::actions::find_kind;
 use kernel::journal::run::StepState;
 use kernel::model::access::Role as Rights;
 use kernel::model::*;
-use kernel::plan::with_new_homes;
-use kernel::{Answer, Brain, Command, Effect, Event, Refusal};
+use kernel::plan::with_target_scenarios;
+use kernel::{Answer, Command, Effect, Engine, Event, Refusal};
 use serde_json::json;
 
 /// 2026-03-02T10:00:00Z, a Monday.
-const START: i64 = 1_772_445_600_000;
-/// After so long the person on call has read the page, and answers what is asked.
-const ANSWERS_AFTER: Duration = Duration::from_secs(120);
-/// A task takes a person so long.
-const TASK_TAKES: Duration = Duration::from_secs(300);
+const START_WALL_MS: i64 = 1_772_445_600_000;
+/// Time until the on-call operator has read a page and responds to a request.
+const RESPONSE_TIME: Duration = Duration::from_secs(120);
+/// Time that an operator needs for a task.
+const TASK_DURATION: Duration = Duration::from_secs(300);
 
-/// What is played.
+/// The faults of a simulation.
 #[derive(Clone, Debug, Default)]
-pub struct Part {
-    /// Probes that are down.
+pub struct Faults {
+    /// The probes that are down.
     pub down: BTreeSet<ProbeName>,
-    /// Steps that their targets refuse.
+    /// The steps that their targets refuse.
     pub refused: BTreeSet<StepName>,
 }
 
-/// One play.
-pub struct Play {
-    pub brain: Brain,
+/// One simulation of an example.
+pub struct Simulation {
+    pub engine: Engine,
     pub now: Now,
-    /// When the first probe went down.
-    pub began: WallTime,
+    /// The time at which the first probe went down.
+    pub outage_start: WallTime,
     pub notices: Vec<Notice>,
-    /// Each step that was done, by its plan.
-    pub done: BTreeSet<(PlanName, StepName)>,
-    part: Part,
+    /// The completed steps, with their plans.
+    pub completed_steps: BTreeSet<(PlanName, StepName)>,
+    faults: Faults,
     kinds: BTreeMap<ProbeName, ProbeKind>,
-    /// When each probe looks next.
-    looks: BTreeMap<ProbeName, MonoTime>,
-    /// What becomes of the calls that are out, and when.
+    /// The time of each probe's next attempt.
+    next_attempts: BTreeMap<ProbeName, MonoTime>,
+    /// The outcomes of the calls in flight, with their delivery times.
     outcomes: Vec<(MonoTime, CallId, CallOutcome)>,
     applied: BTreeSet<(RunId, StepName)>,
-    /// The standbys that are primaries now.
+    /// The standbys that have been promoted.
     promoted: BTreeSet<ProbeName>,
-    /// The primaries that were up when they were fenced, and are read-only since.
+    /// The primaries that were up when they were fenced, and are now read-only.
     fenced: BTreeSet<ProbeName>,
-    /// The journal's last record when a person last looked.
-    attended: u64,
-    /// What a person does, and when.
-    answers: BTreeMap<String, (MonoTime, Command)>,
+    /// The journal's last sequence number when the operator last checked.
+    handled_seq: u64,
+    /// The operator's scheduled commands and their times.
+    scheduled_commands: BTreeMap<String, (MonoTime, Command)>,
 }
 
-impl Play {
-    /// Where nobody reads the times, the probes look once a minute: that takes a tenth of the time.
+impl Simulation {
+    /// Creates a simulation whose probes run once a minute, for tests that ignore timing. It runs ten times faster.
     pub fn coarse(loaded: &Loaded) -> Self {
         let minute = HumanDuration::secs(60);
         let mut settings = loaded.settings.clone();
@@ -65,135 +64,141 @@ impl Play {
             (probe.interval, probe.fast_interval, probe.max_age) = (minute, minute, HumanDuration::secs(300));
             (probe.fall, probe.rise) = (1, 1);
         }
-        Self::of(loaded, settings)
+        Self::with_settings(loaded, settings)
     }
 
     pub fn new(loaded: &Loaded) -> Self {
-        Self::of(loaded, loaded.settings.clone())
+        Self::with_settings(loaded, loaded.settings.clone())
     }
 
-    fn of(loaded: &Loaded, settings: Settings) -> Self {
-        let settings = with_new_homes(settings);
-        let now = Now { mono: MonoTime(1_000_000_000), wall: WallTime(START) };
+    fn with_settings(loaded: &Loaded, settings: Settings) -> Self {
+        let settings = with_target_scenarios(settings);
+        let now = Now { mono: MonoTime(1_000_000_000), wall: WallTime(START_WALL_MS) };
         let kinds = loaded.probes.iter().map(|probe| (probe.name.clone(), probe.kind.clone())).collect();
-        let looks = settings.probes.iter().map(|probe| (probe.name.clone(), now.mono)).collect();
-        let mut play = Self {
-            brain: Brain::of(settings, kernel::journal::ledger::Ledger::default(), None, now),
+        let next_attempts = settings.probes.iter().map(|probe| (probe.name.clone(), now.mono)).collect();
+        let mut sim = Self {
+            engine: Engine::from_ledger(settings, kernel::journal::ledger::Ledger::default(), None, now),
             now,
-            began: now.wall,
+            outage_start: now.wall,
             notices: Vec::new(),
-            done: BTreeSet::new(),
-            part: Part::default(),
+            completed_steps: BTreeSet::new(),
+            faults: Faults::default(),
             kinds,
-            looks,
+            next_attempts,
             outcomes: Vec::new(),
             applied: BTreeSet::new(),
             promoted: BTreeSet::new(),
             fenced: BTreeSet::new(),
-            attended: 0,
-            answers: BTreeMap::new(),
+            handled_seq: 0,
+            scheduled_commands: BTreeMap::new(),
         };
-        let effects = play.brain.begin(now, "test");
-        play.carry_out(effects);
-        // All is well, and the daemon has been up for a while.
-        play.run_for(Duration::from_secs(120));
-        play
+        let effects = sim.engine.begin(now, "test");
+        sim.dispatch(effects);
+        // Start with a healthy daemon that has been running for a while.
+        sim.run_for(Duration::from_secs(120));
+        sim
     }
 
-    pub fn begin(&mut self, part: Part) {
-        self.part = part;
-        self.began = self.now.wall;
-        self.look_soon();
+    pub fn inject(&mut self, faults: Faults) {
+        self.faults = faults;
+        self.outage_start = self.now.wall;
+        self.reschedule_probes();
     }
 
-    /// Everything is up again.
-    pub fn all_is_well(&mut self) {
-        self.part = Part::default();
-        self.look_soon();
+    /// Ends all faults.
+    pub fn clear_faults(&mut self) {
+        self.faults = Faults::default();
+        self.reschedule_probes();
     }
 
-    /// What has changed is seen by the next look, and not only when the old vote ends.
-    fn look_soon(&mut self) {
-        for (name, at) in &mut self.looks {
-            let interval = self.brain.settings().probe(name).map_or(Duration::ZERO, |probe| probe.interval.get());
+    /// Reschedules the probes, so that a change is seen within one interval instead of when the old vote expires.
+    fn reschedule_probes(&mut self) {
+        for (name, at) in &mut self.next_attempts {
+            let interval = self.engine.settings().probe(name).map_or(Duration::ZERO, |probe| probe.interval.get());
             *at = (self.now.mono + interval.min(Duration::from_secs(60))).min(*at);
         }
     }
 
     pub fn command(&mut self, command: Command) -> Result<Answer, Refusal> {
-        let effects = self.brain.handle(self.now, Event::Command { by: "ann".into(), role: Rights::Approver, command });
+        let effects =
+            self.engine.handle(self.now, Event::Command { by: "ann".into(), role: Rights::Approver, command });
         let reply = effects.iter().find_map(|effect| match effect {
             Effect::Reply(reply) => Some(reply.clone()),
             _ => None,
         });
-        self.carry_out(effects);
+        self.dispatch(effects);
         reply.expect("a reply to every command")
     }
 
     pub fn run_for(&mut self, time: Duration) {
         let end = self.now.mono + time;
         while self.now.mono < end {
-            self.go_on(end);
+            self.advance(end);
         }
     }
 
-    /// Until no run is active, and for this long at most.
-    pub fn until_done(&mut self, at_most: Duration) {
+    /// Runs until no run is active, or for `at_most`.
+    pub fn run_until_idle(&mut self, at_most: Duration) {
         let end = self.now.mono + at_most;
-        while self.now.mono < end && self.brain.ledger().active_runs().next().is_some() {
-            self.go_on(end);
+        while self.now.mono < end && self.engine.ledger().active_runs().next().is_some() {
+            self.advance(end);
         }
     }
 
-    /// To whatever comes next.
-    fn go_on(&mut self, end: MonoTime) {
-        let look = self.looks.values().min().copied();
-        let outcome = self.outcomes.iter().map(|(at, ..)| *at).min();
-        let answer = self.answers.values().map(|(at, _)| *at).min();
-        let next = [look, outcome, answer, self.brain.next_wake()].into_iter().flatten().min().unwrap_or(end);
+    /// Advances to the next event, but not past `end`.
+    fn advance(&mut self, end: MonoTime) {
+        let next_attempt = self.next_attempts.values().min().copied();
+        let next_outcome = self.outcomes.iter().map(|(at, ..)| *at).min();
+        let next_command = self.scheduled_commands.values().map(|(at, _)| *at).min();
+        let next = [next_attempt, next_outcome, next_command, self.engine.next_wake()]
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or(end);
         let next = next.max(self.now.mono).min(end);
-        let by = next.since(self.now.mono);
-        self.now = Now { mono: next, wall: self.now.wall + by };
-        while let Some(place) = self.outcomes.iter().position(|(at, ..)| *at <= next) {
-            let (_, call, outcome) = self.outcomes.remove(place);
-            self.event(Event::Outcome { call, outcome });
+        let elapsed = next.since(self.now.mono);
+        self.now = Now { mono: next, wall: self.now.wall + elapsed };
+        while let Some(index) = self.outcomes.iter().position(|(at, ..)| *at <= next) {
+            let (_, call, outcome) = self.outcomes.remove(index);
+            self.send_event(Event::Outcome { call, outcome });
         }
         let due: Vec<ProbeName> =
-            self.looks.iter().filter(|(_, at)| **at <= next).map(|(name, _)| name.clone()).collect();
+            self.next_attempts.iter().filter(|(_, at)| **at <= next).map(|(name, _)| name.clone()).collect();
         for probe in due {
-            self.look(&probe);
+            self.run_probe(&probe);
         }
-        while let Some(matter) = self.answers.iter().find(|(_, (at, _))| *at <= next).map(|(matter, _)| matter.clone())
+        while let Some(key) =
+            self.scheduled_commands.iter().find(|(_, (at, _))| *at <= next).map(|(key, _)| key.clone())
         {
-            if let Some((_, command)) = self.answers.remove(&matter) {
-                // It may have been answered by what happened meanwhile.
+            if let Some((_, command)) = self.scheduled_commands.remove(&key) {
+                // The command may have become obsolete meanwhile.
                 let _refused = self.command(command);
             }
         }
-        if self.brain.next_wake().is_some_and(|wake| wake <= self.now.mono) {
-            self.event(Event::Tick);
+        if self.engine.next_wake().is_some_and(|wake| wake <= self.now.mono) {
+            self.send_event(Event::Tick);
         }
-        // What is asked, and what is done, is in the journal.
-        let seq = self.brain.ledger().seq;
-        if std::mem::replace(&mut self.attended, seq) != seq {
-            self.attend();
+        // New requests and completed steps both appear in the journal, so check only when it has grown.
+        let seq = self.engine.ledger().seq;
+        if std::mem::replace(&mut self.handled_seq, seq) != seq {
+            self.simulate_operator();
         }
     }
 
-    fn event(&mut self, event: Event) {
-        let effects = self.brain.handle(self.now, event);
-        self.carry_out(effects);
+    fn send_event(&mut self, event: Event) {
+        let effects = self.engine.handle(self.now, event);
+        self.dispatch(effects);
     }
 
-    fn look(&mut self, name: &ProbeName) {
-        let settings = self.brain.settings().probe(name).cloned().expect("it is looked at");
-        let is_down = self.part.down.contains(name);
-        // What is known has to be seen just often enough for the vote to stand.
-        let is = if is_down { Health::Down } else { Health::Up };
-        let is_known = self.brain.probe_status(self.now, name).is_some_and(|known| known.vote == Some(is));
-        let rarely = settings.interval.get().max(settings.max_age.get() * 4 / 5);
-        let every = if is_known { rarely } else { settings.interval.get() };
-        self.looks.insert(name.clone(), self.now.mono + every);
+    fn run_probe(&mut self, name: &ProbeName) {
+        let settings = self.engine.settings().probe(name).cloned().expect("it is looked at");
+        let is_down = self.faults.down.contains(name);
+        // An unchanged probe needs to run only often enough to keep its vote fresh.
+        let health = if is_down { Health::Down } else { Health::Up };
+        let is_unchanged = self.engine.probe_status(self.now, name).is_some_and(|status| status.vote == Some(health));
+        let refresh_interval = settings.interval.get().max(settings.max_age.get() * 4 / 5);
+        let interval = if is_unchanged { refresh_interval } else { settings.interval.get() };
+        self.next_attempts.insert(name.clone(), self.now.mono + interval);
         if settings.window.is_some() {
             return;
         }
@@ -201,135 +206,138 @@ impl Play {
             Observation::down(CauseKind::ConnectionRefused, "refused")
         } else {
             let read_only = self.fenced.contains(name).then_some(true);
-            let facts = facts(self.kinds.get(name), self.promoted.contains(name));
+            let facts = healthy_facts(self.kinds.get(name), self.promoted.contains(name));
             let facts = facts.map(|facts| Box::new(Facts { read_only, ..facts }));
             Observation::Up { latency: Duration::from_millis(5), facts, degraded: None }
         };
-        self.event(Event::Observed { probe: name.clone(), started: self.now.mono, observation });
+        self.send_event(Event::Observed { probe: name.clone(), started: self.now.mono, observation });
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    fn dispatch(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::Notify(notice) => self.notices.push(notice),
                 Effect::ProbeNow(probe) => {
-                    // One that began at the same time as the last would be the same one.
-                    self.looks.insert(probe, self.now.mono + Duration::from_millis(1));
+                    // An attempt with the same start time as the last one would count as a duplicate.
+                    self.next_attempts.insert(probe, self.now.mono + Duration::from_millis(1));
                 }
                 Effect::Call(call) => {
-                    let (takes, outcome) = self.act(&call);
-                    self.outcomes.push((self.now.mono + takes, call.call, outcome));
+                    let (latency, outcome) = self.perform_call(&call);
+                    self.outcomes.push((self.now.mono + latency, call.call, outcome));
                 }
-                Effect::Cancel(call) => self.outcomes.retain(|(_, out, _)| *out != call),
+                Effect::Cancel(call) => self.outcomes.retain(|(_, pending, _)| *pending != call),
                 Effect::Journal(_) | Effect::Pace { .. } | Effect::Reply(_) | Effect::HandOver { .. } => {}
             }
         }
     }
 
-    /// A target that does as it is told, in the time that is expected of it.
-    fn act(&mut self, call: &StepCall) -> (Duration, CallOutcome) {
+    /// Performs a call as a well-behaved target would, in the step's estimated time.
+    fn perform_call(&mut self, call: &StepCall) -> (Duration, CallOutcome) {
         let (evidence, key) = ("as the plan wants it".to_owned(), (call.run.clone(), call.step.clone()));
-        let soon = Duration::from_millis(200);
+        let short_latency = Duration::from_millis(200);
         match call.phase {
-            Phase::Observe if self.part.refused.contains(&call.step) => {
-                (soon, CallOutcome::Observed(Observed::Impossible { reason: "the target refuses it".into() }))
+            Phase::Observe if self.faults.refused.contains(&call.step) => {
+                (short_latency, CallOutcome::Observed(Observed::Impossible { reason: "the target refuses it".into() }))
             }
             Phase::Observe if call.spec.effect == EffectKind::Verify => {
-                (soon, CallOutcome::Observed(Observed::InProgress { evidence }))
+                (short_latency, CallOutcome::Observed(Observed::InProgress { evidence }))
             }
-            Phase::Observe if self.applied.contains(&key) => (soon, CallOutcome::Observed(Observed::Done { evidence })),
+            Phase::Observe if self.applied.contains(&key) => {
+                (short_latency, CallOutcome::Observed(Observed::Done { evidence }))
+            }
             Phase::Observe => (
-                soon,
+                short_latency,
                 CallOutcome::Observed(Observed::NotDone { evidence: "not done yet".into(), before: json!(null) }),
             ),
             Phase::Apply | Phase::Compensate => {
-                let scenario = self.brain.ledger().runs.get(&call.run).map(|run| run.scenario.clone());
-                let scenario = scenario.and_then(|name| self.brain.settings().scenario(&name).cloned());
+                let scenario = self.engine.ledger().runs.get(&call.run).map(|run| run.scenario.clone());
+                let scenario = scenario.and_then(|name| self.engine.settings().scenario(&name).cloned());
                 let pairs = scenario.into_iter().flat_map(|scenario| scenario.replication);
                 match call.spec.effect {
                     EffectKind::Promote => self.promoted.extend(pairs.map(|pair| pair.standby)),
                     EffectKind::Fence => {
                         let primaries = pairs.filter_map(|pair| pair.primary);
-                        self.fenced.extend(primaries.filter(|primary| !self.part.down.contains(primary)));
+                        self.fenced.extend(primaries.filter(|primary| !self.faults.down.contains(primary)));
                     }
                     _ => {}
                 }
                 self.applied.insert(key);
-                (soon, CallOutcome::Applied(Applied::Accepted { evidence }))
+                (short_latency, CallOutcome::Applied(Applied::Accepted { evidence }))
             }
             Phase::Verify => {
-                let outputs = kind_of(call.spec.kind.as_str()).map_or(&[][..], |kind| kind.outputs);
+                let outputs = find_kind(call.spec.kind.as_str()).map_or(&[][..], |kind| kind.outputs);
                 let outputs = outputs.iter().map(|output| (output.name.to_owned(), output.sample.to_owned())).collect();
                 (call.estimate, CallOutcome::Verified(Verified::Yes { evidence, outputs }))
             }
         }
     }
 
-    /// What a person on call would do about what is asked, and what the steps have mended.
-    fn attend(&mut self) {
-        let mut wanted: Vec<(String, Duration, Command)> = Vec::new();
-        for incident in self.brain.ledger().open_incidents() {
+    /// Schedules the on-call operator's responses to open requests, and marks probes that the steps have repaired as
+    /// up.
+    fn simulate_operator(&mut self) {
+        let mut commands: Vec<(String, Duration, Command)> = Vec::new();
+        for incident in self.engine.ledger().open_incidents() {
             let id = incident.id.clone();
             if incident.told.answered.is_none() && incident.asked.is_none() {
-                wanted.push((format!("ack {id}"), ANSWERS_AFTER * 2, Command::Ack { incident: id.clone() }));
+                commands.push((format!("ack {id}"), RESPONSE_TIME * 2, Command::Ack { incident: id.clone() }));
             }
             if incident.asked.is_some() && incident.answered.is_none() {
                 let approve =
                     Command::Approve { incident: id.clone(), plan_hash: None, epoch: None, allow_data_loss: None };
-                wanted.push((format!("approve {id}"), ANSWERS_AFTER, approve));
+                commands.push((format!("approve {id}"), RESPONSE_TIME, approve));
             }
         }
-        let mut mended = Vec::new();
-        for run in self.brain.ledger().active_runs() {
+        let mut repaired = Vec::new();
+        for run in self.engine.ledger().active_runs() {
             for (index, step) in run.plan.steps.iter().enumerate() {
                 let state = &run.steps[index].state;
                 if let StepState::Ended(StepEnd::Done { .. }) = state {
-                    self.done.insert((run.plan.name.clone(), step.name.clone()));
+                    self.completed_steps.insert((run.plan.name.clone(), step.name.clone()));
                 }
-                let waits = matches!(state, StepState::Pending | StepState::Parked { .. }) && run.is_ready(index);
-                if !waits {
+                let is_waiting = matches!(state, StepState::Pending | StepState::Parked { .. }) && run.is_ready(index);
+                if !is_waiting {
                     continue;
                 }
-                let (of, name) = (Some(run.id.clone()), step.name.clone());
+                let (run_id, name) = (Some(run.id.clone()), step.name.clone());
                 if matches!(state, StepState::Parked { .. }) {
-                    let command = Command::StepSkip { run: of, step: name.clone() };
-                    wanted.push((format!("{} {name} stands still", run.id), TASK_TAKES, command));
+                    let command = Command::StepSkip { run: run_id, step: name.clone() };
+                    commands.push((format!("{} {name} stands still", run.id), TASK_DURATION, command));
                     continue;
                 }
                 match &step.work {
                     Work::Approval { .. } => {
-                        let command = Command::StepApprove { run: of, step: name.clone() };
-                        wanted.push((format!("{} {name}", run.id), ANSWERS_AFTER, command));
+                        let command = Command::StepApprove { run: run_id, step: name.clone() };
+                        commands.push((format!("{} {name}", run.id), RESPONSE_TIME, command));
                     }
                     Work::Task { .. } => {
-                        let command = Command::StepDone { run: of, step: name.clone(), note: None };
-                        wanted.push((format!("{} {name}", run.id), TASK_TAKES, command));
+                        let command = Command::StepDone { run: run_id, step: name.clone(), note: None };
+                        commands.push((format!("{} {name}", run.id), TASK_DURATION, command));
                     }
-                    // What came before it has brought it back.
-                    Work::VerifyProbe { probe, .. } => mended.push(probe.clone()),
+                    // Assume that the preceding steps have repaired the probe's target.
+                    Work::VerifyProbe { probe, .. } => repaired.push(probe.clone()),
                     _ => {}
                 }
             }
         }
-        for task in self.brain.status(self.now).tasks {
+        for task in self.engine.status(self.now).tasks {
             let command = Command::StepDone { run: Some(task.run.clone()), step: task.step.clone(), note: None };
-            wanted.push((format!("{} {}", task.run, task.step), TASK_TAKES, command));
+            commands.push((format!("{} {}", task.run, task.step), TASK_DURATION, command));
         }
-        for run in self.brain.ledger().runs.values().filter(|run| run.ended.is_some()) {
+        for run in self.engine.ledger().runs.values().filter(|run| run.ended.is_some()) {
             let steps = run.steps.iter().zip(&run.plan.steps);
             let done = steps.filter(|(step, _)| matches!(step.state, StepState::Ended(StepEnd::Done { .. })));
-            self.done.extend(done.map(|(_, step)| (run.plan.name.clone(), step.name.clone())));
+            self.completed_steps.extend(done.map(|(_, step)| (run.plan.name.clone(), step.name.clone())));
         }
-        self.part.down.retain(|probe| !mended.contains(probe));
-        self.answers.retain(|matter, _| wanted.iter().any(|(known, ..)| known == matter));
-        for (matter, after, command) in wanted {
-            self.answers.entry(matter).or_insert((self.now.mono + after, command));
+        self.faults.down.retain(|probe| !repaired.contains(probe));
+        self.scheduled_commands.retain(|key, _| commands.iter().any(|(wanted_key, ..)| wanted_key == key));
+        for (key, after, command) in commands {
+            self.scheduled_commands.entry(key).or_insert((self.now.mono + after, command));
         }
     }
 }
 
-/// What a server that is well says of itself.
-fn facts(kind: Option<&ProbeKind>, is_promoted: bool) -> Option<Facts> {
+/// Returns the facts that a healthy server reports.
+fn healthy_facts(kind: Option<&ProbeKind>, is_promoted: bool) -> Option<Facts> {
     let expected = match kind? {
         ProbeKind::Postgres(probe) => probe.expect,
         ProbeKind::Redis(probe) => probe.expect,

@@ -1,43 +1,44 @@
-//! What customers, executives and the person on call read in each scenario, from the first failed look to the end.
+//! The notices that customers, executives and the on-call operator receive in each scenario, from the first failed
+//! probe to the end.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use failoverd::config::Loaded;
-use failoverd::notify::words::Words;
+use failoverd::notify::words::Renderer;
 use kernel::model::{Audience, Importance, Notice, ProbeName, ScenarioSettings, WallTime};
 
-use crate::loaded;
-use crate::play::{Part, Play};
+use crate::load_example;
+use crate::play::{Faults, Simulation};
 
-/// A plan may take so long, with all that people do in it.
-const LONGEST: Duration = Duration::from_secs(36 * 3600);
-/// What is said after the service is back.
-const AFTERWARDS: Duration = Duration::from_secs(3600);
+/// Maximum duration of a plan, including its manual tasks.
+const MAX_PLAN_DURATION: Duration = Duration::from_secs(36 * 3600);
+/// Time for which notices are collected after the run has finished.
+const FOLLOW_UP_PERIOD: Duration = Duration::from_secs(3600);
 
-/// What a scenario needs to be down.
-pub fn down(scenario: &ScenarioSettings) -> BTreeSet<ProbeName> {
-    scenario.when.wanted_down().into_iter().collect()
+/// Returns the probes that must be down to trigger a scenario.
+pub fn trigger_probes(scenario: &ScenarioSettings) -> BTreeSet<ProbeName> {
+    scenario.when.down_probes().into_iter().collect()
 }
 
-/// A scenario from its beginning to its end.
-pub fn play(mut play: Play, scenario: &ScenarioSettings, part: Part) -> Play {
-    play.begin(part);
-    let most = scenario.confirm_for.get() + scenario.rto.get() + Duration::from_secs(600);
-    let began = play.now.mono;
-    while play.now.mono.since(began) < most && play.brain.ledger().runs.values().next().is_none() {
-        play.run_for(Duration::from_secs(30));
+/// Simulates a scenario from the outage to the recovery.
+pub fn run_scenario(mut sim: Simulation, scenario: &ScenarioSettings, faults: Faults) -> Simulation {
+    sim.inject(faults);
+    let timeout = scenario.confirm_for.get() + scenario.rto.get() + Duration::from_secs(600);
+    let start = sim.now.mono;
+    while sim.now.mono.since(start) < timeout && sim.engine.ledger().runs.values().next().is_none() {
+        sim.run_for(Duration::from_secs(30));
     }
-    play.until_done(LONGEST);
-    play.run_for(AFTERWARDS);
-    play.all_is_well();
-    play.run_for(Duration::from_secs(600));
-    play
+    sim.run_until_idle(MAX_PLAN_DURATION);
+    sim.run_for(FOLLOW_UP_PERIOD);
+    sim.clear_faults();
+    sim.run_for(Duration::from_secs(600));
+    sim
 }
 
-/// Everything that was read, by whom, and how long after the beginning.
-fn transcript(loaded: &Loaded, notices: &[Notice], began: WallTime) -> String {
+/// Formats all notices by audience, with their times since `outage_start`.
+fn transcript(loaded: &Loaded, notices: &[Notice], outage_start: WallTime) -> String {
     let mut text = String::new();
     let audiences = [
         ("customers", Audience::Customers),
@@ -51,23 +52,30 @@ fn transcript(loaded: &Loaded, notices: &[Notice], began: WallTime) -> String {
         if routes.is_empty() {
             continue;
         }
-        let words = Words::new(audience, &loaded.file.templates);
+        let formatter = Renderer::new(audience, &loaded.file.templates);
         let _ = writeln!(text, "  {name} ({})", routes.join(", "));
-        let is_told = |notice: &&Notice| {
-            let named = notice.routes.as_ref();
+        let is_delivered = |notice: &&Notice| {
+            let receivers = notice.routes.as_ref();
             notice.is_for(audience)
-                && named.is_none_or(|named| named.iter().any(|route| routes.contains(&route.as_str())))
+                && receivers.is_none_or(|receivers| receivers.iter().any(|route| routes.contains(&route.as_str())))
         };
-        for notice in notices.iter().filter(is_told) {
-            // The person on call reads the pages; the rest is in the channel.
+        for notice in notices.iter().filter(is_delivered) {
+            // The on-call operator reads only the pages. Other notices go to the channel.
             if audience == Audience::Internal && notice.importance != Importance::Page {
                 continue;
             }
-            let said = words.say(notice, &loaded.settings.name.to_string());
-            let after = notice.at.since(began).as_secs();
-            let _ = writeln!(text, "    {}:{:02}:{:02} {}", after / 3600, after / 60 % 60, after % 60, said.subject);
+            let message = formatter.render(notice, &loaded.settings.name.to_string());
+            let elapsed = notice.at.since(outage_start).as_secs();
+            let _ = writeln!(
+                text,
+                "    {}:{:02}:{:02} {}",
+                elapsed / 3600,
+                elapsed / 60 % 60,
+                elapsed % 60,
+                message.subject
+            );
             if audience != Audience::Internal {
-                for line in said.body.lines() {
+                for line in message.body.lines() {
                     let _ = writeln!(text, "            {line}");
                 }
             }
@@ -76,18 +84,18 @@ fn transcript(loaded: &Loaded, notices: &[Notice], began: WallTime) -> String {
     text
 }
 
-/// Holds in a snapshot what people read in each scenario.
+/// Compares the notices of each scenario with a snapshot.
 pub fn check(example: &str) {
-    let loaded = loaded(example);
+    let loaded = load_example(example);
     let mut text = String::new();
     for scenario in &loaded.settings.scenarios {
-        let part = Part { down: down(scenario), ..Part::default() };
-        let play = play(Play::new(&loaded), scenario, part);
-        let incidents = play.brain.incidents();
+        let faults = Faults { down: trigger_probes(scenario), ..Faults::default() };
+        let sim = run_scenario(Simulation::new(&loaded), scenario, faults);
+        let incidents = sim.engine.incidents();
         assert!(!incidents.is_empty(), "{example}: {} opens no incident", scenario.name);
         assert!(incidents.iter().all(|incident| incident.closed.is_some()), "{example}: {}", scenario.name);
         let _ = writeln!(text, "{} ({})", scenario.name, scenario.severity);
-        text.push_str(&transcript(&loaded, &play.notices, play.began));
+        text.push_str(&transcript(&loaded, &sim.notices, sim.outage_start));
     }
     insta::with_settings!({ snapshot_path => "snapshots", prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!(example, text);

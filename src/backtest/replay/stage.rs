@@ -1,5 +1,5 @@
-//! The settings as they are played: all that decides when to fail over is kept; what would need more
-//! than was recorded is taken away, and said.
+//! Adapts the settings for a replay. Everything that decides when to fail over is kept. Whatever needs data that was
+//! not recorded is removed and reported as an assumption.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,28 +11,28 @@ use kernel::model::{
 };
 use kernel::plan::critical_path;
 
-/// The settings for the replay.
-pub(super) fn staged(settings: &Settings, history: &History) -> Settings {
-    let mut staged = settings.clone();
-    staged.mode = Mode::Auto;
-    // All vantages have seen the same: one is as good as many.
-    staged.quorum = 1;
+/// Returns the settings to replay with.
+pub(super) fn for_replay(settings: &Settings, history: &History) -> Settings {
+    let mut adapted = settings.clone();
+    adapted.mode = Mode::Auto;
+    // All vantages would see the same recording, so one vote is enough.
+    adapted.quorum = 1;
     if !settings.anchors.iter().any(|anchor| history.series.contains_key(anchor)) {
-        staged.anchors.clear();
-        staged.anchors_at_least = 0;
+        adapted.anchors.clear();
+        adapted.anchors_at_least = 0;
     }
-    for scenario in &mut staged.scenarios {
+    for scenario in &mut adapted.scenarios {
         scenario.mode = Mode::Auto;
         scenario.rpo = None;
         scenario.replication.clear();
     }
-    staged.plans = settings.plans.iter().map(stand_in).collect();
-    staged
+    adapted.plans = settings.plans.iter().map(substitute_plan).collect();
+    adapted
 }
 
-/// One change, and then as long as the plan's critical path takes: so that a run changes something, ends,
-/// and what comes after it is counted from there.
-fn stand_in(plan: &Plan) -> Plan {
+/// Replaces a plan with one change followed by a wait as long as its critical path, so that a run acts and ends, and
+/// the cool-down starts at a realistic time.
+fn substitute_plan(plan: &Plan) -> Plan {
     let length = HumanDuration(critical_path(plan, |step| step.estimate.get()).total);
     let act = ActionSpec {
         kind: "backtest.act".into(),
@@ -72,65 +72,74 @@ fn stand_in(plan: &Plan) -> Plan {
     }
 }
 
-/// The probes that have a say and ask somebody: places in the settings.
-pub(super) fn watched(settings: &Settings) -> Vec<usize> {
+/// Returns the indices of the probes that affect decisions and contact a target.
+pub(super) fn active_probes(settings: &Settings) -> Vec<usize> {
     let mut names: BTreeSet<&ProbeName> = settings.anchors.iter().collect();
-    names.extend(asked(settings));
+    names.extend(required_probes(settings));
     let probes = settings.probes.iter().enumerate();
-    probes.filter(|(_, probe)| names.contains(&probe.name)).map(|(place, _)| place).collect()
+    probes.filter(|(_, probe)| names.contains(&probe.name)).map(|(index, _)| index).collect()
 }
 
-/// The probes that the scenarios ask; of a window, those whose looks it counts.
-fn asked(settings: &Settings) -> BTreeSet<&ProbeName> {
-    let named = settings.scenarios.iter().flat_map(probes_of);
-    let parts = |name| match settings.probe(name).and_then(|probe| probe.window.as_ref()) {
+/// Returns the probes that the scenarios depend on, with each window replaced by its sources.
+fn required_probes(settings: &Settings) -> BTreeSet<&ProbeName> {
+    let referenced = settings.scenarios.iter().flat_map(scenario_probes);
+    let sources = |name| match settings.probe(name).and_then(|probe| probe.window.as_ref()) {
         Some(window) => window.of.iter().collect(),
         None => vec![name],
     };
-    named.flat_map(parts).collect()
+    referenced.flat_map(sources).collect()
 }
 
-/// The probes that a scenario asks.
-pub fn probes_of(scenario: &ScenarioSettings) -> BTreeSet<&ProbeName> {
+/// Returns the probes that a scenario's conditions refer to.
+pub fn scenario_probes(scenario: &ScenarioSettings) -> BTreeSet<&ProbeName> {
     let conditions = std::iter::once(&scenario.when).chain(&scenario.unless).chain(&scenario.requires);
     conditions.flat_map(|condition| condition.subjects()).map(|subject| &subject.probe).collect()
 }
 
-/// How many attempts a minute the probes that have a say make in quiet times.
+/// Returns the attempts per minute of the probes that affect decisions, while all targets are healthy.
 pub fn attempts_per_minute(settings: &Settings) -> f64 {
-    let interval = |place: usize| settings.probes[place].interval.get().as_secs_f64().max(0.01);
-    watched(settings).into_iter().map(|place| 60.0 / interval(place)).sum()
+    let interval = |index: usize| settings.probes[index].interval.get().as_secs_f64().max(0.01);
+    active_probes(settings).into_iter().map(|index| 60.0 / interval(index)).sum()
 }
 
-/// What the replay takes for granted, in whole sentences.
+/// Returns the replay's assumptions, as full sentences.
 pub fn assumptions(settings: &Settings, history: &History) -> Vec<String> {
-    let mut said = Vec::new();
+    let mut notes = Vec::new();
     let list = |names: &[&ProbeName]| names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     if settings.quorum > 1 {
-        said.push(format!("The quorum is {}: all vantages are taken to have seen what was recorded.", settings.quorum));
+        notes
+            .push(format!("The quorum is {}: all vantages are taken to have seen what was recorded.", settings.quorum));
     }
-    let recorded = |name: &ProbeName| history.series.contains_key(name);
-    let missing: Vec<&ProbeName> = asked(settings).into_iter().filter(|name| !recorded(name)).collect();
+    let is_recorded = |name: &ProbeName| history.series.contains_key(name);
+    let missing: Vec<&ProbeName> = required_probes(settings).into_iter().filter(|name| !is_recorded(name)).collect();
     if !missing.is_empty() {
-        said.push(format!("Nothing was recorded of {}: taken to be up all the time.", list(&missing)));
+        notes.push(format!("Nothing was recorded of {}: taken to be up all the time.", list(&missing)));
     }
-    let anchors: Vec<&ProbeName> = settings.anchors.iter().filter(|name| !recorded(name)).collect();
+    let anchors: Vec<&ProbeName> = settings.anchors.iter().filter(|name| !is_recorded(name)).collect();
     if !anchors.is_empty() {
-        said.push(format!(
+        notes.push(format!(
             "Nothing was recorded of the anchors {}: taken to be up all the time. The daemon itself would have held \
              its fire while it was cut off.",
             list(&anchors)
         ));
     }
-    let rpo: Vec<&str> =
-        settings.scenarios.iter().filter(|one| one.rpo.is_some()).map(|one| one.name.as_str()).collect();
+    let rpo: Vec<&str> = settings
+        .scenarios
+        .iter()
+        .filter(|scenario| scenario.rpo.is_some())
+        .map(|scenario| scenario.name.as_str())
+        .collect();
     if !rpo.is_empty() {
-        said.push(format!("Replication lag is not in the history: the RPO of {} is taken to be met.", rpo.join(", ")));
+        notes.push(format!("Replication lag is not in the history: the RPO of {} is taken to be met.", rpo.join(", ")));
     }
-    let without: Vec<&str> =
-        settings.scenarios.iter().filter(|one| one.plan.is_none()).map(|one| one.name.as_str()).collect();
-    if !without.is_empty() {
-        said.push(format!("{} has no plan: it alerts only, and never fails over.", without.join(", ")));
+    let alert_only: Vec<&str> = settings
+        .scenarios
+        .iter()
+        .filter(|scenario| scenario.plan.is_none())
+        .map(|scenario| scenario.name.as_str())
+        .collect();
+    if !alert_only.is_empty() {
+        notes.push(format!("{} has no plan: it alerts only, and never fails over.", alert_only.join(", ")));
     }
-    said
+    notes
 }

@@ -22,11 +22,11 @@ fn probe(name: &str) -> ProbeSettings {
     }
 }
 
-fn is(probe: &str, is: Is) -> Condition {
+fn probe_is(probe: &str, is: ExpectedState) -> Condition {
     Condition::Probe(Subject { probe: probe.into(), is })
 }
 
-/// One scenario: `api is down`, and the backup is up.
+/// Returns settings with one scenario that triggers on `api is down` and requires the backup to be up.
 pub fn settings() -> Settings {
     let step = Step {
         name: "route".into(),
@@ -68,9 +68,9 @@ pub fn settings() -> Settings {
             failback: None,
             fence_returned: None,
             watches_after: None,
-            when: is("api", Is::Down),
+            when: probe_is("api", ExpectedState::Down),
             unless: Vec::new(),
-            requires: vec![is("backup", Is::Up)],
+            requires: vec![probe_is("backup", ExpectedState::Up)],
             confirm_for: HumanDuration::secs(10),
             local_failover_first: None,
             rto: HumanDuration::secs(300),
@@ -93,8 +93,8 @@ pub fn settings() -> Settings {
     }
 }
 
-/// A look at `probe` each second from 0 to `to` seconds: down within these spans of seconds.
-pub fn recorded(probe: &str, to: i64, down: &[(i64, i64)]) -> Series {
+/// Returns one sample of `probe` per second from 0 to `to`, down within the given spans of seconds.
+pub fn recorded_series(probe: &str, to: i64, down: &[(i64, i64)]) -> Series {
     let points = (0..=to).map(|second| {
         let is_down = down.iter().any(|(from, to)| (*from..*to).contains(&second));
         let health = if is_down { Health::Down } else { Health::Up };
@@ -104,8 +104,8 @@ pub fn recorded(probe: &str, to: i64, down: &[(i64, i64)]) -> Series {
     Series::new(probe.into(), points.collect(), Duration::from_secs(1))
 }
 
-fn play_api(settings: &Settings, down: &[(i64, i64)]) -> Played {
-    let history = History::new([recorded("api", 3600, down)]).expect("some");
+fn play_api(settings: &Settings, down: &[(i64, i64)]) -> ReplayResult {
+    let history = History::new([recorded_series("api", 3600, down)]).expect("some");
     play(&history, settings)
 }
 
@@ -114,67 +114,67 @@ fn seconds(at: WallTime) -> f64 {
 }
 
 #[test]
-fn an_outage_is_acted_upon_after_detection_and_confirmation() {
-    let played = play_api(&settings(), &[(1000, 1600)]);
-    assert_eq!(played.trips.len(), 1, "{played:?}");
-    let trip = &played.trips[0];
-    let (opened, acted) = (seconds(played.incidents[0].at), seconds(trip.acted.expect("acted")));
-    // Three looks, two seconds apart, the first at most one interval after the outage began.
+fn fails_over_after_detection_and_confirmation() {
+    let result = play_api(&settings(), &[(1000, 1600)]);
+    assert_eq!(result.trips.len(), 1, "{result:?}");
+    let failover = &result.trips[0];
+    let (opened, acted) = (seconds(result.incidents[0].at), seconds(failover.acted.expect("acted")));
+    // Three attempts two seconds apart, the first at most one interval after the outage started.
     assert!((1004.0..1006.0).contains(&opened), "{opened}");
     assert!((opened + 10.0..opened + 10.1).contains(&acted), "{acted}");
-    assert!((1000.0..1002.0).contains(&seconds(trip.outage_start)));
-    assert!(played.incidents[0].closed.is_some_and(|at| (1602.0..1605.0).contains(&seconds(at))), "{played:?}");
+    assert!((1000.0..1002.0).contains(&seconds(failover.outage_start)));
+    assert!(result.incidents[0].closed.is_some_and(|at| (1602.0..1605.0).contains(&seconds(at))), "{result:?}");
 }
 
 #[test]
-fn what_is_over_before_it_is_confirmed_is_no_failover() {
-    let played = play_api(&settings(), &[(1000, 1010)]);
-    assert!(played.trips.is_empty() && played.incidents.len() == 1, "{played:?}");
-    assert!(played.incidents[0].held.as_ref().is_some_and(|why| why.starts_with("confirming")), "{played:?}");
-    let played = play_api(&settings(), &[(1000, 1003)]);
-    assert!(played.incidents.is_empty(), "two bad looks are not three: {played:?}");
+fn unconfirmed_outage_does_not_fail_over() {
+    let result = play_api(&settings(), &[(1000, 1010)]);
+    assert!(result.trips.is_empty() && result.incidents.len() == 1, "{result:?}");
+    assert!(result.incidents[0].held.as_ref().is_some_and(|reason| reason.starts_with("confirming")), "{result:?}");
+    let result = play_api(&settings(), &[(1000, 1003)]);
+    assert!(result.incidents.is_empty(), "two bad looks are not three: {result:?}");
 }
 
 #[test]
-fn the_last_look_is_answered_from_the_history_too() {
+fn precheck_uses_recorded_history() {
     let mut settings = settings();
     settings.probes[0].interval = HumanDuration::secs(10);
     settings.probes[0].fast_interval = HumanDuration::secs(10);
     settings.probes[0].max_age = HumanDuration::secs(31);
     settings.probes[0].fall = 1;
     settings.scenarios[0].confirm_for = HumanDuration::secs(8);
-    // It is back when the confirmation is over, which the next usual look would not know yet.
-    let played = play_api(&settings, &[(1000, 1011)]);
-    assert_eq!(played.trips.len(), 1, "{played:?}");
-    assert_eq!(played.trips[0].acted, None, "called off: {played:?}");
+    // The target is back when the confirmation ends, before the next regular attempt would notice.
+    let result = play_api(&settings, &[(1000, 1011)]);
+    assert_eq!(result.trips.len(), 1, "{result:?}");
+    assert_eq!(result.trips[0].acted, None, "called off: {result:?}");
 }
 
 #[test]
-fn runs_end_and_the_cool_down_holds_the_next_one() {
-    // Acted upon at 1016; the plan takes 60 s, and the cool-down 600 s from there.
-    let played = play_api(&settings(), &[(1000, 1300), (1500, 1650)]);
-    assert_eq!(played.trips.len(), 1, "{played:?}");
-    assert!(played.incidents[1].held.as_ref().is_some_and(|why| why.starts_with("cool_down")), "{played:?}");
-    let played = play_api(&settings(), &[(1000, 1300), (1500, 1800)]);
-    let late = played.trips[1].acted.map(seconds).expect("acted");
+fn cool_down_delays_next_failover() {
+    // The failover starts at 1016. The plan takes 60 s, followed by a cool-down of 600 s.
+    let result = play_api(&settings(), &[(1000, 1300), (1500, 1650)]);
+    assert_eq!(result.trips.len(), 1, "{result:?}");
+    assert!(result.incidents[1].held.as_ref().is_some_and(|reason| reason.starts_with("cool_down")), "{result:?}");
+    let result = play_api(&settings(), &[(1000, 1300), (1500, 1800)]);
+    let late = result.trips[1].acted.map(seconds).expect("acted");
     assert!((1674.0..1677.0).contains(&late), "it outlives the cool-down: {late}");
     let mut settings = settings();
     settings.cool_down = HumanDuration::secs(60);
-    let played = play_api(&settings, &[(1000, 1300), (1500, 1650)]);
-    assert_eq!(played.trips.len(), 2, "{played:?}");
+    let result = play_api(&settings, &[(1000, 1300), (1500, 1650)]);
+    assert_eq!(result.trips.len(), 2, "{result:?}");
 }
 
 #[test]
-fn a_gap_is_unknown_and_never_down() {
-    let mut series = recorded("api", 3600, &[(1000, 1002)]);
+fn gap_is_unknown_not_down() {
+    let mut series = recorded_series("api", 3600, &[(1000, 1002)]);
     series.points.retain(|point| !(1_002_000..1_600_000).contains(&point.at));
-    let played = play(&History::new([series]).expect("some"), &settings());
-    assert!(played.trips.is_empty() && played.incidents.is_empty(), "{played:?}");
+    let result = play(&History::new([series]).expect("some"), &settings());
+    assert!(result.trips.is_empty() && result.incidents.is_empty(), "{result:?}");
 }
 
 #[test]
-fn an_answer_slower_than_the_timeout_that_is_tried_is_none() {
-    let mut series = recorded("api", 3600, &[]);
+fn response_slower_than_timeout_is_down() {
+    let mut series = recorded_series("api", 3600, &[]);
     for point in series.points.iter_mut().filter(|point| (1_000_000..1_600_000).contains(&point.at)) {
         point.latency = Some(1500);
     }
@@ -186,9 +186,9 @@ fn an_answer_slower_than_the_timeout_that_is_tried_is_none() {
 }
 
 #[test]
-fn a_target_that_hangs_is_told_only_after_the_timeout() {
-    let hang = |cause: Option<CauseKind>, latency: Option<u32>| {
-        let mut series = recorded("api", 3600, &[(1000, 1600)]);
+fn hanging_target_is_detected_after_timeout() {
+    let detected_at = |cause: Option<CauseKind>, latency: Option<u32>| {
+        let mut series = recorded_series("api", 3600, &[(1000, 1600)]);
         for point in series.points.iter_mut().filter(|point| point.health == Health::Down) {
             (point.cause, point.latency) = (cause, latency);
         }
@@ -196,50 +196,50 @@ fn a_target_that_hangs_is_told_only_after_the_timeout() {
         settings.probes[0].timeout = HumanDuration::millis(1900);
         seconds(play(&History::new([series]).expect("some"), &settings).incidents[0].at)
     };
-    let refused = hang(Some(CauseKind::ConnectionRefused), None);
-    assert!((hang(Some(CauseKind::Timeout), Some(1)) - refused - 1.9).abs() < 0.01);
-    assert!((hang(None, None) - refused - 1.9).abs() < 0.01, "nobody knows: the latest that can be");
-    assert!((hang(None, Some(300)) - refused - 0.3).abs() < 0.01);
+    let refused = detected_at(Some(CauseKind::ConnectionRefused), None);
+    assert!((detected_at(Some(CauseKind::Timeout), Some(1)) - refused - 1.9).abs() < 0.01);
+    assert!((detected_at(None, None) - refused - 1.9).abs() < 0.01, "nobody knows: the latest that can be");
+    assert!((detected_at(None, Some(300)) - refused - 0.3).abs() < 0.01);
 }
 
 #[test]
-fn while_in_doubt_it_looks_at_the_fast_pace() {
+fn probe_in_doubt_uses_fast_interval() {
     let mut settings = settings();
     settings.probes[0].fast_interval = HumanDuration::millis(500);
     let quick = play_api(&settings, &[(1000, 1600)]);
     let opened = seconds(quick.incidents[0].at);
     assert!((1001.0..1003.1).contains(&opened), "{opened}");
-    // Down is no doubt any more: it is back at the usual pace.
+    // Once the probe is down it is no longer in doubt, so it returns to the regular interval.
     assert!(quick.attempts < 3 * 1800 + 60, "{}", quick.attempts);
 }
 
 #[test]
-fn recorded_anchors_tell_our_own_isolation() {
-    let cut_off = [(1000, 1600)];
-    let api = recorded("api", 3600, &cut_off);
-    let anchor = recorded("anchor:1.1.1.1:443", 3600, &cut_off);
-    let played = play(&History::new([api.clone(), anchor]).expect("some"), &settings());
-    assert!(played.trips.is_empty(), "{played:?}");
-    let anchor = recorded("anchor:1.1.1.1:443", 3600, &[]);
+fn recorded_anchors_reveal_isolation() {
+    let isolation = [(1000, 1600)];
+    let api = recorded_series("api", 3600, &isolation);
+    let anchor = recorded_series("anchor:1.1.1.1:443", 3600, &isolation);
+    let result = play(&History::new([api.clone(), anchor]).expect("some"), &settings());
+    assert!(result.trips.is_empty(), "{result:?}");
+    let anchor = recorded_series("anchor:1.1.1.1:443", 3600, &[]);
     assert_eq!(play(&History::new([api, anchor]).expect("some"), &settings()).trips.len(), 1);
 }
 
 #[test]
-fn a_backup_that_was_down_holds_it() {
-    let series = [recorded("api", 3600, &[(1000, 1600)]), recorded("backup", 3600, &[(900, 1700)])];
-    let played = play(&History::new(series).expect("some"), &settings());
-    assert!(played.trips.is_empty(), "{played:?}");
-    assert!(played.incidents[0].held.as_ref().is_some_and(|why| why.starts_with("standby")), "{played:?}");
+fn down_backup_blocks_failover() {
+    let series = [recorded_series("api", 3600, &[(1000, 1600)]), recorded_series("backup", 3600, &[(900, 1700)])];
+    let result = play(&History::new(series).expect("some"), &settings());
+    assert!(result.trips.is_empty(), "{result:?}");
+    assert!(result.incidents[0].held.as_ref().is_some_and(|reason| reason.starts_with("standby")), "{result:?}");
 }
 
 #[test]
-fn the_same_history_is_the_same_story() {
+fn replay_is_deterministic() {
     let down = [(1000, 1100), (1200, 1220), (2000, 2600)];
     assert_eq!(play_api(&settings(), &down), play_api(&settings(), &down));
 }
 
 #[test]
-fn a_target_that_flaps_for_ever_ends_the_replay_early() {
+fn endless_flapping_stops_replay_early() {
     let mut settings = settings();
     (settings.probes[0].fall, settings.probes[0].rise) = (1, 1);
     let points = (0..4 * HOUR / 1000).map(|second| {
@@ -252,24 +252,24 @@ fn a_target_that_flaps_for_ever_ends_the_replay_early() {
         }
     });
     let history = History::new([Series::new("api".into(), points.collect(), Duration::from_secs(1))]).expect("some");
-    let played = play(&history, &settings);
-    assert!(played.cut_short.is_some_and(|why| why.starts_with("more than 2000 incidents by 1970-01-01T02:")));
-    assert_eq!(played.incidents.len(), 2_001);
+    let result = play(&history, &settings);
+    assert!(result.cut_short.is_some_and(|reason| reason.starts_with("more than 2000 incidents by 1970-01-01T02:")));
+    assert_eq!(result.incidents.len(), 2_001);
 }
 
 #[test]
-fn what_is_taken_for_granted_is_said() {
-    let history = History::new([recorded("api", 10, &[])]).expect("some");
-    let said = stage::assumptions(&settings(), &history).join("\n");
-    for word in ["quorum is 2", "recorded of backup", "anchor:1.1.1.1:443", "RPO of api-outage"] {
-        assert!(said.contains(word), "{word}: {said}");
+fn assumptions_are_listed() {
+    let history = History::new([recorded_series("api", 10, &[])]).expect("some");
+    let assumptions = stage::assumptions(&settings(), &history).join("\n");
+    for needle in ["quorum is 2", "recorded of backup", "anchor:1.1.1.1:443", "RPO of api-outage"] {
+        assert!(assumptions.contains(needle), "{needle}: {assumptions}");
     }
     assert!((stage::attempts_per_minute(&settings()) - 90.0).abs() < 0.001);
 }
 
-/// A window is computed from the recorded looks of its parts, by the same brain.
+/// The engine computes a window from the recorded samples of its sources.
 #[test]
-fn gray_failure_is_found_in_what_was_recorded_of_the_parts() {
+fn window_detects_gray_failure_from_source_samples() {
     let mut settings = settings();
     let window = WindowSettings {
         of: vec!["api".into()],
@@ -280,18 +280,18 @@ fn gray_failure_is_found_in_what_was_recorded_of_the_parts() {
         burn_rate: None,
     };
     settings.probes.push(ProbeSettings { window: Some(Box::new(window)), ..probe("whole") });
-    settings.scenarios[0].when = is("whole", Is::Degraded);
+    settings.scenarios[0].when = probe_is("whole", ExpectedState::Degraded);
     let points = (0..3600).map(|second| {
         let slow = (1000..1600).contains(&second) && second % 3 == 0;
         Point { at: second * 1000, health: Health::Up, latency: Some(if slow { 800 } else { 20 }), cause: None }
     });
     let history = History::new([Series::new("api".into(), points.collect(), Duration::from_secs(1))]).expect("some");
-    let played = play(&history, &settings);
-    assert_eq!(played.incidents.len(), 1, "{played:?}");
-    // A third of the answers is slow: a tenth of the window is, after 36 s.
-    assert!((1030.0..1060.0).contains(&seconds(played.incidents[0].at)), "{played:?}");
-    assert_eq!(played.trips.len(), 1, "{played:?}");
-    let said = stage::assumptions(&settings, &history).join("\n");
-    assert!(!said.contains("whole"), "{said}");
+    let result = play(&history, &settings);
+    assert_eq!(result.incidents.len(), 1, "{result:?}");
+    // A third of the responses are slow, so after 36 s a tenth of the window is.
+    assert!((1030.0..1060.0).contains(&seconds(result.incidents[0].at)), "{result:?}");
+    assert_eq!(result.trips.len(), 1, "{result:?}");
+    let assumptions = stage::assumptions(&settings, &history).join("\n");
+    assert!(!assumptions.contains("whole"), "{assumptions}");
     assert!((stage::attempts_per_minute(&settings) - 90.0).abs() < 0.001, "a window asks nobody");
 }

@@ -1,4 +1,4 @@
-//! `failoverd cluster check`: etcd from here, and what each member sees from where it stands. It changes nothing.
+//! `failoverd cluster check`: checks etcd from this host and collects each member's own view. It changes nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,34 +6,35 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::cli::args::Global;
-use crate::cli::check::{load_options, load_or_tell};
+use crate::cli::check::{load_options, load_or_report};
 use crate::cli::exit::{Exit, Failure, print, print_json};
-use crate::cli::render::style::{Style, Tone, clean};
+use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::daemon::etcd_settings;
 use crate::state::etcd::{EndpointState, MemberReport, inspect};
 use crate::vantage::identity::Identity;
 use crate::vantage::{ask, member};
 use kernel::model::VantageId;
 
-/// <https://etcd.io/docs/v3.5/dev-guide/limit/>
+/// etcd's default storage quota: <https://etcd.io/docs/v3.5/dev-guide/limit/>
 const DEFAULT_QUOTA: u64 = 2 << 30;
-/// A call has an eighth of `ttl`, and may have to open its connection in that time.
-const TRIPS_IN_TTL: u32 = 32;
+/// Minimum number of round trips that must fit in `ttl`. A call gets an eighth of `ttl` and may have to open its
+/// connection in that time.
+const MIN_ROUND_TRIPS_PER_TTL: u32 = 32;
 const RENEW_DAYS: i64 = 30;
 
 #[derive(Serialize)]
-struct Line {
+struct CheckLine {
     of: String,
     check: &'static str,
     ok: bool,
     text: String,
 }
 
-/// What was found, or what is wrong and what to do.
-type Found = (&'static str, Result<String, String>);
+/// A check's name with its finding, or with the problem and its remedy.
+type CheckResult = (&'static str, Result<String, String>);
 
-pub(super) async fn check(global: &Global) -> Result<(), Failure> {
-    let file = load_or_tell(global, &load_options(global, false))?.file;
+pub(super) async fn run(global: &Global) -> Result<(), Failure> {
+    let file = load_or_report(global, &load_options(global, false))?.file;
     let (Some(etcd), Some(tls)) = (etcd_settings(&file).map_err(Failure::usage)?, &file.vantage_tls) else {
         return Err(Failure::new(
             Exit::Refused,
@@ -46,21 +47,21 @@ pub(super) async fn check(global: &Global) -> Result<(), Failure> {
         .map_err(|error| Failure::usage(format!("{error}; run this on a member, as a user who may read its key")))?;
 
     let mut lines = Vec::new();
-    let mut add = |of: &str, all: Vec<Found>| {
-        lines.extend(all.into_iter().map(|(check, found)| Line {
-            of: of.to_owned(),
+    let mut add = |target: &str, results: Vec<CheckResult>| {
+        lines.extend(results.into_iter().map(|(check, result)| CheckLine {
+            of: target.to_owned(),
             check,
-            ok: found.is_ok(),
-            text: found.unwrap_or_else(|wrong| wrong),
+            ok: result.is_ok(),
+            text: result.unwrap_or_else(|problem| problem),
         }));
     };
     for (address, state) in etcd.endpoints.iter().zip(inspect(&etcd).await) {
         add(
             address,
             match state {
-                Ok(state) => vec![("etcd", latency(state.latency, etcd.ttl)), ("room", room(&state))],
-                Err(why) => {
-                    vec![("etcd", Err(format!("{why}; check that etcd runs there, and that its port is open")))]
+                Ok(state) => vec![("etcd", check_latency(state.latency, etcd.ttl)), ("room", check_storage(&state))],
+                Err(reason) => {
+                    vec![("etcd", Err(format!("{reason}; check that etcd runs there, and that its port is open")))]
                 }
             },
         );
@@ -70,103 +71,117 @@ pub(super) async fn check(global: &Global) -> Result<(), Failure> {
         let url =
             url::Url::parse(&table.url).map_err(|error| Failure::usage(format!("members.{name}.url: {error}")))?;
         let id = VantageId::from(name.as_str());
-        match member::ask(&client, &id, url).await {
-            Ok((report, named)) => {
-                add(name, vec![("certificate", certificate(named.not_after))]);
+        match member::fetch_report(&client, &id, url).await {
+            Ok((report, peer)) => {
+                add(name, vec![("certificate", check_certificate(peer.not_after))]);
                 reports.insert(id, report);
             }
-            Err(why) => add(
+            Err(reason) => add(
                 name,
                 vec![(
                     "reach",
-                    Err(format!("{}: {why}; check that failoverd runs there, and that its port is open", table.url)),
+                    Err(format!("{}: {reason}; check that failoverd runs there, and that its port is open", table.url)),
                 )],
             ),
         }
     }
-    reports.keys().for_each(|name| add(name.as_str(), of_member(name, &reports)));
+    reports.keys().for_each(|name| add(name.as_str(), check_member(name, &reports)));
     let leader = reports.iter().find(|(_, report)| report.leads).map(|(name, _)| name.to_string());
     add(
         "cluster",
         vec![("leader", leader.ok_or_else(|| "nobody leads; after a start that takes a few seconds".to_owned()))],
     );
-    lines.sort_by(|one, other| one.of.cmp(&other.of));
-    tell(&lines, global.json)
+    lines.sort_by(|a, other| a.of.cmp(&other.of));
+    print_results(&lines, global.json)
 }
 
-fn tell(lines: &[Line], json: bool) -> Result<(), Failure> {
-    let wrong = lines.iter().filter(|line| !line.ok).count();
+fn print_results(lines: &[CheckLine], json: bool) -> Result<(), Failure> {
+    let failed = lines.iter().filter(|line| !line.ok).count();
     if json {
-        print_json(&serde_json::json!({ "ok": wrong == 0, "checks": lines }))?;
+        print_json(&serde_json::json!({ "ok": failed == 0, "checks": lines }))?;
     } else {
         let (style, width) = (Style::detect(), lines.iter().map(|line| line.of.len()).max().unwrap_or(0));
-        for Line { of, check, ok, text } in lines {
+        for CheckLine { of: target, check, ok, text } in lines {
             let mark = if *ok { style.paint(Tone::Good, "ok   ") } else { style.paint(Tone::Bad, "WRONG") };
-            print(&format!("{mark}  {of:width$}  {check:13}  {}\n", clean(text)))?;
+            print(&format!("{mark}  {target:width$}  {check:13}  {}\n", sanitize(text)))?;
         }
     }
-    if wrong == 0 {
+    if failed == 0 {
         Ok(())
     } else if json {
-        Err(Failure::said(Exit::NotReady))
+        Err(Failure::silent(Exit::NotReady))
     } else {
-        Err(Failure::new(Exit::NotReady, "cluster", format!("{wrong} of {} checks failed", lines.len())))
+        Err(Failure::new(Exit::NotReady, "cluster", format!("{failed} of {} checks failed", lines.len())))
     }
 }
 
-fn of_member(name: &VantageId, all: &BTreeMap<VantageId, MemberReport>) -> Vec<Found> {
-    let own = &all[name];
-    let unheard: Vec<&str> =
-        all.keys().filter(|other| *other != name && !own.hears.contains(other)).map(VantageId::as_str).collect();
-    let reach = match unheard.is_empty() {
+fn check_member(name: &VantageId, reports: &BTreeMap<VantageId, MemberReport>) -> Vec<CheckResult> {
+    let own_report = &reports[name];
+    let unreachable: Vec<&str> = reports
+        .keys()
+        .filter(|other| *other != name && !own_report.hears.contains(other))
+        .map(VantageId::as_str)
+        .collect();
+    let reach = match unreachable.is_empty() {
         true => Ok("reaches every member that runs".to_owned()),
-        false => Err(format!("does not reach {}: open the way from there to `members.NAME.url`", unheard.join(", "))),
+        false => {
+            Err(format!("does not reach {}: open the way from there to `members.NAME.url`", unreachable.join(", ")))
+        }
     };
-    let clock = all.values().find_map(|report| report.clocks.get(name));
-    let clock = clock.map_or_else(|| Ok("agrees within 5 s".to_owned()), |wrong| Err(format!("{wrong}: turn on NTP")));
-    let alike = |one: &MemberReport| all.values().filter(|other| other.decides == one.decides).count();
-    let (other, usual) = all.iter().max_by_key(|(_, report)| alike(report)).unwrap_or((name, own));
-    let parts = own.decides.iter().filter(|(part, hash)| usual.decides.get(*part).is_some_and(|known| known != *hash));
+    let clock = reports.values().find_map(|report| report.clocks.get(name));
+    let clock = clock.map_or_else(|| Ok("agrees within 5 s".to_owned()), |skew| Err(format!("{skew}: turn on NTP")));
+    let matching_count = |a: &MemberReport| reports.values().filter(|other| other.decides == a.decides).count();
+    let (other, majority) =
+        reports.iter().max_by_key(|(_, report)| matching_count(report)).unwrap_or((name, own_report));
+    let parts = own_report
+        .decides
+        .iter()
+        .filter(|(part, hash)| majority.decides.get(*part).is_some_and(|majority_hash| majority_hash != *hash));
     let parts: Vec<&str> = parts.map(|(part, _)| part.as_str()).collect();
     let configuration = match parts.is_empty() {
         true => Ok("the same".to_owned()),
         false => Err(format!("differs from that of {other} ({}): copy the file, and reload", parts.join(", "))),
     };
-    let etcd = own.store.clone().and_then(|took| latency(took, own.ttl));
-    let mut found = vec![("reach", reach), ("etcd", etcd), ("clock", clock), ("configuration", configuration)];
-    if own.standing.apart {
-        found.push((
+    let etcd = own_report.store.clone().and_then(|elapsed| check_latency(elapsed, own_report.ttl));
+    let mut results = vec![("reach", reach), ("etcd", etcd), ("clock", clock), ("configuration", configuration)];
+    if own_report.standing.apart {
+        results.push((
             "journal",
             Err("has led without the cluster: bring etcd back, and keep this member running".to_owned()),
         ));
     }
-    found
+    results
 }
 
-fn latency(took: Duration, ttl: Duration) -> Result<String, String> {
-    let (text, needed) = (format!("answers in {} ms", took.as_millis()), took.saturating_mul(TRIPS_IN_TTL));
-    if needed <= ttl { Ok(text) } else { Err(format!("{text}: set `etcd.ttl` to at least {}s", needed.as_secs() + 1)) }
+fn check_latency(elapsed: Duration, ttl: Duration) -> Result<String, String> {
+    let (text, min_ttl) =
+        (format!("answers in {} ms", elapsed.as_millis()), elapsed.saturating_mul(MIN_ROUND_TRIPS_PER_TTL));
+    if min_ttl <= ttl {
+        Ok(text)
+    } else {
+        Err(format!("{text}: set `etcd.ttl` to at least {}s", min_ttl.as_secs() + 1))
+    }
 }
 
-fn room(state: &EndpointState) -> Result<String, String> {
+fn check_storage(state: &EndpointState) -> Result<String, String> {
     let Some((used, quota)) = state.room else {
         return Ok("not known: etcd does not give this user its status. A restore of etcd may go unnoticed".to_owned());
     };
-    let most = quota.unwrap_or(DEFAULT_QUOTA);
+    let limit = quota.unwrap_or(DEFAULT_QUOTA);
     let text = format!(
         "{} of {} MiB used{}",
         used >> 20,
-        most >> 20,
+        limit >> 20,
         if quota.is_none() { ", if its quota is the default" } else { "" }
     );
-    if state.alarms.is_empty() && used < most / 5 * 4 {
+    if state.alarms.is_empty() && used < limit / 5 * 4 {
         return Ok(text);
     }
-    let found = if state.alarms.is_empty() { text } else { state.alarms.join(", ") };
-    Err(format!("{found}: run `etcdctl compact`, `defrag` and `alarm disarm`, or raise `--quota-backend-bytes`"))
+    let problem = if state.alarms.is_empty() { text } else { state.alarms.join(", ") };
+    Err(format!("{problem}: run `etcdctl compact`, `defrag` and `alarm disarm`, or raise `--quota-backend-bytes`"))
 }
 
-fn certificate(not_after: i64) -> Result<String, String> {
+fn check_certificate(not_after: i64) -> Result<String, String> {
     let days = not_after.saturating_sub(jiff::Timestamp::now().as_second()) / (24 * 3600);
     let text = format!("valid for {days} more days");
     if days < RENEW_DAYS { Err(format!("{text}: renew it with `failoverd certs issue`")) } else { Ok(text) }
@@ -177,17 +192,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_about_to_fail_is_wrong_and_names_its_setting() {
+    fn imminent_problems_fail_and_name_their_setting() {
         let ttl = Duration::from_secs(10);
-        assert!(latency(Duration::from_millis(300), ttl).is_ok());
+        assert!(check_latency(Duration::from_millis(300), ttl).is_ok());
         assert_eq!(
-            latency(Duration::from_millis(400), ttl).unwrap_err(),
+            check_latency(Duration::from_millis(400), ttl).unwrap_err(),
             "answers in 400 ms: set `etcd.ttl` to at least 13s"
         );
-        let used = |quota| room(&EndpointState { latency: ttl, room: Some((1800 << 20, quota)), alarms: Vec::new() });
+        let used =
+            |quota| check_storage(&EndpointState { latency: ttl, room: Some((1800 << 20, quota)), alarms: Vec::new() });
         assert!(used(None).unwrap_err().contains("--quota-backend-bytes") && used(Some(8 << 30)).is_ok());
-        let untold = room(&EndpointState { latency: ttl, room: None, alarms: Vec::new() });
-        assert!(untold.unwrap().contains("restore of etcd may go unnoticed"));
-        assert!(certificate(jiff::Timestamp::now().as_second() + 86_400).is_err());
+        let unknown = check_storage(&EndpointState { latency: ttl, room: None, alarms: Vec::new() });
+        assert!(unknown.unwrap().contains("restore of etcd may go unnoticed"));
+        assert!(check_certificate(jiff::Timestamp::now().as_second() + 86_400).is_err());
     }
 }

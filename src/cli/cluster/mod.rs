@@ -1,4 +1,4 @@
-//! `failoverd cluster`: sets up several daemons, and checks them.
+//! `failoverd cluster`: sets up and checks a cluster of daemons.
 
 mod check;
 mod init;
@@ -10,16 +10,16 @@ use super::exit::Failure;
 
 /// `failoverd cluster VERB`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum ClusterVerb {
+pub enum ClusterCommand {
     /// Write certificates, configuration and an etcd unit for each member
     Init(init::InitArgs),
     /// Check etcd and every member: reach, clocks, latency, certificates, configuration and room
     Check,
 }
 
-pub(super) async fn cluster(global: &Global, verb: &ClusterVerb) -> Result<(), Failure> {
-    match verb {
-        ClusterVerb::Init(args) => init::init(args, global.json),
-        ClusterVerb::Check => check::check(global).await,
+pub(super) async fn run(global: &Global, subcommand: &ClusterCommand) -> Result<(), Failure> {
+    match subcommand {
+        ClusterCommand::Init(args) => init::run(args, global.json),
+        ClusterCommand::Check => check::run(global).await,
     }
 }

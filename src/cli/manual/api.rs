@@ -1,22 +1,22 @@
-//! The API of the socket: its routes, and each command as JSON.
+//! The reference page of the control API: its routes, and each command as JSON.
 
 use super::super::pages::{Rows, Section};
 use super::Page;
 use crate::control::api::command_name;
 use crate::control::openapi::{ROUTES, Route};
 use kernel::Command;
-use kernel::event::rights::rule_of;
+use kernel::event::rights::rule_for;
 
-/// An example of a grade.
-pub(super) fn grade() -> Command {
+/// Returns an example `Grade` command.
+pub(super) fn example_grade() -> Command {
     Command::Grade { incident: "INC-20261221-001".into(), grade: kernel::model::Grade::Right, note: None }
 }
 
 pub(super) fn page() -> Page {
-    let routes = ROUTES
-        .iter()
-        .map(|Route { method, path, about: answer, .. }| vec![format!("`{method} {path}`"), (*answer).to_owned()]);
-    let mut commands: Vec<Command> = super::commands::given();
+    let routes = ROUTES.iter().map(|Route { method, path, about: description, .. }| {
+        vec![format!("`{method} {path}`"), (*description).to_owned()]
+    });
+    let mut commands: Vec<Command> = super::commands::example_commands();
     commands.push(Command::AnswerMany {
         approve: true,
         questions: vec![("INC-20261221-001".into(), "…".into(), kernel::model::Epoch(5))],
@@ -28,7 +28,7 @@ pub(super) fn page() -> Page {
         .iter()
         .filter_map(|command| {
             let json = serde_json::to_string(command).ok()?;
-            let rule = rule_of(command);
+            let rule = rule_for(command);
             let cells = [rule.least.to_string(), rule.approver_if.to_owned(), rule.persons_if.to_owned()];
             Some([vec![format!("`{}`", command_name(command))], cells.into(), vec![format!("`{json}`")]].concat())
         })

@@ -1,4 +1,4 @@
-//! The command line, as it is parsed, with the role that each verb needs.
+//! The reference page of the command line, with the role that each subcommand requires.
 
 use clap::{Arg, CommandFactory};
 
@@ -6,22 +6,22 @@ use super::super::args::{Cli, ModeArg};
 use super::super::pages::{Rows, Section};
 use super::Page;
 use kernel::Command;
-use kernel::event::rights::rule_of;
+use kernel::event::rights::rule_for;
 use kernel::model::access::Role;
 
-/// What a verb asks the daemon for.
-enum Asks {
-    /// It needs no daemon, or can do without.
-    Nothing,
-    View,
-    Gives(Vec<Command>),
+/// The way in which a subcommand uses the daemon.
+enum DaemonAccess {
+    /// The subcommand works without a daemon.
+    Offline,
+    Reads,
+    Sends(Vec<Command>),
 }
 
-/// By the verb's full name.
-fn asks(verb: &str) -> Asks {
+/// Classifies a subcommand by its full name.
+fn daemon_access(subcommand: &str) -> DaemonAccess {
     let incident = || "INC-20261221-001".into();
     let mode = |mode: ModeArg| Command::Mode { mode: mode.mode() };
-    let given = match verb {
+    let command = match subcommand {
         "approve" => Command::Approve { incident: incident(), plan_hash: None, epoch: None, allow_data_loss: None },
         "deny" => Command::Deny { incident: incident() },
         "ack" => Command::Ack { incident: incident() },
@@ -36,7 +36,7 @@ fn asks(verb: &str) -> Asks {
         "pause" => Command::Pause,
         "resume" => Command::Resume,
         "mode" => {
-            return Asks::Gives(
+            return DaemonAccess::Sends(
                 [ModeArg::Approve, ModeArg::AlertOnly, ModeArg::Auto, ModeArg::Config].map(mode).into(),
             );
         }
@@ -44,14 +44,14 @@ fn asks(verb: &str) -> Asks {
         "failback" => Command::Failback { scenario: "shop".into(), discard: false },
         "execute" => Command::Execute {
             plan: "failover".into(),
-            parameters: kernel::model::Given::default(),
+            parameters: kernel::model::Arguments::default(),
             kind: kernel::model::RunKind::default(),
             allow_data_loss: None,
             incident: None,
             anyway: false,
         },
         "drill" => Command::Drill { plan: "failover".into(), target: None },
-        "grade" => return Asks::Gives(vec![super::api::grade()]),
+        "grade" => return DaemonAccess::Sends(vec![super::api::example_grade()]),
         "token create" => Command::TokenCreate {
             name: "ci".into(),
             role: Role::Viewer,
@@ -68,32 +68,32 @@ fn asks(verb: &str) -> Asks {
         "init" | "run" | "witness" | "certs init" | "certs issue" | "certs show" | "audit verify" | "audit list"
         | "check" | "schema" | "actions" | "probes" | "iam" | "rbac" | "plan" | "backtest" | "replay"
         | "completions" | "man" | "cluster init" | "cluster check" => {
-            return Asks::Nothing;
+            return DaemonAccess::Offline;
         }
-        _ => return Asks::View,
+        _ => return DaemonAccess::Reads,
     };
-    Asks::Gives(vec![given])
+    DaemonAccess::Sends(vec![command])
 }
 
-/// Every command that a verb gives, for the page of the API too.
-pub(super) fn given() -> Vec<Command> {
-    let verbs = verbs();
-    verbs
+/// Returns an example of every command that a subcommand sends. The API page uses them too.
+pub(super) fn example_commands() -> Vec<Command> {
+    let all_subcommands = subcommands();
+    all_subcommands
         .iter()
-        .flat_map(|(name, _)| match asks(name) {
-            Asks::Gives(commands) => commands,
-            Asks::Nothing | Asks::View => Vec::new(),
+        .flat_map(|(name, _)| match daemon_access(name) {
+            DaemonAccess::Sends(commands) => commands,
+            DaemonAccess::Offline | DaemonAccess::Reads => Vec::new(),
         })
         .collect()
 }
 
-fn role(verb: &str) -> String {
-    match asks(verb) {
-        Asks::Nothing => String::new(),
-        Asks::View if verb == "token list" => format!("Role: {}.", Role::Operator),
-        Asks::View => format!("Role: {}.", Role::Viewer),
-        Asks::Gives(commands) => {
-            let Some(rule) = commands.first().map(rule_of) else { return String::new() };
+fn required_role(subcommand: &str) -> String {
+    match daemon_access(subcommand) {
+        DaemonAccess::Offline => String::new(),
+        DaemonAccess::Reads if subcommand == "token list" => format!("Role: {}.", Role::Operator),
+        DaemonAccess::Reads => format!("Role: {}.", Role::Viewer),
+        DaemonAccess::Sends(commands) => {
+            let Some(rule) = commands.first().map(rule_for) else { return String::new() };
             match rule.approver_if {
                 "" => format!("Role: {}.", rule.least),
                 when => format!("Role: {}, or {} where {when}.", rule.least, Role::Approver),
@@ -102,46 +102,48 @@ fn role(verb: &str) -> String {
     }
 }
 
-/// Those that can be typed, by their full names, in the order of the help text.
-fn verbs() -> Vec<(String, clap::Command)> {
-    let mut all = Vec::new();
+/// Returns the invocable subcommands by full name, in the order of the help text.
+fn subcommands() -> Vec<(String, clap::Command)> {
+    let mut leaves = Vec::new();
     let mut cli = Cli::command();
     cli.build();
-    for verb in cli.get_subcommands().filter(|verb| !verb.is_hide_set()) {
-        if verb.has_subcommands() {
-            let parts =
-                verb.get_subcommands().map(|part| (format!("{} {}", verb.get_name(), part.get_name()), part.clone()));
-            all.extend(parts);
+    for subcommand in cli.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+        if subcommand.has_subcommands() {
+            let parts = subcommand
+                .get_subcommands()
+                .map(|part| (format!("{} {}", subcommand.get_name(), part.get_name()), part.clone()));
+            leaves.extend(parts);
         } else {
-            all.push((verb.get_name().to_owned(), verb.clone()));
+            leaves.push((subcommand.get_name().to_owned(), subcommand.clone()));
         }
     }
-    all
+    leaves
 }
 
-/// How it is written: `--state[=FILE]`, `-y, --yes`, `<PLAN>`.
-fn written(arg: &Arg) -> String {
+/// Formats an argument's syntax: `--state[=FILE]`, `-y, --yes`, `<PLAN>`.
+fn arg_syntax(arg: &Arg) -> String {
     let values: Vec<String> = arg.get_value_names().into_iter().flatten().map(ToString::to_string).collect();
-    let takes = arg.get_action().takes_values();
+    let takes_value = arg.get_action().takes_values();
     if arg.is_positional() {
         let name = values.join(" ");
         return if arg.is_required_set() { format!("<{name}>") } else { format!("[{name}]") };
     }
     let mut text = arg.get_short().map(|short| format!("-{short}, ")).unwrap_or_default();
     text.push_str(&format!("--{}", arg.get_long().unwrap_or_default()));
-    if takes {
-        let optional = arg.get_num_args().is_some_and(|many| many.min_values() == 0);
+    if takes_value {
+        let optional = arg.get_num_args().is_some_and(|range| range.min_values() == 0);
         text.push_str(&if optional { format!("[={}]", values.join(" ")) } else { format!(" {}", values.join(" ")) });
     }
     text
 }
 
-fn arguments<'a>(of: impl Iterator<Item = &'a Arg>) -> Rows {
+fn argument_rows<'a>(args: impl Iterator<Item = &'a Arg>) -> Rows {
     let row = |arg: &Arg| {
         let mut about = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
-        let given: Vec<String> = arg.get_default_values().iter().map(|value| value.to_string_lossy().into()).collect();
-        if !given.is_empty() && arg.get_action().takes_values() {
-            about.push_str(&format!(" [default: {}]", given.join(" ")));
+        let defaults: Vec<String> =
+            arg.get_default_values().iter().map(|value| value.to_string_lossy().into()).collect();
+        if !defaults.is_empty() && arg.get_action().takes_values() {
+            about.push_str(&format!(" [default: {}]", defaults.join(" ")));
         }
         let values: Vec<String> = arg
             .get_possible_values()
@@ -154,33 +156,33 @@ fn arguments<'a>(of: impl Iterator<Item = &'a Arg>) -> Rows {
         if !values.is_empty() && arg.get_action().takes_values() {
             about.push_str(&format!("\n\n{}", values.join("; ")));
         }
-        vec![format!("`{}`", written(arg)), about]
+        vec![format!("`{}`", arg_syntax(arg)), about]
     };
-    Rows { columns: vec!["argument", "meaning"], rows: of.map(row).collect() }
+    Rows { columns: vec!["argument", "meaning"], rows: args.map(row).collect() }
 }
 
-/// Each verb that changes something, with its rule.
-fn who_may() -> Vec<Vec<String>> {
+/// Returns the authorization rule of each subcommand that changes something.
+fn authorization_rows() -> Vec<Vec<String>> {
     let row = |(name, _): (String, clap::Command)| {
-        let Asks::Gives(commands) = asks(&name) else { return None };
-        let rule = rule_of(commands.first()?);
+        let DaemonAccess::Sends(commands) = daemon_access(&name) else { return None };
+        let rule = rule_for(commands.first()?);
         Some([format!("`{name}`"), rule.least.to_string(), rule.approver_if.into(), rule.persons_if.into()].into())
     };
-    let calls_outside = vec!["`readiness --now`".into(), Role::Operator.to_string(), String::new(), String::new()];
-    verbs().into_iter().filter_map(row).chain([calls_outside]).collect()
+    let readiness_row = vec!["`readiness --now`".into(), Role::Operator.to_string(), String::new(), String::new()];
+    subcommands().into_iter().filter_map(row).chain([readiness_row]).collect()
 }
 
 pub(super) fn page() -> Page {
     let cli = Cli::command();
     let after = cli.get_after_help().map(ToString::to_string).unwrap_or_default();
     let code = |line: &str| {
-        let (code, means) = line.trim().split_once("  ")?;
-        code.parse::<u8>().ok().map(|code| vec![format!("`{code}`"), means.trim().to_owned()])
+        let (code, meaning) = line.trim().split_once("  ")?;
+        code.parse::<u8>().ok().map(|code| vec![format!("`{code}`"), meaning.trim().to_owned()])
     };
     let mut sections = vec![
         Section {
             title: "Every command".into(),
-            tables: vec![arguments(cli.get_arguments().filter(|arg| arg.is_global_set()))],
+            tables: vec![argument_rows(cli.get_arguments().filter(|arg| arg.is_global_set()))],
             ..Section::default()
         },
         Section {
@@ -190,7 +192,7 @@ pub(super) fn page() -> Page {
                     .into(),
             tables: vec![Rows {
                 columns: vec!["command", "least role", "an approver, where", "several persons, where"],
-                rows: who_may(),
+                rows: authorization_rows(),
             }],
         },
         Section {
@@ -210,11 +212,16 @@ pub(super) fn page() -> Page {
             }],
         },
     ];
-    sections.extend(verbs().into_iter().map(|(name, verb)| {
-        let about = verb.get_long_about().or(verb.get_about()).map(ToString::to_string).unwrap_or_default();
+    sections.extend(subcommands().into_iter().map(|(name, subcommand)| {
+        let about = subcommand.get_long_about().or(subcommand.get_about()).map(ToString::to_string).unwrap_or_default();
         let end = if about.ends_with(['.', '?', '!']) { "" } else { "." };
-        let own = arguments(verb.get_arguments().filter(|arg| !arg.is_global_set() && arg.get_id() != "help"));
-        Section::new(format!("`failoverd {name}`"), format!("{about}{end} {}", role(&name)).trim().into(), vec![own])
+        let own_args =
+            argument_rows(subcommand.get_arguments().filter(|arg| !arg.is_global_set() && arg.get_id() != "help"));
+        Section::new(
+            format!("`failoverd {name}`"),
+            format!("{about}{end} {}", required_role(&name)).trim().into(),
+            vec![own_args],
+        )
     }));
     Page {
         file: "commands",
@@ -246,25 +253,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_verb_that_moves_the_service_needs_an_approver() {
-        for verb in ["failover", "approve", "step skip", "drill"] {
-            assert_eq!(role(verb), "Role: approver.", "{verb}");
+    fn moving_a_service_requires_an_approver() {
+        for subcommand in ["failover", "approve", "step skip", "drill"] {
+            assert_eq!(required_role(subcommand), "Role: approver.", "{subcommand}");
         }
-        assert_eq!(role("mode"), "Role: operator, or approver where the mode is freer than the one in force.");
-        assert_eq!(role("check"), "");
-        assert_eq!(role("status"), "Role: viewer.");
+        assert_eq!(required_role("mode"), "Role: operator, or approver where the mode is freer than the one in force.");
+        assert_eq!(required_role("check"), "");
+        assert_eq!(required_role("status"), "Role: viewer.");
     }
 
     #[test]
-    fn arguments_are_written_as_they_are_typed() {
-        let verbs = verbs();
-        let of = |verb: &str| {
-            let (_, found) = verbs.iter().find(|(name, _)| name == verb).unwrap();
-            found.get_arguments().map(written).collect::<Vec<_>>()
+    fn arguments_use_command_line_syntax() {
+        let all_subcommands = subcommands();
+        let syntax_of = |subcommand: &str| {
+            let (_, command) = all_subcommands.iter().find(|(name, _)| name == subcommand).unwrap();
+            command.get_arguments().map(arg_syntax).collect::<Vec<_>>()
         };
-        assert!(of("report").contains(&"--state[=FILE]".to_owned()), "{:?}", of("report"));
-        assert!(of("approve").contains(&"-y, --yes".to_owned()));
-        assert!(of("execute").contains(&"<PLAN>".to_owned()));
-        assert!(of("plan").contains(&"[NAME]".to_owned()));
+        assert!(syntax_of("report").contains(&"--state[=FILE]".to_owned()), "{:?}", syntax_of("report"));
+        assert!(syntax_of("approve").contains(&"-y, --yes".to_owned()));
+        assert!(syntax_of("execute").contains(&"<PLAN>".to_owned()));
+        assert!(syntax_of("plan").contains(&"[NAME]".to_owned()));
     }
 }

@@ -1,79 +1,79 @@
-//! The configuration file, from the schema of the code that reads it.
+//! The reference page of the configuration file, generated from its schema.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::super::pages::{Rows, Section, fields, followed};
+use super::super::pages::{Rows, Section, fields, resolve_ref};
 use super::Page;
 use crate::services::ProbeKind;
 use crate::services::registry::actions::FAMILIES;
 use crate::settings::layers::EMBEDDED;
 
-struct Walk {
+struct SchemaWalker {
     schema: Value,
-    /// What is compiled in.
+    /// The embedded defaults.
     defaults: Value,
-    /// Kinds of probes and families of actions: they have pages of their own.
-    elsewhere: BTreeSet<String>,
-    /// Where each table was described first.
-    known: BTreeMap<String, String>,
+    /// Probe kinds and action families, which have their own pages.
+    documented_elsewhere: BTreeSet<String>,
+    /// The path at which each table type was first described.
+    first_seen_at: BTreeMap<String, String>,
     sections: Vec<Section>,
 }
 
-/// The table behind a reference, a list or a map, and how the place below it is written.
-fn table_in<'a>(schema: &'a Value, value: &'a Value) -> Option<(&'a Value, Option<String>, &'static str)> {
-    let optional = value["anyOf"].as_array().and_then(|of| of.first());
-    for (one, suffix) in [(Some(value), ""), (optional, ""), (Some(&value["additionalProperties"]), ".NAME")] {
-        let Some(one) = one else { continue };
-        let table = followed(schema, one);
+/// Returns the table schema behind a reference, list or map, with its `$ref` and the suffix for its path.
+fn nested_table<'a>(schema: &'a Value, value: &'a Value) -> Option<(&'a Value, Option<String>, &'static str)> {
+    let optional = value["anyOf"].as_array().and_then(|alternatives| alternatives.first());
+    for (candidate, suffix) in [(Some(value), ""), (optional, ""), (Some(&value["additionalProperties"]), ".NAME")] {
+        let Some(candidate) = candidate else { continue };
+        let table = resolve_ref(schema, candidate);
         if table["properties"].is_object() {
-            return Some((table, one["$ref"].as_str().map(str::to_owned), suffix));
+            return Some((table, candidate["$ref"].as_str().map(str::to_owned), suffix));
         }
     }
-    let items = followed(schema, &value["items"]);
+    let items = resolve_ref(schema, &value["items"]);
     items["properties"].is_object().then(|| (items, value["items"]["$ref"].as_str().map(str::to_owned), "[]"))
 }
 
-impl Walk {
-    fn table(&mut self, path: &str, table: &Value) {
+impl SchemaWalker {
+    fn describe_table(&mut self, path: &str, table: &Value) {
         let described = fields(&self.schema, table);
         let properties = table["properties"].as_object().cloned().unwrap_or_default();
         let has_pages = path == "probes.NAME" || path.ends_with(".steps.NAME");
-        let own = |name: &String| !has_pages || !self.elsewhere.contains(name);
-        let at = |path: &str, key: &str| {
-            let place = path.split('.').chain([key]).try_fold(&self.defaults, |at, part| at.get(part));
-            place.filter(|value| !value.is_object() && !value.is_null())
+        let is_documented_here = |name: &String| !has_pages || !self.documented_elsewhere.contains(name);
+        let default_at = |path: &str, key: &str| {
+            let value = path.split('.').chain([key]).try_fold(&self.defaults, |default_at, part| default_at.get(part));
+            value.filter(|value| !value.is_object() && !value.is_null())
         };
-        let mut below = Vec::new();
+        let mut children = Vec::new();
         let mut rows = Vec::new();
-        for field in described.iter().filter(|field| own(&field.name)) {
+        for field in described.iter().filter(|field| is_documented_here(&field.name)) {
             let value = &properties[&field.name];
             if value["deprecated"] == true {
                 continue;
             }
             let mut about = field.about.clone();
-            if let Some((table, reference, suffix)) = table_in(&self.schema, value) {
-                let place = format!("{path}.{}{suffix}", field.name);
-                match reference.as_ref().and_then(|of| self.known.get(of)) {
+            if let Some((table, reference, suffix)) = nested_table(&self.schema, value) {
+                let child_path = format!("{path}.{}{suffix}", field.name);
+                match reference.as_ref().and_then(|type_ref| self.first_seen_at.get(type_ref)) {
                     Some(first) => about.push_str(&format!(" Its keys are those of `{first}`.")),
                     None => {
-                        if let Some(of) = reference {
-                            self.known.insert(of, place.clone());
+                        if let Some(type_ref) = reference {
+                            self.first_seen_at.insert(type_ref, child_path.clone());
                         }
-                        below.push((place, table.clone()));
+                        children.push((child_path, table.clone()));
                     }
                 }
             }
-            let default = match at(path, &field.name).or(Some(&value["default"])) {
+            let default = match default_at(path, &field.name).or(Some(&value["default"])) {
                 Some(Value::Null | Value::Object(_)) | None => String::new(),
-                Some(Value::Array(of)) if of.is_empty() => String::new(),
+                Some(Value::Array(type_ref)) if type_ref.is_empty() => String::new(),
                 Some(default) => format!("`{default}`"),
             };
             let default = if field.required && default.is_empty() { "required".to_owned() } else { default };
             rows.push(vec![format!("`{}`", field.name), field.kind.clone(), default, about]);
         }
-        let mut text = super::super::pages::prose(table["description"].as_str().unwrap_or_default());
+        let mut text = super::super::pages::unwrap_paragraphs(table["description"].as_str().unwrap_or_default());
         if path == "probes.NAME" {
             text.push_str("\n\nThe kinds are on the page on probes.");
         } else if path.ends_with(".steps.NAME") {
@@ -84,8 +84,8 @@ impl Walk {
             text,
             tables: vec![Rows { columns: vec!["key", "type", "default", "meaning"], rows }],
         });
-        for (place, table) in below {
-            self.table(&place, &table);
+        for (child_path, table) in children {
+            self.describe_table(&child_path, &table);
         }
     }
 }
@@ -93,22 +93,24 @@ impl Walk {
 pub(super) fn page() -> Page {
     let schema = crate::config::schema();
     let kinds = schemars::schema_for!(ProbeKind).to_value();
-    let kinds = kinds["oneOf"].as_array().into_iter().flatten().filter_map(|one| one["properties"].as_object());
+    let kinds =
+        kinds["oneOf"].as_array().into_iter().flatten().filter_map(|candidate| candidate["properties"].as_object());
     let families = FAMILIES.iter().copied();
-    let elsewhere = kinds.flat_map(|one| one.keys().cloned()).chain(families.map(str::to_owned)).collect();
+    let documented_elsewhere =
+        kinds.flat_map(|candidate| candidate.keys().cloned()).chain(families.map(str::to_owned)).collect();
     let defaults = toml::from_str::<toml::Table>(EMBEDDED).ok().and_then(|table| serde_json::to_value(table).ok());
-    let mut walk = Walk {
+    let mut walker = SchemaWalker {
         defaults: defaults.unwrap_or_default(),
-        elsewhere,
-        known: BTreeMap::new(),
+        documented_elsewhere,
+        first_seen_at: BTreeMap::new(),
         sections: Vec::new(),
         schema: schema.clone(),
     };
     for (name, value) in schema["properties"].as_object().into_iter().flatten() {
-        if let Some((table, reference, suffix)) = table_in(&schema, value) {
+        if let Some((table, reference, suffix)) = nested_table(&schema, value) {
             let path = format!("{name}{suffix}");
-            match reference.as_ref().and_then(|of| walk.known.get(of)).cloned() {
-                Some(first) => walk.sections.push(Section {
+            match reference.as_ref().and_then(|type_ref| walker.first_seen_at.get(type_ref)).cloned() {
+                Some(first) => walker.sections.push(Section {
                     title: format!("`{path}`"),
                     text: format!(
                         "{} Its keys are those of `{first}`.",
@@ -117,10 +119,10 @@ pub(super) fn page() -> Page {
                     tables: Vec::new(),
                 }),
                 None => {
-                    if let Some(of) = reference {
-                        walk.known.insert(of, path.clone());
+                    if let Some(type_ref) = reference {
+                        walker.first_seen_at.insert(type_ref, path.clone());
                     }
-                    walk.table(&path, table);
+                    walker.describe_table(&path, table);
                 }
             }
         }
@@ -138,6 +140,6 @@ pub(super) fn page() -> Page {
                 `NAME` stands for a name of yours, `[]` for each entry of a list. `failoverd check` reports every fault with its \
                 line and the remedy; `failoverd schema` prints the JSON Schema for your editor."
             .into(),
-        sections: walk.sections,
+        sections: walker.sections,
     }
 }

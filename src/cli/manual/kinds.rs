@@ -1,4 +1,4 @@
-//! Actions and probes, each with what it takes.
+//! The reference pages of actions and probes.
 
 use super::super::{actions, probes};
 use super::Page;

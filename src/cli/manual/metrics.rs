@@ -1,4 +1,4 @@
-//! The metrics, as they are registered.
+//! The reference page of the registered metrics.
 
 use prometheus::proto::MetricType;
 
@@ -7,7 +7,7 @@ use super::Page;
 use crate::control::metrics::Metrics;
 
 pub(super) fn page() -> prometheus::Result<Page> {
-    let row = |family: &crate::control::metrics::Described| {
+    let row = |family: &crate::control::metrics::MetricDescription| {
         let kind = match family.kind {
             MetricType::COUNTER => "counter",
             MetricType::HISTOGRAM => "histogram",
@@ -17,9 +17,9 @@ pub(super) fn page() -> prometheus::Result<Page> {
         vec![format!("`{}`", family.name), kind.to_owned(), labels.join(" "), family.help.clone()]
     };
     let metrics = Metrics::new()?;
-    let mut rows: Vec<Vec<String>> = metrics.described().iter().map(row).collect();
+    let mut rows: Vec<Vec<String>> = metrics.descriptions().iter().map(row).collect();
     rows.sort();
-    // By the word after the prefix, where several share it.
+    // Group by the word after the prefix, if several metrics share it.
     let group = |row: &[String]| {
         let name = row[0].trim_start_matches("`failoverd_");
         let word = if name.starts_with("follow_ups") { Some("follow_ups") } else { name.split(['_', '`']).next() };
@@ -28,7 +28,7 @@ pub(super) fn page() -> prometheus::Result<Page> {
     let mut sections: Vec<Section> = Vec::new();
     let columns = || vec!["metric", "type", "labels", "meaning"];
     let mut others = Vec::new();
-    for rows in rows.chunk_by(|one, next| group(one) == group(next)) {
+    for rows in rows.chunk_by(|row_a, row_b| group(row_a) == group(row_b)) {
         match group(&rows[0]) {
             Some(name) if rows.len() > 1 => sections.push(Section {
                 title: name,

@@ -1,58 +1,58 @@
-//! `failoverd check`, where the configuration is good: the arithmetic of each scenario.
+//! Output of `failoverd check` for a valid configuration: the recovery budget of each scenario.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use serde::Serialize;
 
-use super::style::{Style, Tone, clean, lines};
-use super::time::span;
-use kernel::model::{HumanDuration, LowerLayers, Mode, PlanName, ScenarioName, Settings, Severity, StepName};
+use super::style::{Style, Tone, render_table, sanitize};
+use super::time::format_span;
+use kernel::model::{HumanDuration, LocalFailover, Mode, PlanName, ScenarioName, Settings, Severity, StepName};
 use kernel::plan::correlation_budget;
-use kernel::plan::{RecoveryBudget, detection_budget, look_budget};
+use kernel::plan::{RecoveryBudget, detection_budget, precheck_budget};
 
-/// What a scenario needs at most, held against its objective.
+/// A scenario's worst-case recovery time, compared with its objective.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Objective {
     /// The scenario.
     pub scenario: ScenarioName,
-    /// Its severity.
+    /// The scenario's severity.
     pub severity: Severity,
-    /// The mode that holds for it.
+    /// The effective mode.
     pub mode: Mode,
-    /// From the outage to the condition.
+    /// The time from the start of the outage until the condition is met.
     pub detection: HumanDuration,
-    /// For which the condition must hold.
+    /// The time for which the condition must stay met.
     pub confirm_for: HumanDuration,
-    /// A failover below it that may mend the outage first; its grace runs beside `confirm_for`.
+    /// A local failover that may repair the outage first. Its grace period overlaps `confirm_for`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub local_failover_first: Option<LowerLayers>,
-    /// After both, at most: until it is clear that no broader scenario is meant.
+    pub local_failover_first: Option<LocalFailover>,
+    /// The maximum additional time to rule out a broader scenario.
     pub correlation: HumanDuration,
-    /// The last look before the first change, at most.
+    /// The maximum duration of the precheck before the first change.
     pub look: HumanDuration,
-    /// What is carried out; `None` where it alerts only.
+    /// The plan's timing. `None` if the scenario only alerts.
     pub plan: Option<PlannedTime>,
-    /// The objective.
+    /// The recovery-time objective.
     pub rto: HumanDuration,
 }
 
-/// The share of the plan.
+/// The plan's share of the recovery budget.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct PlannedTime {
     /// The plan.
     pub name: PlanName,
-    /// Its longest chain.
+    /// The plan's longest chain of steps.
     pub critical_path: Vec<StepName>,
-    /// How long that chain takes, with the safety factor of the policy.
+    /// The duration of the critical path, including the policy's safety factor.
     pub budget: HumanDuration,
-    /// What is left of the objective: in mode `approve`, the time that a person has to answer.
+    /// The remainder of the objective. In mode `approve`, this is the time that an approver has to respond.
     pub slack: HumanDuration,
 }
 
-/// The arithmetic of each scenario, the most severe first.
+/// Returns the recovery budget of each scenario, most severe first.
 pub fn objectives(settings: &Settings, budgets: &[Option<RecoveryBudget>]) -> Vec<Objective> {
-    let one = |(scenario, budget): (&kernel::model::ScenarioSettings, &Option<RecoveryBudget>)| Objective {
+    let to_objective = |(scenario, budget): (&kernel::model::ScenarioSettings, &Option<RecoveryBudget>)| Objective {
         scenario: scenario.name.clone(),
         severity: scenario.severity.clone(),
         mode: scenario.mode.max(settings.mode),
@@ -60,7 +60,7 @@ pub fn objectives(settings: &Settings, budgets: &[Option<RecoveryBudget>]) -> Ve
         confirm_for: scenario.confirm_for,
         local_failover_first: scenario.local_failover_first.clone(),
         correlation: correlation_budget(settings, scenario).into(),
-        look: look_budget(settings, scenario).into(),
+        look: precheck_budget(settings, scenario).into(),
         plan: budget.as_ref().map(|budget| PlannedTime {
             name: budget.plan_name.clone(),
             critical_path: budget.plan.steps.clone(),
@@ -69,10 +69,10 @@ pub fn objectives(settings: &Settings, budgets: &[Option<RecoveryBudget>]) -> Ve
         }),
         rto: scenario.rto,
     };
-    settings.scenarios.iter().zip(budgets).map(one).collect()
+    settings.scenarios.iter().zip(budgets).map(to_objective).collect()
 }
 
-/// The table of the objectives.
+/// Renders the table of objectives.
 pub fn render_objectives(objectives: &[Objective], style: &Style) -> String {
     if objectives.is_empty() {
         return "There is no scenario: nothing is watched for.\n".into();
@@ -91,66 +91,70 @@ pub fn render_objectives(objectives: &[Objective], style: &Style) -> String {
     ]);
     for objective in objectives {
         let plan = objective.plan.as_ref();
-        let time = |time: Option<HumanDuration>| time.map_or("-".into(), |time| span(time.get()));
+        let time = |time: Option<HumanDuration>| time.map_or("-".into(), |time| format_span(time.get()));
         let path = plan.map_or("alerts only: no plan".into(), |plan| {
             plan.critical_path.iter().map(StepName::as_str).collect::<Vec<_>>().join(" → ")
         });
-        // Nothing to spare today is a miss on the first slow day.
+        // With so little slack, one slow step would miss the RTO.
         let tight = plan.is_some_and(|plan| plan.slack.get() < objective.rto.get() / 10);
         table.add_row([
             style.cell(Tone::Head, objective.scenario.as_str()),
             style.cell(Tone::Plain, objective.severity.to_string()),
             style.cell(Tone::Plain, objective.mode.to_string()),
-            style.cell(Tone::Plain, detection(objective.detection.get())),
-            style.cell(Tone::Plain, waits(objective)),
+            style.cell(Tone::Plain, format_detection(objective.detection.get())),
+            style.cell(Tone::Plain, format_delay(objective)),
             style.cell(Tone::Plain, time(plan.map(|_| objective.look))),
             style.cell(Tone::Plain, time(plan.map(|plan| plan.budget))),
             style.cell(if tight { Tone::Warn } else { Tone::Good }, time(plan.map(|plan| plan.slack))),
-            style.cell(Tone::Plain, span(objective.rto.get())),
+            style.cell(Tone::Plain, format_span(objective.rto.get())),
             style.cell(Tone::Dim, path),
         ]);
     }
-    let mut text = lines(&table);
-    for objective in objectives.iter().filter(|one| one.plan.is_some()) {
-        if let Some(line) = explained(objective) {
+    let mut text = render_table(&table);
+    for objective in objectives.iter().filter(|entry| entry.plan.is_some()) {
+        if let Some(line) = explain_delay(objective) {
             let _ = writeln!(text, "{}", style.paint(Tone::Dim, &line));
         }
     }
-    let asked = objectives.iter().filter(|one| one.mode == Mode::Approve && one.plan.is_some());
-    let least = asked.filter_map(|one| Some((one.plan.as_ref()?.slack.get(), &one.scenario))).min();
-    if let Some((slack, scenario)) = least {
-        let line = format!("A person has {} at most to answer ({scenario}).", span(slack));
+    let needing_approval = objectives.iter().filter(|entry| entry.mode == Mode::Approve && entry.plan.is_some());
+    let tightest = needing_approval.filter_map(|entry| Some((entry.plan.as_ref()?.slack.get(), &entry.scenario))).min();
+    if let Some((slack, scenario)) = tightest {
+        let line = format!("A person has {} at most to answer ({scenario}).", format_span(slack));
         let _ = writeln!(text, "{}", style.paint(Tone::Dim, &line));
     }
     text
 }
 
-/// What stands between the condition and the plan, at most.
-fn waits(objective: &Objective) -> String {
-    let grace = objective.local_failover_first.as_ref().map(|lower| lower.grace.get()).unwrap_or_default();
-    let beside = span(objective.confirm_for.get().max(grace));
+/// Formats the maximum delay between the condition being met and the start of the plan.
+fn format_delay(objective: &Objective) -> String {
+    let grace =
+        objective.local_failover_first.as_ref().map(|local_failover| local_failover.grace.get()).unwrap_or_default();
+    let delay = format_span(objective.confirm_for.get().max(grace));
     match objective.correlation.get() {
-        Duration::ZERO => beside,
-        correlation => format!("{beside} + {}", span(correlation)),
+        Duration::ZERO => delay,
+        correlation => format!("{delay} + {}", format_span(correlation)),
     }
 }
 
-/// Where that is more than `confirm_for`, what it is made of.
-fn explained(objective: &Objective) -> Option<String> {
+/// Explains the parts of that delay, if there is more than `confirm_for`.
+fn explain_delay(objective: &Objective) -> Option<String> {
     let mut parts = Vec::new();
-    if let Some(lower) = &objective.local_failover_first {
-        let (grace, confirm) = (span(lower.grace.get()), span(objective.confirm_for.get()));
-        parts.push(format!("{} may mend it by itself for {grace}, beside confirm_for {confirm}", clean(&lower.layer)));
+    if let Some(local_failover) = &objective.local_failover_first {
+        let (grace, confirm) = (format_span(local_failover.grace.get()), format_span(objective.confirm_for.get()));
+        parts.push(format!(
+            "{} may mend it by itself for {grace}, beside confirm_for {confirm}",
+            sanitize(&local_failover.layer)
+        ));
     }
     if !objective.correlation.get().is_zero() {
-        let most = span(objective.correlation.get());
-        parts.push(format!("up to {most} more until it is clear that no broader scenario is meant"));
+        let max_delay = format_span(objective.correlation.get());
+        parts.push(format!("up to {max_delay} more until it is clear that no broader scenario is meant"));
     }
     (!parts.is_empty()).then(|| format!("{}: {}.", objective.scenario, parts.join("; ")))
 }
 
-fn detection(time: Duration) -> String {
-    if time == Duration::MAX { "never".into() } else { format!("≤ {}", span(time)) }
+fn format_detection(time: Duration) -> String {
+    if time == Duration::MAX { "never".into() } else { format!("≤ {}", format_span(time)) }
 }
 
 #[cfg(test)]
@@ -178,17 +182,17 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_of_each_scenario() {
+    fn renders_budget_of_each_scenario() {
         let mut alerts = objective(Mode::AlertOnly, 0);
         alerts.plan = None;
         alerts.detection = Duration::MAX.into();
         let mut layered = objective(Mode::Auto, 100);
         layered.scenario = "database-failure".into();
         layered.local_failover_first =
-            Some(LowerLayers { grace: HumanDuration::secs(90), layer: "RDS Multi-AZ".into() });
+            Some(LocalFailover { grace: HumanDuration::secs(90), layer: "RDS Multi-AZ".into() });
         layered.correlation = HumanDuration::secs(7);
-        let all = [layered, objective(Mode::Approve, 463), objective(Mode::Auto, 10), alerts];
-        insta::assert_snapshot!(render_objectives(&all, &Style::default()));
+        let objectives = [layered, objective(Mode::Approve, 463), objective(Mode::Auto, 10), alerts];
+        insta::assert_snapshot!(render_objectives(&objectives, &Style::default()));
         assert!(render_objectives(&[], &Style::default()).contains("nothing is watched for"));
     }
 }

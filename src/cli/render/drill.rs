@@ -1,11 +1,11 @@
-//! `failoverd drill --list`.
+//! Output of `failoverd drill --list`.
 
-use super::style::{Style, Tone, clean, lines};
-use super::time::{moment, relative};
+use super::style::{Style, Tone, render_table, sanitize};
+use super::time::{relative, timestamp};
 use kernel::model::{DrillVerdict, WallTime};
 use kernel::report::matrix::{DrillView, EvidenceView};
 
-/// The drills: when each is due next, and what came of the newest.
+/// Renders the drills with their next date and latest result.
 pub fn render_drills(view: &EvidenceView, now: WallTime, style: &Style) -> String {
     if view.drills.is_empty() {
         return "No plan has a drill: add [plans.PLAN.drills.TARGET] to the configuration.\n".into();
@@ -13,7 +13,7 @@ pub fn render_drills(view: &EvidenceView, now: WallTime, style: &Style) -> Strin
     let mut table = style.table(&["PLAN", "TARGET", "NEXT", "SCHEDULE", "LAST", "MISSED"]);
     for drill in &view.drills {
         let next = match (drill.next, &drill.schedule) {
-            (Some(at), _) => (Tone::Plain, moment(now, at)),
+            (Some(at), _) => (Tone::Plain, timestamp(now, at)),
             (None, Some(_)) => (Tone::Warn, "never".into()),
             (None, None) => (Tone::Dim, "by hand".into()),
         };
@@ -26,10 +26,9 @@ pub fn render_drills(view: &EvidenceView, now: WallTime, style: &Style) -> Strin
             let tone = if last.verdict == DrillVerdict::Passed { Tone::Good } else { Tone::Bad };
             (tone, format!("{}{clean}, {} ({})", last.verdict, relative(now, last.at), last.run))
         });
-        let missed = drill
-            .missed
-            .as_ref()
-            .map_or((Tone::Dim, "-".to_owned()), |(at, why)| (Tone::Warn, format!("{}: {why}", relative(now, *at))));
+        let missed = drill.missed.as_ref().map_or((Tone::Dim, "-".to_owned()), |(at, reason)| {
+            (Tone::Warn, format!("{}: {reason}", relative(now, *at)))
+        });
         table.add_row([
             style.cell(Tone::Head, drill.plan.as_str()),
             style.cell(Tone::Head, drill.target.as_str()),
@@ -39,12 +38,12 @@ pub fn render_drills(view: &EvidenceView, now: WallTime, style: &Style) -> Strin
             style.cell(missed.0, missed.1),
         ]);
     }
-    lines(&table)
+    render_table(&table)
 }
 
-/// What somebody is asked before a drill.
-pub fn render_going(plan: &str, target: Option<&str>, of_plan: &[&DrillView]) -> String {
-    let only = of_plan.first().filter(|_| of_plan.len() == 1).map(|drill| drill.target.as_str());
+/// Renders the confirmation prompt for a drill.
+pub fn render_confirmation(plan: &str, target: Option<&str>, plan_drills: &[&DrillView]) -> String {
+    let only = plan_drills.first().filter(|_| plan_drills.len() == 1).map(|drill| drill.target.as_str());
     let on = target.or(only).map(|target| format!(" on {target}")).unwrap_or_default();
-    clean(&format!("Rehearse plan {plan}{on} now? Its stand-ins are changed; a real incident stops it."))
+    sanitize(&format!("Rehearse plan {plan}{on} now? Its stand-ins are changed; a real incident stops it."))
 }

@@ -1,31 +1,34 @@
-//! What runs and drills have measured of a plan.
+//! The durations that runs and drills have measured for a plan.
 
 use std::fmt::Write as _;
 
-use super::style::{Style, Tone, clean, lines};
-use super::time::span;
+use super::style::{Style, Tone, render_table, sanitize};
+use super::time::format_span;
 use kernel::journal::evidence::{Budget, Quantiles, Source};
 
-/// How long the plan really takes, for each scenario, and each of its steps. Empty where nothing was
-/// measured.
+/// Renders the plan's measured duration for each scenario and step. Returns an empty string if nothing was measured.
 pub fn render_budgets(budgets: &[Budget], style: &Style) -> String {
     let Some(first) = budgets.first() else { return String::new() };
     let mut text = format!("\n{}\n", style.paint(Tone::Head, "Measured"));
-    for found in budgets {
-        let chance = found.chance.map_or_else(|| "unknown".to_owned(), percent);
+    for budget in budgets {
+        let chance = budget.chance.map_or_else(|| "unknown".to_owned(), format_probability);
         let line = format!(
             "  for {}: p50 {}, p95 {}, longest {}; chance to meet the RTO of {}: {chance}; decide within {} of the outage",
-            clean(found.scenario.as_str()),
-            span(found.p50.get()),
-            span(found.p95.get()),
-            span(found.max.get()),
-            span(found.rto.get()),
-            span(found.decide_within.get()),
+            sanitize(budget.scenario.as_str()),
+            format_span(budget.p50.get()),
+            format_span(budget.p95.get()),
+            format_span(budget.max.get()),
+            format_span(budget.rto.get()),
+            format_span(budget.decide_within.get()),
         );
-        let _ = writeln!(text, "{}", style.paint(if found.fits { Tone::Plain } else { Tone::Warn }, &line));
-        if !found.fits {
-            let over = found.total.get().saturating_sub(found.rto.get());
-            let line = format!("  TOO SHORT by {}: with its safety it takes {}", span(over), span(found.total.get()));
+        let _ = writeln!(text, "{}", style.paint(if budget.fits { Tone::Plain } else { Tone::Warn }, &line));
+        if !budget.fits {
+            let excess = budget.total.get().saturating_sub(budget.rto.get());
+            let line = format!(
+                "  TOO SHORT by {}: with its safety it takes {}",
+                format_span(excess),
+                format_span(budget.total.get())
+            );
             let _ = writeln!(text, "{}", style.paint(Tone::Bad, &line));
         }
     }
@@ -38,18 +41,18 @@ pub fn render_budgets(budgets: &[Budget], style: &Style) -> String {
         table.add_row([
             style.cell(Tone::Head, step.step.as_str()),
             style.cell(Tone::Warn, if first.critical.contains(&step.step) { "┃" } else { " " }),
-            style.cell(Tone::Plain, quantiles(step.runs.as_ref())),
-            style.cell(Tone::Plain, quantiles(step.drills.as_ref())),
-            style.cell(Tone::Plain, span(step.expected.get())),
+            style.cell(Tone::Plain, format_quantiles(step.runs.as_ref())),
+            style.cell(Tone::Plain, format_quantiles(step.drills.as_ref())),
+            style.cell(Tone::Plain, format_span(step.expected.get())),
             style.cell(from.0, from.1),
         ]);
     }
-    text.push_str(&lines(&table));
+    text.push_str(&render_table(&table));
     text
 }
 
-/// Never a certainty that nobody has: a share of runs that were put together is none.
-fn percent(chance: f64) -> String {
+/// Formats a probability, never as 0 % or 100 %, because it is only estimated from combined samples.
+fn format_probability(chance: f64) -> String {
     match chance {
         0.995.. => "> 99 %".into(),
         ..0.005 => "< 1 %".into(),
@@ -57,12 +60,13 @@ fn percent(chance: f64) -> String {
     }
 }
 
-fn quantiles(measured: Option<&Quantiles>) -> String {
+fn format_quantiles(measured: Option<&Quantiles>) -> String {
     measured.map_or_else(
         || "-".to_owned(),
-        |found| {
-            let (p50, p95, max) = (span(found.p50.get()), span(found.p95.get()), span(found.max.get()));
-            format!("{}× {p50} / {p95} / {max}", found.count)
+        |times| {
+            let (p50, p95, max) =
+                (format_span(times.p50.get()), format_span(times.p95.get()), format_span(times.max.get()));
+            format!("{}× {p50} / {p95} / {max}", times.count)
         },
     )
 }
@@ -74,9 +78,10 @@ mod tests {
     use kernel::model::HumanDuration;
 
     #[test]
-    fn what_was_measured_is_told_with_the_chance_and_where_it_is_from() {
+    fn renders_measurements_with_probability_and_source() {
         let secs = HumanDuration::secs;
-        let of = |count, p50, p95| Some(Quantiles { count, p50: secs(p50), p95: secs(p95), max: secs(p95 + 1) });
+        let quantiles_of =
+            |count, p50, p95| Some(Quantiles { count, p50: secs(p50), p95: secs(p95), max: secs(p95 + 1) });
         let step = |name: &str, runs, drills, source, expected| StepEvidence {
             step: name.into(),
             runs,
@@ -84,7 +89,7 @@ mod tests {
             source,
             expected: secs(expected),
         };
-        let found = Budget {
+        let budget = Budget {
             scenario: "regional-outage".into(),
             plan: "failover".into(),
             rto: secs(300),
@@ -98,12 +103,12 @@ mod tests {
             chance: Some(0.934),
             decide_within: secs(24),
             steps: vec![
-                step("promote", of(2, 90, 110), of(6, 120, 230), Source::Drills, 230),
+                step("promote", quantiles_of(2, 90, 110), quantiles_of(6, 120, 230), Source::Drills, 230),
                 step("tell", None, None, Source::Estimate, 10),
             ],
         };
-        insta::assert_snapshot!(render_budgets(&[found], &Style::default()));
+        insta::assert_snapshot!(render_budgets(&[budget], &Style::default()));
         assert_eq!(render_budgets(&[], &Style::default()), "");
-        assert_eq!([1.0, 0.5, 0.0].map(percent), ["> 99 %", "50 %", "< 1 %"]);
+        assert_eq!([1.0, 0.5, 0.0].map(format_probability), ["> 99 %", "50 %", "< 1 %"]);
     }
 }

@@ -1,27 +1,27 @@
-//! `failoverd matrix`: as a table, as Markdown, and as one page of HTML that needs nothing else.
+//! Output of `failoverd matrix` as a table, as Markdown, or as a self-contained HTML page.
 
 use std::fmt::Write as _;
 
 use super::region::render_regions;
-use super::style::{Style, Tone, lines};
-use super::time::{absolute, span};
+use super::style::{Style, Tone, render_table};
+use super::time::{absolute, format_span};
 use crate::outside::markup::html as escape;
 pub(super) use crate::outside::markup::markdown as plain;
 use kernel::journal::evidence::Source;
-use kernel::report::matrix::{EvidenceView, MatrixRow, Standing};
+use kernel::report::matrix::{Compliance, EvidenceView, MatrixRow};
 
-/// The headings, in every form.
+/// The column headings of all formats.
 const HEADINGS: [&str; 11] =
     ["SCENARIO", "PLAN", "TIER", "RTO", "P50", "P95", "FROM", "RPO", "LOSS", "LAST DRILL", "VERDICT"];
 
-/// A row as texts.
+/// Formats the cells of a row.
 fn cells(row: &MatrixRow) -> [String; 11] {
     let none = || "-".to_owned();
     let from = row.measured.map_or_else(none, |measured| {
         let count =
-            |what: &str| format!("{} {what}{}", measured.times.count, if measured.times.count == 1 { "" } else { "s" });
+            |noun: &str| format!("{} {noun}{}", measured.times.count, if measured.times.count == 1 { "" } else { "s" });
         match measured.source {
-            Source::Drills => format!("{}, {} before", count("drill"), span(row.before.get())),
+            Source::Drills => format!("{}, {} before", count("drill"), format_span(row.before.get())),
             Source::Runs | Source::Estimate => count("run"),
         }
     });
@@ -33,47 +33,47 @@ fn cells(row: &MatrixRow) -> [String; 11] {
         row.scenario.to_string(),
         row.plan.as_ref().map_or_else(none, ToString::to_string),
         row.tier.to_string(),
-        span(row.rto.get()),
-        row.measured.map_or_else(none, |measured| span(measured.times.p50.get())),
-        row.measured.map_or_else(none, |measured| span(measured.times.p95.get())),
+        format_span(row.rto.get()),
+        row.measured.map_or_else(none, |measured| format_span(measured.times.p50.get())),
+        row.measured.map_or_else(none, |measured| format_span(measured.times.p95.get())),
         from,
-        row.rpo.map_or_else(none, |rpo| span(rpo.get())),
-        row.loss.map_or_else(none, |loss| span(loss.get())),
+        row.rpo.map_or_else(none, |rpo| format_span(rpo.get())),
+        row.loss.map_or_else(none, |loss| format_span(loss.get())),
         drill,
         row.verdict.to_string(),
     ]
 }
 
-fn tone(standing: &Standing) -> Tone {
-    match standing {
-        Standing::Meets => Tone::Good,
-        Standing::Misses { .. } => Tone::Bad,
-        Standing::NoEvidence | Standing::Overdue { .. } => Tone::Warn,
-        Standing::NoPlan => Tone::Dim,
+fn tone(verdict: &Compliance) -> Tone {
+    match verdict {
+        Compliance::Meets => Tone::Good,
+        Compliance::Misses { .. } => Tone::Bad,
+        Compliance::NoEvidence | Compliance::Overdue { .. } => Tone::Warn,
+        Compliance::NoPlan => Tone::Dim,
     }
 }
 
-/// For people at a terminal.
+/// Renders the matrix for a terminal.
 pub fn render_matrix(view: &EvidenceView, style: &Style) -> String {
     let mut table = style.table(&HEADINGS);
     for row in &view.rows {
         let last = HEADINGS.len() - 1;
-        table.add_row(cells(row).into_iter().enumerate().map(|(place, text)| {
-            let tone = match place {
+        table.add_row(cells(row).into_iter().enumerate().map(|(index, text)| {
+            let tone = match index {
                 0 => Tone::Head,
-                place if place == last => tone(&row.verdict),
+                index if index == last => tone(&row.verdict),
                 _ => Tone::Plain,
             };
             style.cell(tone, text)
         }));
     }
-    lines(&table) + &render_regions(&view.regions, style)
+    render_table(&table) + &render_regions(&view.regions, style)
 }
 
-/// For a page that somebody keeps.
+/// Renders the matrix as Markdown.
 pub fn render_markdown(view: &EvidenceView) -> String {
     let mut text = format!("# Recovery-time matrix of {}\n\nAs of {}.\n\n", plain(&view.name), absolute(view.at));
-    let _ = writeln!(text, "| {} |", HEADINGS.map(heading).join(" | "));
+    let _ = writeln!(text, "| {} |", HEADINGS.map(capitalize_heading).join(" | "));
     let _ = writeln!(text, "|{}", " --- |".repeat(HEADINGS.len()));
     for row in &view.rows {
         let _ = writeln!(text, "| {} |", cells(row).map(|cell| plain(&cell)).join(" | "));
@@ -89,12 +89,12 @@ const NOTE: &str = "P50 and P95 are of whole recoveries: of runs from the first 
                     start, to which the time before a plan begins (to detect, to confirm, the last look) is added for \
                     the verdict. Loss is the greatest that was predicted when a run was decided.";
 
-fn heading(text: &str) -> String {
+fn capitalize_heading(text: &str) -> String {
     if text.len() <= 3 {
         return text.to_owned();
     }
-    let mut letters = text.chars();
-    letters.next().map(|first| first.to_string() + &letters.as_str().to_lowercase()).unwrap_or_default()
+    let mut chars = text.chars();
+    chars.next().map(|first| first.to_string() + &chars.as_str().to_lowercase()).unwrap_or_default()
 }
 
 const STYLE: &str = "\
@@ -111,27 +111,32 @@ td{display:flex;gap:1em;border:0;padding:.15em 0}td::before{content:attr(data-na
 thead{display:table-header-group}tr{break-inside:avoid}.bad{font-weight:700}}
 ";
 
-/// For a browser, a phone and a printer.
+/// Renders the matrix as an HTML page for browsers, phones and printing.
 pub fn render_html(view: &EvidenceView) -> String {
     let mut page = String::from("<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n");
     page.push_str("<meta name=\"viewport\" content=\"width=device-width\">\n<title>Recovery-time matrix</title>\n");
     let _ = writeln!(page, "<style>\n{STYLE}</style>\n<h1>Recovery-time matrix of {}</h1>", escape(&view.name));
     let _ = writeln!(page, "<p class=\"dim\">As of {}.</p>\n<table>\n<thead><tr>", escape(&absolute(view.at)));
-    HEADINGS.map(heading).iter().for_each(|name| {
+    HEADINGS.map(capitalize_heading).iter().for_each(|name| {
         let _ = writeln!(page, "<th>{name}</th>");
     });
     page.push_str("</tr></thead>\n<tbody>\n");
     for row in &view.rows {
         page.push_str("<tr>\n");
         let last = HEADINGS.len() - 1;
-        for (place, (name, cell)) in HEADINGS.iter().zip(cells(row)).enumerate() {
+        for (index, (name, cell)) in HEADINGS.iter().zip(cells(row)).enumerate() {
             let class = match tone(&row.verdict) {
-                Tone::Good if place == last => " class=\"good\"",
-                Tone::Bad if place == last => " class=\"bad\"",
-                Tone::Warn if place == last => " class=\"warn\"",
+                Tone::Good if index == last => " class=\"good\"",
+                Tone::Bad if index == last => " class=\"bad\"",
+                Tone::Warn if index == last => " class=\"warn\"",
                 _ => "",
             };
-            let _ = writeln!(page, "<td data-name=\"{}\"{class}><span>{}</span></td>", heading(name), escape(&cell));
+            let _ = writeln!(
+                page,
+                "<td data-name=\"{}\"{class}><span>{}</span></td>",
+                capitalize_heading(name),
+                escape(&cell)
+            );
         }
         page.push_str("</tr>\n");
     }
@@ -145,9 +150,9 @@ mod tests {
     use crate::control::sample::{NOW, ago};
     use kernel::journal::evidence::Quantiles;
     use kernel::model::{DrillVerdict, HumanDuration, Severity};
-    use kernel::report::matrix::{LastDrill, Measured};
+    use kernel::report::matrix::{LastDrill, RecoveryTimes};
 
-    fn row(name: &str, verdict: Standing) -> MatrixRow {
+    fn row(name: &str, verdict: Compliance) -> MatrixRow {
         MatrixRow {
             scenario: name.into(),
             tier: Severity("P0".into()),
@@ -163,18 +168,18 @@ mod tests {
         }
     }
 
-    fn measured(source: Source, count: usize, p50: u64, p95: u64) -> Option<Measured> {
+    fn measured(source: Source, count: usize, p50: u64, p95: u64) -> Option<RecoveryTimes> {
         let times = Quantiles {
             count,
             p50: HumanDuration::secs(p50),
             p95: HumanDuration::secs(p95),
             max: HumanDuration::secs(p95),
         };
-        Some(Measured { source, times })
+        Some(RecoveryTimes { source, times })
     }
 
     fn view() -> EvidenceView {
-        let mut meets = row("regional-outage", Standing::Meets);
+        let mut meets = row("regional-outage", Compliance::Meets);
         meets.measured = measured(Source::Drills, 4, 212, 260);
         (meets.rpo, meets.loss) = (Some(HumanDuration::secs(60)), Some(HumanDuration::millis(1200)));
         meets.drill_every = Some(HumanDuration::secs(30 * 86_400));
@@ -186,16 +191,16 @@ mod tests {
             took: Some(HumanDuration::secs(260)),
             is_clean: true,
         });
-        let mut misses = row("database", Standing::Misses { why: "p95 is 20m, the RTO is 15m".into() });
+        let mut misses = row("database", Compliance::Misses { why: "p95 is 20m, the RTO is 15m".into() });
         misses.measured = measured(Source::Runs, 2, 800, 1200);
-        let mut overdue = row("cache", Standing::Overdue { since: Some(ago(86_400 * 10)) });
+        let mut overdue = row("cache", Compliance::Overdue { since: Some(ago(86_400 * 10)) });
         overdue.measured = measured(Source::Drills, 1, 20, 20);
-        let mut odd = row("odd", Standing::NoPlan);
+        let mut odd = row("odd", Compliance::NoPlan);
         (odd.plan, odd.tier) = (None, Severity("<b>|`x`\u{1b}[2J".into()));
         EvidenceView {
             name: "shop".into(),
             at: NOW,
-            rows: vec![meets, misses, overdue, row("new", Standing::NoEvidence), odd],
+            rows: vec![meets, misses, overdue, row("new", Compliance::NoEvidence), odd],
             budgets: Vec::new(),
             regions: Vec::new(),
             drills: Vec::new(),
@@ -203,25 +208,25 @@ mod tests {
     }
 
     #[test]
-    fn as_a_table() {
+    fn renders_table() {
         insta::assert_snapshot!(render_matrix(&view(), &Style::default()));
     }
 
     #[test]
-    fn as_markdown() {
+    fn renders_markdown() {
         insta::assert_snapshot!(render_markdown(&view()));
     }
 
     #[test]
-    fn as_json() {
+    fn serializes_to_json() {
         insta::assert_snapshot!(serde_json::to_string_pretty(&view()).expect("JSON"));
     }
 
     #[test]
-    fn as_a_page_that_needs_nothing_else_and_obeys_nothing_from_outside() {
+    fn html_is_self_contained_and_escapes_input() {
         let page = render_html(&view());
-        for outside in ["http://", "https://", "<script", "<b>", "\u{1b}", "src=", "url("] {
-            assert!(!page.contains(outside), "{outside}");
+        for forbidden in ["http://", "https://", "<script", "<b>", "\u{1b}", "src=", "url("] {
+            assert!(!page.contains(forbidden), "{forbidden}");
         }
         assert!(page.contains("&lt;b&gt;|`x`"), "{page}");
         insta::assert_snapshot!(page);

@@ -1,4 +1,4 @@
-//! What people are shown. Pure functions from a view and a moment to text: no clock, no terminal.
+//! Text output. Renderers are pure functions of a view and a time, with no access to the clock or the terminal.
 
 pub mod backtest;
 pub mod changes;

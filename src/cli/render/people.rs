@@ -1,79 +1,79 @@
-//! Who was told of what, and what is left to do.
+//! Escalations, follow-ups and undelivered notices.
 
 use std::fmt::Write as _;
 
-use super::style::{Style, Tone, clean, lines};
-use super::time::{moment, relative};
+use super::style::{Style, Tone, render_table, sanitize};
+use super::time::{relative, timestamp};
 use kernel::model::WallTime;
 use kernel::report::view::{DeclaredView, DutyView, EscalationView, NoticeState, NoticeView, StatusView};
 
-/// What `failoverd status` says of open incidents and duties.
-pub fn people(view: &StatusView, now: WallTime, style: &Style) -> String {
+/// Renders the declared incidents, escalations and follow-ups for `failoverd status`.
+pub fn render_open_items(view: &StatusView, now: WallTime, style: &Style) -> String {
     let mut text = String::new();
     for declared in &view.declared {
         let DeclaredView { incident, severity, what, since, by, .. } = declared;
-        let since = moment(now, *since);
+        let since = timestamp(now, *since);
         let line =
             format!("→ {incident}: {severity} {what}, since {since}, declared by {by} (`failoverd close {incident}`)");
-        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &clean(&line)));
+        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &sanitize(&line)));
     }
-    for told in &view.escalations {
-        let _ = writeln!(text, "{}", escalation(told, now, style));
+    for escalation in &view.escalations {
+        let _ = writeln!(text, "{}", render_escalation(escalation, now, style));
     }
-    for duty in &view.duties {
-        let (incident, name) = (&duty.incident, &duty.duty);
+    for follow_up in &view.duties {
+        let (incident, name) = (&follow_up.incident, &follow_up.duty);
         let line = format!(
             "☐ {name} of {incident}: {}, {} (`failoverd follow-up done {incident} {name}`)",
-            clean(&duty.message),
-            due(duty, now)
+            sanitize(&follow_up.message),
+            format_due(follow_up, now)
         );
         let _ = writeln!(text, "{}", style.paint(Tone::Warn, &line));
     }
     text
 }
 
-fn escalation(told: &EscalationView, now: WallTime, style: &Style) -> String {
-    let update = told.next_update.map(|at| format!("; next update {}", relative(now, at))).unwrap_or_default();
-    let (id, severity) = (&told.incident, clean(&told.severity.0));
-    if let Some(by) = &told.answered_by {
-        return style.paint(Tone::Plain, &format!("{id} ({severity}): answered by {}{update}", clean(by)));
+fn render_escalation(escalation: &EscalationView, now: WallTime, style: &Style) -> String {
+    let update = escalation.next_update.map(|at| format!("; next update {}", relative(now, at))).unwrap_or_default();
+    let (id, severity) = (&escalation.incident, sanitize(&escalation.severity.0));
+    if let Some(by) = &escalation.answered_by {
+        return style.paint(Tone::Plain, &format!("{id} ({severity}): answered by {}{update}", sanitize(by)));
     }
-    let reached = told.told.iter().map(|to| clean(to)).collect::<Vec<_>>().join(", ");
-    let reached = if reached.is_empty() { String::new() } else { format!(", told: {reached}") };
-    let next = told.next.as_ref().map(|(to, at)| format!(", next {} {}", clean(to), relative(now, *at)));
-    let late = if told.unanswered { ", LATE" } else { "" };
+    let notified = escalation.told.iter().map(|to| sanitize(to)).collect::<Vec<_>>().join(", ");
+    let notified = if notified.is_empty() { String::new() } else { format!(", told: {notified}") };
+    let next = escalation.next.as_ref().map(|(to, at)| format!(", next {} {}", sanitize(to), relative(now, *at)));
+    let late = if escalation.unanswered { ", LATE" } else { "" };
     let next = next.unwrap_or_default();
-    let line = format!("! {id} ({severity}): nobody has answered{late}{reached}{next}{update} (`failoverd ack {id}`)");
-    style.paint(if told.unanswered { Tone::Bad } else { Tone::Warn }, &line)
+    let line = format!("! {id} ({severity}): nobody has answered{late}{notified}{next}{update} (`failoverd ack {id}`)");
+    style.paint(if escalation.unanswered { Tone::Bad } else { Tone::Warn }, &line)
 }
 
-fn due(duty: &DutyView, now: WallTime) -> String {
-    match duty.due {
+fn format_due(follow_up: &DutyView, now: WallTime) -> String {
+    match follow_up.due {
         Some(due) if now < due => format!("due {}", relative(now, due)),
-        Some(due) => format!("OVERDUE since {}", moment(now, due)),
+        Some(due) => format!("OVERDUE since {}", timestamp(now, due)),
         None => "its time begins with the end of the incident".into(),
     }
 }
 
-/// `failoverd follow-up list`.
-pub fn render_duties(duties: &[DutyView], now: WallTime, style: &Style) -> String {
-    if duties.is_empty() {
+/// Renders the output of `failoverd follow-up list`.
+pub fn render_follow_ups(follow_ups: &[DutyView], now: WallTime, style: &Style) -> String {
+    if follow_ups.is_empty() {
         return "No duty is open.\n".into();
     }
     let mut table = style.table(&["INCIDENT", "DUTY", "DUE", "WHAT"]);
-    for duty in duties {
-        let overdue = duty.due.is_some_and(|due| due <= now);
+    for follow_up in follow_ups {
+        let overdue = follow_up.due.is_some_and(|due| due <= now);
         table.add_row([
-            style.cell(Tone::Head, duty.incident.as_str()),
-            style.cell(Tone::Plain, duty.duty.as_str()),
-            style.cell(if overdue { Tone::Bad } else { Tone::Plain }, due(duty, now)),
-            style.cell(Tone::Plain, clean(&duty.message)),
+            style.cell(Tone::Head, follow_up.incident.as_str()),
+            style.cell(Tone::Plain, follow_up.duty.as_str()),
+            style.cell(if overdue { Tone::Bad } else { Tone::Plain }, format_due(follow_up, now)),
+            style.cell(Tone::Plain, sanitize(&follow_up.message)),
         ]);
     }
-    lines(&table)
+    render_table(&table)
 }
 
-/// `failoverd notices`.
+/// Renders the output of `failoverd notices`.
 pub fn render_notices(notices: &[NoticeView], now: WallTime, style: &Style) -> String {
     if notices.is_empty() {
         return "Every notice has reached its route.\n".into();
@@ -82,15 +82,15 @@ pub fn render_notices(notices: &[NoticeView], now: WallTime, style: &Style) -> S
     for notice in notices {
         let tone = if notice.state == NoticeState::GivenUp { Tone::Bad } else { Tone::Warn };
         table.add_row([
-            style.cell(Tone::Head, clean(&notice.route)),
+            style.cell(Tone::Head, sanitize(&notice.route)),
             style.cell(tone, notice.state.name()),
-            style.cell(Tone::Plain, moment(now, notice.at)),
+            style.cell(Tone::Plain, timestamp(now, notice.at)),
             style.cell(Tone::Plain, notice.attempts.to_string()),
-            style.cell(Tone::Plain, clean(&notice.subject)),
-            style.cell(Tone::Plain, clean(notice.reason.as_deref().unwrap_or("-"))),
+            style.cell(Tone::Plain, sanitize(&notice.subject)),
+            style.cell(Tone::Plain, sanitize(notice.reason.as_deref().unwrap_or("-"))),
         ]);
     }
-    lines(&table)
+    render_table(&table)
 }
 
 #[cfg(test)]
@@ -99,7 +99,7 @@ mod tests {
     use crate::control::sample::NOW;
     use kernel::model::{Importance, NoticeKind, Severity, Stage};
 
-    fn told() -> EscalationView {
+    fn sample_escalation() -> EscalationView {
         EscalationView {
             incident: "INC-1".into(),
             scenario: "outage".into(),
@@ -116,21 +116,22 @@ mod tests {
     }
 
     #[test]
-    fn says_who_was_told_and_what_to_type() {
-        let line = escalation(&told(), NOW, &Style::default());
+    fn escalation_lists_notified_levels_and_command() {
+        let line = render_escalation(&sample_escalation(), NOW, &Style::default());
         for part in ["nobody has answered, LATE, told: L1, next L2 in 1 min", "failoverd ack INC-1", "next update in 2"]
         {
             assert!(line.contains(part), "{part}: {line}");
         }
-        let answered = EscalationView { answered_by: Some("ann".into()), ..told() };
-        assert!(escalation(&answered, NOW, &Style::default()).contains("answered by ann"));
+        let answered = EscalationView { answered_by: Some("ann".into()), ..sample_escalation() };
+        assert!(render_escalation(&answered, NOW, &Style::default()).contains("answered by ann"));
     }
 
     #[test]
-    fn lists_duties_and_what_was_not_delivered() {
-        let duty = |due| DutyView { incident: "INC-1".into(), duty: "report".into(), message: "Tell.".into(), due };
-        let duties = [duty(Some(WallTime(NOW.0 - 1000))), duty(None)];
-        let text = render_duties(&duties, NOW, &Style::default());
+    fn lists_follow_ups_and_undelivered_notices() {
+        let follow_up =
+            |due| DutyView { incident: "INC-1".into(), duty: "report".into(), message: "Tell.".into(), due };
+        let follow_ups = [follow_up(Some(WallTime(NOW.0 - 1000))), follow_up(None)];
+        let text = render_follow_ups(&follow_ups, NOW, &Style::default());
         assert!(text.contains("OVERDUE") && text.contains("begins with the end"), "{text}");
         let notice = NoticeView {
             id: 1,

@@ -1,4 +1,4 @@
-//! `failoverd plan`: a plan looked at without doing it.
+//! Output of `failoverd plan`, the dry run.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -6,91 +6,91 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::evidence::render_budgets;
-use super::style::{Style, Tone, clean, lines};
-use super::time::span;
+use super::style::{Style, Tone, render_table, sanitize};
+use super::time::format_span;
 use kernel::journal::evidence::Budget;
 use kernel::model::{HumanDuration, Observed, PlanHash, PlanName, ScenarioName, StepName};
 
-/// A plan and what its steps see now.
+/// A plan with the current observation of each step.
 #[derive(Clone, Debug, Serialize)]
 pub struct DryRun {
     /// The plan.
     pub plan: PlanName,
-    /// Its hash.
+    /// The plan's hash.
     pub hash: PlanHash,
-    /// How long its critical path takes.
+    /// The duration of the critical path.
     pub budget: HumanDuration,
-    /// The scenarios that use it, with their recovery-time objectives.
+    /// The scenarios that use the plan, with their recovery-time objectives.
     pub scenarios: Vec<(ScenarioName, HumanDuration)>,
-    /// Its point of no return.
+    /// The plan's point of no return.
     pub point_of_no_return: Option<StepName>,
-    /// Its steps, each after those that it waits for.
+    /// The steps, in dependency order.
     pub steps: Vec<DryStep>,
-    /// What runs and drills have measured, for each scenario that uses it, where the daemon tells.
+    /// The measured budget for each scenario that uses the plan, if the daemon provides it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub measured: Vec<Budget>,
 }
 
-/// One step.
+/// One step of a dry run.
 #[derive(Clone, Debug, Serialize)]
 pub struct DryStep {
-    /// Its name.
+    /// The step's name.
     pub name: StepName,
-    /// `family.verb`.
+    /// The action, as `family.verb`.
     pub kind: String,
-    /// What it touches.
+    /// The step's target.
     pub target: String,
-    /// What comes before it.
+    /// The steps that this one waits for.
     pub after: Vec<StepName>,
-    /// From 1: those of one level can be done at the same time.
+    /// The dependency level, from 1. Steps of one level can run concurrently.
     pub level: usize,
-    /// Does it come after the recovery?
+    /// True if the step runs after the recovery.
     pub post_recovery: bool,
-    /// Is it on the critical path?
+    /// True if the step is on the critical path.
     pub critical: bool,
-    /// How long it is expected to take.
+    /// The expected duration.
     pub estimate: HumanDuration,
-    /// What it sees now.
-    pub look: Look,
+    /// The step's current observation.
+    pub look: StepObservation,
 }
 
-/// What a step sees now.
+/// The result of observing a step in a dry run.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Look {
-    /// What its action said.
+pub enum StepObservation {
+    /// The action's own observation.
     Observed(Observed),
-    /// The daemon does it by itself; there is nothing to look at from here.
+    /// The daemon performs the step itself, so there is nothing to observe from here.
     ByDaemon,
-    /// A value of it is known only later.
+    /// The step uses values that are only known at run time.
     Later {
-        /// Which.
+        /// The references to those values.
         values: String,
     },
-    /// It cannot be done now; but a step before it makes things, maybe what it lacks.
+    /// The step is impossible now, but an earlier step may create what it lacks.
     NotYet {
-        /// That step.
+        /// The earlier step.
         by: StepName,
-        /// What it lacks.
+        /// The reason that the step is impossible now.
         reason: String,
     },
-    /// It is left out.
+    /// The step would be skipped.
     LeftOut {
-        /// Why.
+        /// The reason for skipping it.
         why: String,
     },
-    /// The action cannot even be built.
+    /// The action cannot be built.
     Broken {
-        /// Why.
+        /// The build error.
         reason: String,
     },
-    /// It did not answer in time.
+    /// The observation timed out.
     TimedOut,
 }
 
-impl Look {
-    /// Would the step stand in the way of a run that began now?
-    pub fn is_in_the_way(&self) -> bool {
+impl StepObservation {
+    /// Returns true if the step would block a run that started now.
+    pub fn is_blocking(&self) -> bool {
         matches!(
             self,
             Self::Broken { .. }
@@ -99,7 +99,7 @@ impl Look {
         )
     }
 
-    fn words(&self) -> (Tone, String) {
+    fn describe(&self) -> (Tone, String) {
         match self {
             Self::Observed(Observed::NotDone { evidence, .. }) => (Tone::Good, format!("○ ready: {evidence}")),
             Self::Observed(Observed::Done { evidence }) => (Tone::Good, format!("✓ done already: {evidence}")),
@@ -110,61 +110,70 @@ impl Look {
             Self::ByDaemon => (Tone::Dim, "· done by the daemon itself".into()),
             Self::Later { values } => (Tone::Dim, format!("· cannot look yet: {values} is known only later")),
             Self::NotYet { by, reason } => (Tone::Warn, format!("· not before {by}: {reason}")),
-            Self::LeftOut { why } => (Tone::Dim, format!("· left out: {why}")),
+            Self::LeftOut { why: reason } => (Tone::Dim, format!("· left out: {reason}")),
             Self::Broken { reason } => (Tone::Bad, format!("✗ {reason}")),
             Self::TimedOut => (Tone::Bad, "? did not answer in time".into()),
         }
     }
 }
 
-/// The plan by levels, the critical path marked, with what each step sees now.
+/// Renders the plan by level, with the critical path marked and each step's observation.
 pub fn render_plan(plan: &DryRun, style: &Style) -> String {
     let mut text = String::new();
-    let head = format!("Plan {} ({})", plan.plan, plan.hash.short());
-    let _ =
-        writeln!(text, "{}  takes {}; nothing was changed", style.paint(Tone::Head, &head), span(plan.budget.get()));
+    let heading = format!("Plan {} ({})", plan.plan, plan.hash.short());
+    let _ = writeln!(
+        text,
+        "{}  takes {}; nothing was changed",
+        style.paint(Tone::Head, &heading),
+        format_span(plan.budget.get())
+    );
     for (scenario, rto) in &plan.scenarios {
-        let _ = writeln!(text, "  for {scenario}: RTO {}, {}", span(rto.get()), slack(plan.budget.get(), rto.get()));
+        let _ = writeln!(
+            text,
+            "  for {scenario}: RTO {}, {}",
+            format_span(rto.get()),
+            format_slack(plan.budget.get(), rto.get())
+        );
     }
     let mut table = style.table(&["LEVEL", "", "STEP", "AFTER", "EXPECTED", "WHAT", "NOW"]);
-    let mut shown = String::new();
+    let mut previous_level = String::new();
     for step in &plan.steps {
-        let own = if step.post_recovery { "after".to_owned() } else { step.level.to_string() };
-        let level = if own == shown { String::new() } else { own.clone() };
-        shown = own;
+        let label = if step.post_recovery { "after".to_owned() } else { step.level.to_string() };
+        let level = if label == previous_level { String::new() } else { label.clone() };
+        previous_level = label;
         let after = step.after.iter().map(StepName::as_str).collect::<Vec<_>>().join(", ");
         let flag = if plan.point_of_no_return.as_ref() == Some(&step.name) { " ⚑" } else { "" };
-        let (tone, words) = step.look.words();
+        let (tone, description) = step.look.describe();
         table.add_row([
             style.cell(Tone::Dim, level),
             style.cell(Tone::Warn, if step.critical { "┃" } else { " " }),
             style.cell(Tone::Head, format!("{}{flag}", step.name)),
             style.cell(Tone::Dim, if after.is_empty() { "-".into() } else { after }),
-            style.cell(Tone::Plain, span(step.estimate.get())),
+            style.cell(Tone::Plain, format_span(step.estimate.get())),
             style.cell(Tone::Plain, format!("{} {}", step.kind, step.target)),
-            style.cell(tone, words),
+            style.cell(tone, description),
         ]);
     }
-    text.push_str(&lines(&table));
+    text.push_str(&render_table(&table));
     let flag = if plan.point_of_no_return.is_some() { "   ⚑ point of no return" } else { "" };
     let _ = writeln!(text, "{}", style.paint(Tone::Dim, &format!("┃ critical path{flag}")));
-    let stuck: Vec<&str> =
-        plan.steps.iter().filter(|step| step.look.is_in_the_way()).map(|step| step.name.as_str()).collect();
-    if stuck.is_empty() {
+    let blocking: Vec<&str> =
+        plan.steps.iter().filter(|step| step.look.is_blocking()).map(|step| step.name.as_str()).collect();
+    if blocking.is_empty() {
         let _ = writeln!(text, "{}", style.paint(Tone::Good, "Nothing stands in the way of this plan now."));
     } else {
-        let line = format!("A run that began now would stand still at: {}", clean(&stuck.join(", ")));
+        let line = format!("A run that began now would stand still at: {}", sanitize(&blocking.join(", ")));
         let _ = writeln!(text, "{}", style.paint(Tone::Bad, &line));
     }
     text.push_str(&render_budgets(&plan.measured, style));
     text
 }
 
-/// How much of the objective is left beside the plan.
-fn slack(budget: Duration, rto: Duration) -> String {
+/// Formats the part of the objective that the plan leaves.
+fn format_slack(budget: Duration, rto: Duration) -> String {
     match rto.checked_sub(budget) {
-        Some(left) => format!("{} left to detect and decide", span(left)),
-        None => format!("TOO SHORT by {}", span(budget.saturating_sub(rto))),
+        Some(remaining) => format!("{} left to detect and decide", format_span(remaining)),
+        None => format!("TOO SHORT by {}", format_span(budget.saturating_sub(rto))),
     }
 }
 
@@ -172,7 +181,7 @@ fn slack(budget: Duration, rto: Duration) -> String {
 mod tests {
     use super::*;
 
-    fn step(name: &str, after: &[&str], level: usize, critical: bool, look: Look) -> DryStep {
+    fn step(name: &str, after: &[&str], level: usize, critical: bool, observation: StepObservation) -> DryStep {
         DryStep {
             name: name.into(),
             kind: format!("test.{name}"),
@@ -182,12 +191,15 @@ mod tests {
             post_recovery: false,
             critical,
             estimate: HumanDuration::secs(30),
-            look,
+            look: observation,
         }
     }
 
-    fn dry() -> DryRun {
-        let ready = Look::Observed(Observed::NotDone { evidence: "available".into(), before: serde_json::Value::Null });
+    fn dry_run() -> DryRun {
+        let ready = StepObservation::Observed(Observed::NotDone {
+            evidence: "available".into(),
+            before: serde_json::Value::Null,
+        });
         DryRun {
             plan: "regional-failover".into(),
             hash: PlanHash::from("0123456789abcdef"),
@@ -199,25 +211,31 @@ mod tests {
             point_of_no_return: Some("promote".into()),
             steps: vec![
                 step("fence", &[], 1, true, ready.clone()),
-                step("scale", &[], 1, false, Look::Observed(Observed::Done { evidence: "10 of 10 ready".into() })),
+                step(
+                    "scale",
+                    &[],
+                    1,
+                    false,
+                    StepObservation::Observed(Observed::Done { evidence: "10 of 10 ready".into() }),
+                ),
                 step("promote", &["fence"], 2, true, ready),
-                step("tell", &["promote"], 3, false, Look::Observed(Observed::Unobservable)),
-                step("check", &["promote"], 3, false, Look::ByDaemon),
+                step("tell", &["promote"], 3, false, StepObservation::Observed(Observed::Unobservable)),
+                step("check", &["promote"], 3, false, StepObservation::ByDaemon),
             ],
             measured: Vec::new(),
         }
     }
 
     #[test]
-    fn a_plan_that_could_be_carried_out() {
-        insta::assert_snapshot!(render_plan(&dry(), &Style::default()));
+    fn renders_executable_plan() {
+        insta::assert_snapshot!(render_plan(&dry_run(), &Style::default()));
     }
 
     #[test]
-    fn what_comes_after_the_recovery_and_what_is_made_first_is_told() {
-        let mut plan = dry();
+    fn shows_post_recovery_and_not_yet_possible_steps() {
+        let mut plan = dry_run();
         let reason = "NotFound".to_owned();
-        plan.steps[2].look = Look::NotYet { by: "scale".into(), reason };
+        plan.steps[2].look = StepObservation::NotYet { by: "scale".into(), reason };
         plan.steps[4].post_recovery = true;
         let text = render_plan(&plan, &Style::default());
         assert!(text.contains("· not before scale: NotFound") && text.contains("Nothing stands in the way"), "{text}");
@@ -225,10 +243,11 @@ mod tests {
     }
 
     #[test]
-    fn names_what_stands_in_the_way() {
-        let mut plan = dry();
-        plan.steps[0].look = Look::Observed(Observed::Impossible { reason: "there is no such instance".into() });
-        plan.steps[1].look = Look::TimedOut;
+    fn names_blocking_steps() {
+        let mut plan = dry_run();
+        plan.steps[0].look =
+            StepObservation::Observed(Observed::Impossible { reason: "there is no such instance".into() });
+        plan.steps[1].look = StepObservation::TimedOut;
         let text = render_plan(&plan, &Style::default());
         assert!(text.contains("✗ impossible: there is no such instance"), "{text}");
         assert!(text.contains("would stand still at: fence, scale"), "{text}");

@@ -1,52 +1,52 @@
-//! `failoverd runs`, and the run within `status` and `watch`.
+//! Output of `failoverd runs`, and of the runs in `status` and `watch`.
 
 use std::fmt::Write as _;
 
-use super::style::{Style, Tone, clean, lines};
-use super::time::{absolute, moment, relative, span, whole};
+use super::style::{Style, Tone, render_table, sanitize};
+use super::time::{absolute, format_span, relative, timestamp, whole_seconds};
 use kernel::model::{DrillVerdict, RunResult, WallTime};
 use kernel::report::view::{RunView, StepStateView, StepView};
 
-/// So many runs are told of in a line each.
-const LINES: usize = 20;
+/// Maximum number of runs summarized in one line each.
+const MAX_SUMMARY_LINES: usize = 20;
 
-/// The active runs: the most urgent in full, the others in a line each.
+/// Renders the active runs: the most urgent in full, and the others in one line each.
 pub fn render_active(runs: &[RunView], now: WallTime, style: &Style) -> String {
     let Some((first, others)) = runs.split_first() else { return String::new() };
     let mut text = render(first, !others.is_empty(), now, style);
-    for run in others.iter().take(LINES) {
-        let (tone, state) = state(run);
-        let over = run.steps.iter().filter(|step| step.state.is_over()).count();
-        let left = if now < run.deadline { "left" } else { "past" };
-        let time = span(run.deadline.since(now).max(now.since(run.deadline)));
+    for run in others.iter().take(MAX_SUMMARY_LINES) {
+        let (tone, state) = run_state(run);
+        let finished = run.steps.iter().filter(|step| step.state.is_terminal()).count();
+        let direction = if now < run.deadline { "left" } else { "past" };
+        let time = format_span(run.deadline.since(now).max(now.since(run.deadline)));
         let _ = writeln!(
             text,
-            "{}  {} → plan {}  {}  {over} of {} steps, {time} {left} of the RTO",
+            "{}  {} → plan {}  {}  {finished} of {} steps, {time} {direction} of the RTO",
             style.paint(Tone::Head, run.id.as_str()),
             run.scenario,
             run.plan,
-            style.paint(tone, &clean(&state)),
+            style.paint(tone, &sanitize(&state)),
             run.steps.len(),
         );
-        for step in run.steps.iter().filter(|step| waits_for_somebody(step)) {
-            let _ = writeln!(text, "{}", style.paint(Tone::Bad, &parked_hint(run, step, true)));
+        for step in run.steps.iter().filter(|step| needs_operator(step)) {
+            let _ = writeln!(text, "{}", style.paint(Tone::Bad, &operator_hint(run, step, true)));
         }
     }
-    if others.len() > LINES {
-        let _ = writeln!(text, "… and {} more: `failoverd runs`", others.len() - LINES);
+    if others.len() > MAX_SUMMARY_LINES {
+        let _ = writeln!(text, "… and {} more: `failoverd runs`", others.len() - MAX_SUMMARY_LINES);
     }
     text
 }
 
-/// One run: where it stands against the RTO, and each step.
+/// Renders one run with its progress against the RTO and its steps.
 pub fn render_run(run: &RunView, now: WallTime, style: &Style) -> String {
     render(run, false, now, style)
 }
 
-/// `is_one_of_several`: a command has to name it.
+/// Renders a run. If `is_one_of_several`, the suggested commands include the run's ID.
 fn render(run: &RunView, is_one_of_several: bool, now: WallTime, style: &Style) -> String {
     let mut text = String::new();
-    let (tone, state) = state(run);
+    let (tone, state) = run_state(run);
     let _ = writeln!(
         text,
         "{}  {} → plan {} ({})  epoch {}  {}",
@@ -55,11 +55,11 @@ fn render(run: &RunView, is_one_of_several: bool, now: WallTime, style: &Style) 
         run.plan,
         run.plan_hash.short(),
         run.epoch,
-        style.paint(tone, &clean(&state)),
+        style.paint(tone, &sanitize(&state)),
     );
-    let _ = writeln!(text, "  started   {}, {}", moment(now, run.started), clean(&run.trigger));
-    let _ = writeln!(text, "  outage    since {}", moment(now, run.outage_start));
-    let _ = writeln!(text, "  RTO       {}", objective(run, now, style));
+    let _ = writeln!(text, "  started   {}, {}", timestamp(now, run.started), sanitize(&run.trigger));
+    let _ = writeln!(text, "  outage    since {}", timestamp(now, run.outage_start));
+    let _ = writeln!(text, "  RTO       {}", render_rto_progress(run, now, style));
     if run.ended.is_none() && run.drill_on.is_none() {
         let undo = if run.past_no_return {
             "no longer: past its point of no return, forward only"
@@ -78,57 +78,59 @@ fn render(run: &RunView, is_one_of_several: bool, now: WallTime, style: &Style) 
         let _ = writeln!(
             text,
             "  time      detect {} + decide {} + execute {} + verify {} = {}",
-            span(split.detect.get()),
-            span(split.decide.get()),
-            span(split.execute.get()),
-            span(split.verify.get()),
-            span(split.detect.get() + split.decide.get() + split.execute.get() + split.verify.get()),
+            format_span(split.detect.get()),
+            format_span(split.decide.get()),
+            format_span(split.execute.get()),
+            format_span(split.verify.get()),
+            format_span(split.detect.get() + split.decide.get() + split.execute.get() + split.verify.get()),
         );
     }
-    text.push_str(&steps(run, now, style));
-    for step in run.steps.iter().filter(|step| waits_for_somebody(step)) {
-        let _ = writeln!(text, "{}", style.paint(Tone::Bad, &parked_hint(run, step, is_one_of_several)));
+    text.push_str(&render_steps(run, now, style));
+    for step in run.steps.iter().filter(|step| needs_operator(step)) {
+        let _ = writeln!(text, "{}", style.paint(Tone::Bad, &operator_hint(run, step, is_one_of_several)));
     }
     text
 }
 
-/// A step that was given up for now, or one whose work is to ask.
-fn waits_for_somebody(step: &StepView) -> bool {
-    let asks = step.kind == "approval" && step.started.is_some();
-    step.state == StepStateView::Parked || asks && step.state == StepStateView::Waiting
+/// Returns true if the step is stopped or is waiting for approval.
+fn needs_operator(step: &StepView) -> bool {
+    let is_approval = step.kind == "approval" && step.started.is_some();
+    step.state == StepStateView::Parked || is_approval && step.state == StepStateView::Waiting
 }
 
-fn parked_hint(run: &RunView, step: &StepView, is_one_of_several: bool) -> String {
-    let (name, named) = (&step.name, if is_one_of_several { format!(" {}", run.id) } else { String::new() });
-    let of = if is_one_of_several { format!(" --run {}", run.id) } else { String::new() };
-    let abort = format!(", `failoverd abort{named}`");
+fn operator_hint(run: &RunView, step: &StepView, is_one_of_several: bool) -> String {
+    let (name, run_arg) = (&step.name, if is_one_of_several { format!(" {}", run.id) } else { String::new() });
+    let run_flag = if is_one_of_several { format!(" --run {}", run.id) } else { String::new() };
+    let abort = format!(", `failoverd abort{run_arg}`");
     let abort = if run.past_no_return || run.drill_on.is_some() { "" } else { &abort };
     if step.stopped_by.is_some() {
         return format!(
-            "→ a guard has stopped {name}: `failoverd step approve {name}{of}` or `failoverd abort{named}`"
+            "→ a guard has stopped {name}: `failoverd step approve {name}{run_flag}` or `failoverd abort{run_arg}`"
         );
     }
     if step.kind == "approval" {
-        return format!("→ {name} waits for a yes: `failoverd step approve {name}{of}`{abort}");
+        return format!("→ {name} waits for a yes: `failoverd step approve {name}{run_flag}`{abort}");
     }
-    format!("→ {name} needs somebody: `failoverd step retry {name}{of}`, `failoverd step skip {name}{of}`{abort}")
+    format!(
+        "→ {name} needs somebody: `failoverd step retry {name}{run_flag}`, `failoverd step skip {name}{run_flag}`{abort}"
+    )
 }
 
-/// A drill that was judged.
-fn judged(run: &RunView, verdict: &DrillVerdict) -> (Tone, String) {
-    let parked = run.steps.iter().any(|step| step.state == StepStateView::Parked);
-    let (tone, does) = match (&run.set_aside, run.ended) {
+/// Formats the state of a drill that has a verdict.
+fn drill_state(run: &RunView, verdict: &DrillVerdict) -> (Tone, String) {
+    let is_stopped = run.steps.iter().any(|step| step.state == StepStateView::Parked);
+    let (tone, suffix) = match (&run.set_aside, run.ended) {
         (Some(by), _) => (Tone::Warn, format!(", set aside: {by}")),
-        (None, None) if parked => (Tone::Bad, ", PARKED while cleaning up".into()),
+        (None, None) if is_stopped => (Tone::Bad, ", PARKED while cleaning up".into()),
         (None, None) => (Tone::Warn, ", cleaning up".into()),
         (None, Some(_)) => (if *verdict == DrillVerdict::Passed { Tone::Good } else { Tone::Warn }, String::new()),
     };
-    (tone, format!("DRILL {verdict}{does}"))
+    (tone, format!("DRILL {verdict}{suffix}"))
 }
 
-fn state(run: &RunView) -> (Tone, String) {
+fn run_state(run: &RunView) -> (Tone, String) {
     if let Some(verdict) = &run.verdict {
-        return judged(run, verdict);
+        return drill_state(run, verdict);
     }
     match (run.result, &run.aborting_by) {
         (Some(RunResult::Done), _) => (Tone::Good, "DONE".into()),
@@ -141,19 +143,24 @@ fn state(run: &RunView) -> (Tone, String) {
     }
 }
 
-/// How much of the RTO is used up, as a bar and in words.
-fn objective(run: &RunView, now: WallTime, style: &Style) -> String {
+/// Renders the used share of the RTO as a bar and as text.
+fn render_rto_progress(run: &RunView, now: WallTime, style: &Style) -> String {
     let end = run.ended.unwrap_or(now);
     let rto = run.deadline.since(run.outage_start);
     let used = end.since(run.outage_start);
     let late = end > run.deadline;
-    let words = match (run.ended, late) {
+    let summary = match (run.ended, late) {
         _ if run.result == Some(RunResult::Aborted) => {
-            return format!("not recovered by this run: aborted after {}", span(used));
+            return format!("not recovered by this run: aborted after {}", format_span(used));
         }
-        (Some(_), false) => format!("met: {} of {} used", span(used), span(rto)),
-        (Some(_), true) => format!("MISSED by {}: took {} of {}", span(end.since(run.deadline)), span(used), span(rto)),
-        (None, false) => format!("{} left of {}", whole_left(run.deadline, now), span(rto)),
+        (Some(_), false) => format!("met: {} of {} used", format_span(used), format_span(rto)),
+        (Some(_), true) => format!(
+            "MISSED by {}: took {} of {}",
+            format_span(end.since(run.deadline)),
+            format_span(used),
+            format_span(rto)
+        ),
+        (None, false) => format!("{} left of {}", format_remaining(run.deadline, now), format_span(rto)),
         (None, true) => format!("MISSED {}", relative(now, run.deadline)),
     };
     let parts = if rto.is_zero() { 20 } else { (used.as_millis() * 20 / rto.as_millis()).min(20) };
@@ -164,21 +171,21 @@ fn objective(run: &RunView, now: WallTime, style: &Style) -> String {
         _ => Tone::Good,
     };
     let bar = format!("{}{}", "█".repeat(full), "░".repeat(20 - full));
-    format!("{} {}", style.paint(tone, &bar), style.paint(if late { Tone::Bad } else { Tone::Plain }, &words))
+    format!("{} {}", style.paint(tone, &bar), style.paint(if late { Tone::Bad } else { Tone::Plain }, &summary))
 }
 
-fn whole_left(deadline: WallTime, now: WallTime) -> String {
-    whole(deadline.since(now))
+fn format_remaining(deadline: WallTime, now: WallTime) -> String {
+    whole_seconds(deadline.since(now))
 }
 
-fn steps(run: &RunView, now: WallTime, style: &Style) -> String {
+fn render_steps(run: &RunView, now: WallTime, style: &Style) -> String {
     match style.width {
         Some(width) => step_lines(run, now, style, usize::from(width)),
         None => step_table(run, now, style),
     }
 }
 
-/// Everything there is to say, for a place that is not wrapped.
+/// Renders all details of the steps, for output that is not wrapped.
 fn step_table(run: &RunView, now: WallTime, style: &Style) -> String {
     let mut table = style.table(&["", "STEP", "STATE", "TOOK", "EXPECTED", "WHAT", "DETAIL"]);
     for step in &run.steps {
@@ -186,67 +193,68 @@ fn step_table(run: &RunView, now: WallTime, style: &Style) -> String {
         table.add_row([
             style.cell(tone, format!("  {mark}")),
             style.cell(Tone::Head, step.name.as_str()),
-            style.cell(tone, state_and_tries(step)),
-            style.cell(Tone::Plain, took(step, now)),
-            style.cell(Tone::Dim, span(step.estimate.get())),
+            style.cell(tone, state_with_attempts(step)),
+            style.cell(Tone::Plain, format_elapsed(step, now)),
+            style.cell(Tone::Dim, format_span(step.estimate.get())),
             style.cell(Tone::Plain, format!("{} {}", step.kind, step.target)),
             style.cell(Tone::Plain, step.detail.as_str()),
         ]);
     }
-    lines(&table)
+    render_table(&table)
 }
 
-/// One line a step on a terminal, cut at its edge: a frame that wraps cannot be read while it
-/// changes. What went wrong is said in full below.
+/// Renders one line per step, truncated to the terminal's width, because a frame that wraps is unreadable while it
+/// updates. Errors follow in full.
 fn step_lines(run: &RunView, now: WallTime, style: &Style, width: usize) -> String {
-    let widest = |of: fn(&StepView) -> usize| run.steps.iter().map(of).max().unwrap_or(0);
+    let widest = |measure: fn(&StepView) -> usize| run.steps.iter().map(measure).max().unwrap_or(0);
     let name = widest(|step| step.name.as_str().chars().count());
-    let state = widest(|step| state_and_tries(step).chars().count());
+    let state = widest(|step| state_with_attempts(step).chars().count());
     let mut text = String::new();
     for step in &run.steps {
         let (mark, tone) = mark(step.state);
-        let what = if step.detail.is_empty() { format!("{} {}", step.kind, step.target) } else { step.detail.clone() };
-        let time = format!("{} of {}", took(step, now), span(step.estimate.get()));
+        let description =
+            if step.detail.is_empty() { format!("{} {}", step.kind, step.target) } else { step.detail.clone() };
+        let time = format!("{} of {}", format_elapsed(step, now), format_span(step.estimate.get()));
         let used = 4 + name + 2 + state + 2 + time.chars().count().max(16) + 2;
         let _ = writeln!(
             text,
             "  {} {}  {}  {time:<16}  {}",
             style.paint(tone, mark),
             style.paint(Tone::Head, &format!("{:<name$}", step.name)),
-            style.paint(tone, &format!("{:<state$}", state_and_tries(step))),
-            style.paint(Tone::Dim, &cut(&clean(&what), width.saturating_sub(used).max(12))),
+            style.paint(tone, &format!("{:<state$}", state_with_attempts(step))),
+            style.paint(Tone::Dim, &truncate(&sanitize(&description), width.saturating_sub(used).max(12))),
         );
     }
     for step in run.steps.iter().filter(|step| matches!(step.state, StepStateView::Failed | StepStateView::Parked)) {
-        let _ = writeln!(text, "  {} {}", style.paint(Tone::Bad, &format!("{}:", step.name)), clean(&step.detail));
+        let _ = writeln!(text, "  {} {}", style.paint(Tone::Bad, &format!("{}:", step.name)), sanitize(&step.detail));
     }
     text
 }
 
-fn state_and_tries(step: &StepView) -> String {
-    let tries = if step.attempts > 1 { format!(" (attempt {})", step.attempts) } else { String::new() };
-    format!("{}{tries}", state_word(step.state))
+fn state_with_attempts(step: &StepView) -> String {
+    let attempts = if step.attempts > 1 { format!(" (attempt {})", step.attempts) } else { String::new() };
+    format!("{}{attempts}", state_label(step.state))
 }
 
-/// At most so many characters, the last one a sign that there is more.
-fn cut(text: &str, most: usize) -> String {
-    if text.chars().count() <= most {
+/// Truncates `text` to `max_chars` characters, ending with an ellipsis.
+fn truncate(text: &str, max_chars: usize) -> String {
+    if text.chars().count() <= max_chars {
         return text.to_owned();
     }
-    text.chars().take(most.saturating_sub(1)).chain(['…']).collect()
+    text.chars().take(max_chars.saturating_sub(1)).chain(['…']).collect()
 }
 
-fn took(step: &StepView, now: WallTime) -> String {
+fn format_elapsed(step: &StepView, now: WallTime) -> String {
     match (step.took, step.started) {
-        (Some(took), _) => span(took.get()),
-        (None, Some(started)) if !step.state.is_over() => {
-            format!("{} …", whole(now.since(started)))
+        (Some(elapsed), _) => format_span(elapsed.get()),
+        (None, Some(started)) if !step.state.is_terminal() => {
+            format!("{} …", whole_seconds(now.since(started)))
         }
         (None, _) => "-".into(),
     }
 }
 
-/// The sign of a step's state.
+/// Returns the symbol and tone of a step's state.
 pub fn mark(state: StepStateView) -> (&'static str, Tone) {
     match state {
         StepStateView::Pending => ("·", Tone::Dim),
@@ -260,8 +268,8 @@ pub fn mark(state: StepStateView) -> (&'static str, Tone) {
     }
 }
 
-/// A step's state in words.
-pub fn state_word(state: StepStateView) -> &'static str {
+/// Returns the label of a step's state.
+pub fn state_label(state: StepStateView) -> &'static str {
     match state {
         StepStateView::Pending => "pending",
         StepStateView::Observing => "looking",
@@ -277,23 +285,23 @@ pub fn state_word(state: StepStateView) -> &'static str {
     }
 }
 
-/// The runs, the newest first.
+/// Renders a list of runs, newest first.
 pub fn render_runs(runs: &[RunView], now: WallTime, style: &Style) -> String {
     if runs.is_empty() {
         return "There was no run yet.\n".into();
     }
     let mut table = style.table(&["RUN", "SCENARIO", "PLAN", "STATE", "STARTED", "TOOK", "RTO"]);
     for run in runs {
-        let (tone, state) = state(run);
+        let (tone, state) = run_state(run);
         let end = run.ended.unwrap_or(now);
         let (objective_tone, objective) = if run.result == Some(RunResult::Aborted) {
             (Tone::Dim, "not recovered".into())
         } else if end > run.deadline {
-            (Tone::Bad, format!("missed by {}", span(end.since(run.deadline))))
+            (Tone::Bad, format!("missed by {}", format_span(end.since(run.deadline))))
         } else if run.ended.is_some() {
-            (Tone::Good, format!("met, {} to spare", span(run.deadline.since(end))))
+            (Tone::Good, format!("met, {} to spare", format_span(run.deadline.since(end))))
         } else {
-            (Tone::Plain, format!("{} left", whole_left(run.deadline, now)))
+            (Tone::Plain, format!("{} left", format_remaining(run.deadline, now)))
         };
         table.add_row([
             style.cell(Tone::Head, run.id.as_str()),
@@ -301,27 +309,27 @@ pub fn render_runs(runs: &[RunView], now: WallTime, style: &Style) -> String {
             style.cell(Tone::Plain, run.plan.as_str()),
             style.cell(tone, state),
             style.cell(Tone::Plain, format!("{} ({})", absolute(run.started), relative(now, run.started))),
-            style.cell(Tone::Plain, whole(end.since(run.started))),
+            style.cell(Tone::Plain, whole_seconds(end.since(run.started))),
             style.cell(objective_tone, objective),
         ]);
     }
-    lines(&table)
+    render_table(&table)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::sample::{NOW, ago, hence, run};
+    use crate::control::sample::{NOW, ago, from_now, run};
     use kernel::model::HumanDuration;
     use kernel::report::view::SplitView;
 
     #[test]
-    fn a_parked_run() {
+    fn renders_stopped_run() {
         insta::assert_snapshot!(render_run(&run(), NOW, &Style::default()));
     }
 
     #[test]
-    fn a_run_that_ended_late() {
+    fn renders_run_that_missed_rto() {
         let mut run = run();
         run.ended = Some(NOW);
         run.deadline = ago(5);
@@ -340,17 +348,17 @@ mod tests {
     }
 
     #[test]
-    fn an_rto_of_nothing_does_not_divide_by_it() {
+    fn zero_rto_does_not_divide_by_zero() {
         let mut run = run();
         run.deadline = run.outage_start;
         assert!(render_run(&run, NOW, &Style::default()).contains("MISSED"));
-        run.outage_start = hence(100);
+        run.outage_start = from_now(100);
         assert!(!render_run(&run, NOW, &Style::default()).is_empty());
         assert_eq!(render_runs(&[], NOW, &Style::default()), "There was no run yet.\n");
     }
 
     #[test]
-    fn an_aborted_run_has_met_no_objective() {
+    fn aborted_run_meets_no_objective() {
         let run = RunView { ended: Some(NOW), result: Some(RunResult::Aborted), ..crate::control::sample::run() };
         for text in [render_run(&run, NOW, &Style::default()), render_runs(&[run], NOW, &Style::default())] {
             assert!(text.contains("not recovered") && !text.contains("met"), "{text}");

@@ -1,84 +1,87 @@
-//! `failoverd scorecard` and `failoverd slo`.
+//! Output of `failoverd scorecard` and `failoverd slo`.
 
 use std::fmt::Write as _;
 
 use super::matrix::plain;
-use super::style::{Style, Tone, clean, lines};
-use super::time::{absolute, moment, span};
+use super::style::{Style, Tone, render_table, sanitize};
+use super::time::{absolute, format_span, timestamp};
 use kernel::model::{Grade, HumanDuration, WallTime};
 use kernel::report::scorecard::{Scorecard, ScorecardRow};
-use kernel::report::slo::{ServiceLevel, days, percent};
+use kernel::report::slo::{ServiceLevel, format_percent, format_window};
 
 const HEADINGS: [&str; 7] = ["INCIDENT", "SCENARIO", "PLAN", "WOULD ACT", "TOTAL / RTO", "LOSS / RPO", "GRADE"];
 
-/// A row as texts; `at` says a time.
-fn cells(row: &ScorecardRow, at: impl Fn(WallTime) -> String) -> [String; 7] {
-    let of = |predicted: Option<HumanDuration>, objective: Option<HumanDuration>| match objective {
+/// Formats the cells of a row.
+fn cells(row: &ScorecardRow, format_time: impl Fn(WallTime) -> String) -> [String; 7] {
+    let versus = |predicted: Option<HumanDuration>, objective: Option<HumanDuration>| match objective {
         None => "-".to_owned(),
         Some(objective) => {
-            let predicted = predicted.map_or_else(|| "?".to_owned(), |predicted| span(predicted.get()));
-            format!("{predicted} / {}", span(objective.get()))
+            let predicted = predicted.map_or_else(|| "?".to_owned(), |predicted| format_span(predicted.get()));
+            format!("{predicted} / {}", format_span(objective.get()))
         }
     };
     let grade = row.grade.as_ref().map_or_else(
         || if row.closed.is_some() { "-".to_owned() } else { "open".to_owned() },
-        |given| {
-            let note = given.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
-            format!("{} by {}{note}", given.grade, given.by)
+        |entry| {
+            let note = entry.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
+            format!("{} by {}{note}", entry.grade, entry.by)
         },
     );
     [
         row.incident.to_string(),
         row.scenario.to_string(),
         row.plan.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string),
-        at(row.would_act),
-        of(row.total, row.rto),
-        of(row.loss, row.rpo),
+        format_time(row.would_act),
+        versus(row.total, row.rto),
+        versus(row.loss, row.rpo),
         grade,
     ]
 }
 
-/// What stands at the foot.
-fn foot(card: &Scorecard) -> String {
-    // A daemon of an earlier version gives all, and does not count them.
-    let all = card.incidents.max(card.rows.len());
-    let of = format!("{} of {all} {} graded", card.graded, if all == 1 { "incident" } else { "incidents" });
+/// Formats the summary line below the table.
+fn footer(card: &Scorecard) -> String {
+    // An older daemon returns all rows and no total.
+    let total = card.incidents.max(card.rows.len());
+    let summary = format!("{} of {total} {} graded", card.graded, if total == 1 { "incident" } else { "incidents" });
     match card.precision {
-        Some(precision) => format!("{of}, {} right: precision {}", card.right, percent(precision)),
-        None => format!("{of} (`failoverd grade INCIDENT right|wrong|unsure`)"),
+        Some(precision) => format!("{summary}, {} right: precision {}", card.right, format_percent(precision)),
+        None => format!("{summary} (`failoverd grade INCIDENT right|wrong|unsure`)"),
     }
 }
 
-/// For people at a terminal.
+/// Renders the scorecard for a terminal.
 pub fn render_scorecard(card: &Scorecard, now: WallTime, style: &Style) -> String {
     if card.rows.is_empty() {
         return "In no incident would alert-only mode have acted.\n".into();
     }
     let mut table = style.table(&HEADINGS);
     for row in &card.rows {
-        let graded = match row.grade.as_ref().map(|given| given.grade) {
+        let graded = match row.grade.as_ref().map(|entry| entry.grade) {
             Some(Grade::Right) => Tone::Good,
             Some(Grade::Wrong) => Tone::Bad,
             Some(Grade::Unsure) => Tone::Warn,
             None => Tone::Dim,
         };
-        let texts = cells(row, |at| moment(now, at));
-        table.add_row(texts.into_iter().enumerate().map(|(place, text)| {
-            let tone = match place {
+        let values = cells(row, |at| timestamp(now, at));
+        table.add_row(values.into_iter().enumerate().map(|(index, text)| {
+            let tone = match index {
                 0 => Tone::Head,
                 6 => graded,
                 _ => Tone::Plain,
             };
-            style.cell(tone, clean(&text))
+            style.cell(tone, sanitize(&text))
         }));
     }
-    let is_cut = card.rows.len() < card.incidents;
-    let older =
-        if is_cut { format!("These are the newest {}. More: --limit N\n", card.rows.len()) } else { String::new() };
-    format!("{}\n{}\n{older}", lines(&table), foot(card))
+    let is_truncated = card.rows.len() < card.incidents;
+    let truncation_note = if is_truncated {
+        format!("These are the newest {}. More: --limit N\n", card.rows.len())
+    } else {
+        String::new()
+    };
+    format!("{}\n{}\n{truncation_note}", render_table(&table), footer(card))
 }
 
-/// For a page that somebody keeps.
+/// Renders the scorecard as Markdown.
 pub fn render_markdown(card: &Scorecard) -> String {
     let mut text = String::from("# Scorecard of alert-only mode\n\n");
     let _ = writeln!(text, "| {} |", HEADINGS.join(" | "));
@@ -86,28 +89,28 @@ pub fn render_markdown(card: &Scorecard) -> String {
     for row in &card.rows {
         let _ = writeln!(text, "| {} |", cells(row, absolute).map(|cell| plain(&cell)).join(" | "));
     }
-    let _ = writeln!(text, "\n{}", foot(card));
+    let _ = writeln!(text, "\n{}", footer(card));
     text
 }
 
 fn tone(level: &ServiceLevel) -> Tone {
-    if level.left() < 0.0 {
+    if level.remaining() < 0.0 {
         Tone::Bad
-    } else if level.left() < 0.25 {
+    } else if level.remaining() < 0.25 {
         Tone::Warn
     } else {
         Tone::Plain
     }
 }
 
-/// Finer than objectives are written.
-fn availability(level: &ServiceLevel) -> String {
-    // Rounded down: who was down for a second was not available all the time. The addend keeps what a binary
-    // fraction cannot say exactly from losing a digit.
+/// Formats availability with more digits than objectives have.
+fn format_availability(level: &ServiceLevel) -> String {
+    // Round down, so that any downtime shows as less than 100 %. The addend keeps floating-point error from dropping a
+    // digit.
     format!("{:.4}%", (level.availability * 1e6 + 1e-4).floor() / 1e4)
 }
 
-/// `failoverd slo`.
+/// Renders the output of `failoverd slo`.
 pub fn render_slo(services: &[ServiceLevel], style: &Style) -> String {
     if services.is_empty() {
         return "No service has an objective: write [services.NAME] slo = \"99.95%\".\n".into();
@@ -117,26 +120,26 @@ pub fn render_slo(services: &[ServiceLevel], style: &Style) -> String {
         table.add_row([
             style.cell(Tone::Head, level.service.as_str()),
             style.cell(Tone::Plain, level.target.to_string()),
-            style.cell(Tone::Plain, days(level.window)),
-            style.cell(tone(level), availability(level)),
-            style.cell(Tone::Plain, span(level.down.get())),
-            style.cell(Tone::Plain, span(level.budget.get())),
-            style.cell(tone(level), percent(level.spent)),
+            style.cell(Tone::Plain, format_window(level.window)),
+            style.cell(tone(level), format_availability(level)),
+            style.cell(Tone::Plain, format_span(level.down.get())),
+            style.cell(Tone::Plain, format_span(level.budget.get())),
+            style.cell(tone(level), format_percent(level.spent)),
         ]);
     }
-    lines(&table)
+    render_table(&table)
 }
 
-/// A short line for each service, for the status.
+/// Renders one short line per service, for `failoverd status`.
 pub fn slo_lines(services: &[ServiceLevel], style: &Style) -> String {
     let line = |level: &ServiceLevel| {
         let text = format!(
             "slo {}: {} available of {} over {}, {} of the error budget is spent",
-            clean(level.service.as_str()),
-            availability(level),
+            sanitize(level.service.as_str()),
+            format_availability(level),
             level.target,
-            days(level.window),
-            percent(level.spent)
+            format_window(level.window),
+            format_percent(level.spent)
         );
         style.paint(tone(level), &text) + "\n"
     };
@@ -178,19 +181,19 @@ mod tests {
     }
 
     #[test]
-    fn the_scorecard_has_a_row_for_each_and_the_precision_at_its_foot() {
+    fn scorecard_has_rows_and_precision_footer() {
         let text = render_scorecard(&card(), NOW, &Style::default());
         assert!(!text.contains('\u{1b}'), "{text}");
         insta::assert_snapshot!(text);
         let text = render_markdown(&card());
         assert!(!text.contains('\u{1b}') && !text.contains("<b>") && text.contains("a \\| deploy"), "{text}");
         insta::assert_snapshot!(text);
-        let none = Scorecard { rows: vec![row("INC-3", None)], ..Scorecard::default() };
-        assert!(render_markdown(&none).contains("0 of 1 incident graded (`failoverd grade"), "{none:?}");
+        let ungraded = Scorecard { rows: vec![row("INC-3", None)], ..Scorecard::default() };
+        assert!(render_markdown(&ungraded).contains("0 of 1 incident graded (`failoverd grade"), "{ungraded:?}");
     }
 
     #[test]
-    fn the_services_are_told_in_a_table_and_in_a_line() {
+    fn renders_slo_table_and_status_line() {
         let level = ServiceLevel {
             service: "shop".into(),
             target: "99.95%".parse().expect("an objective"),

@@ -1,49 +1,49 @@
-//! Colour and width, decided once and handed to every renderer.
+//! Colour and width settings, detected once and passed to every renderer.
 
 use std::io::IsTerminal;
 
 use comfy_table::{Attribute, Cell, Color, ColumnConstraint, ContentArrangement, Table, presets};
 
-/// Some terminals say that they have no width at all.
-const NARROWEST: u16 = 60;
+/// Minimum output width. Some terminals report a width of zero.
+const MIN_WIDTH: u16 = 60;
 
-/// How text is dressed.
+/// The settings for text output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Style {
-    /// May colours be used?
+    /// True if colours may be used.
     pub colour: bool,
-    /// The terminal's width; `None` where the text goes elsewhere and is not wrapped.
+    /// The terminal's width. `None` if the output is not a terminal and is not wrapped.
     pub width: Option<u16>,
 }
 
-/// What a piece of text means; the colour follows from it.
+/// The meaning of a piece of text, which determines its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
-    /// As it should be.
+    /// A healthy state.
     Good,
-    /// Somebody may want to look.
+    /// A state that may need attention.
     Warn,
-    /// As it should not be.
+    /// A failure.
     Bad,
-    /// Of less interest.
+    /// Secondary information.
     Dim,
     /// A heading.
     Head,
-    /// Nothing special.
+    /// Ordinary text.
     Plain,
 }
 
 impl Style {
-    /// For standard output: colours on a terminal only, and not where `NO_COLOR` is set
+    /// Detects the style for standard output. Colours are used only on a terminal, and not if `NO_COLOR` is set
     /// (<https://no-color.org>).
     pub fn detect() -> Self {
         let terminal = std::io::stdout().is_terminal();
-        let wanted = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+        let colour_allowed = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
             && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
-        Self { colour: terminal && wanted, width: if terminal { Table::new().width() } else { None } }
+        Self { colour: terminal && colour_allowed, width: if terminal { Table::new().width() } else { None } }
     }
 
-    /// The text in its tone.
+    /// Returns `text` coloured for `tone`.
     pub fn paint(&self, tone: Tone, text: &str) -> String {
         let code = match tone {
             Tone::Good => "32",
@@ -56,9 +56,9 @@ impl Style {
         if self.colour { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
     }
 
-    /// A cell of a table in its tone.
+    /// Returns a table cell coloured for `tone`.
     pub fn cell(&self, tone: Tone, text: impl Into<String>) -> Cell {
-        let cell = Cell::new(clean(&text.into()));
+        let cell = Cell::new(sanitize(&text.into()));
         if !self.colour {
             return cell;
         }
@@ -72,33 +72,33 @@ impl Style {
         }
     }
 
-    /// A finished table whose names stay whole: on a narrow terminal the `spare` columns give way, in this order.
+    /// Renders a table without breaking names. On a narrow terminal, the `spare` columns are hidden in the given order.
     pub fn fit(&self, mut table: Table, spare: &[usize]) -> String {
-        /// Sentences wrap, and need no more.
-        const SENTENCE: u16 = 28;
-        let Some(width) = self.width.map(|width| width.max(NARROWEST)) else { return lines(&table) };
+        /// Minimum width of a prose column, which can wrap.
+        const PROSE_WIDTH: u16 = 28;
+        let Some(width) = self.width.map(|width| width.max(MIN_WIDTH)) else { return render_table(&table) };
         let widths = table.column_max_content_widths();
-        let is_sentence = |place: usize| place > 0 && widths[place] > SENTENCE;
-        let needs = |place: usize| usize::from(if is_sentence(place) { SENTENCE } else { widths[place] }) + 2;
+        let is_prose = |index: usize| index > 0 && widths[index] > PROSE_WIDTH;
+        let required_width = |index: usize| usize::from(if is_prose(index) { PROSE_WIDTH } else { widths[index] }) + 2;
         let mut shown: Vec<usize> = (0..widths.len()).collect();
         for column in spare {
-            if shown.iter().copied().map(needs).sum::<usize>() > usize::from(width) {
-                shown.retain(|place| place != column);
+            if shown.iter().copied().map(required_width).sum::<usize>() > usize::from(width) {
+                shown.retain(|index| index != column);
             }
         }
-        for (place, column) in table.column_iter_mut().enumerate() {
-            if !shown.contains(&place) {
+        for (index, column) in table.column_iter_mut().enumerate() {
+            if !shown.contains(&index) {
                 column.set_constraint(ColumnConstraint::Hidden);
-            } else if !is_sentence(place) {
+            } else if !is_prose(index) {
                 column.set_constraint(ColumnConstraint::ContentWidth);
             }
         }
-        lines(&table)
+        render_table(&table)
     }
 
-    /// Breaks long lines between words, and never inside a command in backticks.
+    /// Wraps long lines between words, but never inside a command in backticks.
     pub fn wrap(&self, text: &str) -> String {
-        let Some(width) = self.width.map(|width| width.max(NARROWEST)) else { return text.to_owned() };
+        let Some(width) = self.width.map(|width| width.max(MIN_WIDTH)) else { return text.to_owned() };
         let mut wrapped = String::new();
         for line in text.lines() {
             let (mut used, mut is_quoted) = (0, false);
@@ -106,39 +106,39 @@ impl Style {
                 is_quoted ^= c == '`';
                 c == ' ' && !is_quoted
             }) {
-                let needs = visible(word.trim_end());
-                if needs > 0 && used > 2 && used + needs > usize::from(width) {
+                let word_len = visible_len(word.trim_end());
+                if word_len > 0 && used > 2 && used + word_len > usize::from(width) {
                     wrapped.truncate(wrapped.trim_end().len());
                     wrapped.push_str("\n  ");
                     used = 2;
                 }
                 wrapped.push_str(word);
-                used += visible(word);
+                used += visible_len(word);
             }
             wrapped.push('\n');
         }
         wrapped
     }
 
-    /// An empty table with these headings.
+    /// Creates an empty table with these headings.
     pub fn table(&self, headings: &[&str]) -> Table {
         let mut table = Table::new();
         table.load_style(presets::NOTHING).set_header(headings.iter().map(|heading| self.cell(Tone::Dim, *heading)));
-        // What it finds out about the terminal by itself has no say: renderers are pure.
+        // Disable the table's own terminal detection, so that renderers stay pure.
         table.force_no_tty();
         if self.colour {
             table.enforce_styling();
         }
         match self.width {
-            Some(width) => table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width.max(NARROWEST)),
+            Some(width) => table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width.max(MIN_WIDTH)),
             None => table.set_content_arrangement(ContentArrangement::Disabled),
         };
         table
     }
 }
 
-/// Its length without the codes of colours.
-fn visible(text: &str) -> usize {
+/// Returns the length of `text` without ANSI colour codes.
+fn visible_len(text: &str) -> usize {
     let mut parts = text.split('\x1b');
     let first = parts.next();
     first
@@ -148,8 +148,8 @@ fn visible(text: &str) -> usize {
         .sum()
 }
 
-/// A finished table, without the blanks that fill the last column.
-pub fn lines(table: &Table) -> String {
+/// Renders a table without trailing whitespace.
+pub fn render_table(table: &Table) -> String {
     let mut text = String::new();
     for line in table.lines() {
         text.push_str(line.trim_end());
@@ -158,9 +158,9 @@ pub fn lines(table: &Table) -> String {
     text
 }
 
-/// Text that came from outside (a server's error, a note), on one line and without what a terminal would obey.
-pub fn clean(text: &str) -> String {
-    kernel::model::text::line(text).into_owned()
+/// Escapes line breaks and terminal control characters in external text, such as a server's error or a note.
+pub fn sanitize(text: &str) -> String {
+    kernel::model::text::escape_line(text).into_owned()
 }
 
 #[cfg(test)]
@@ -168,21 +168,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn colours_only_where_they_may_be() {
+    fn colours_only_when_enabled() {
         let plain = Style::default();
         assert_eq!(plain.paint(Tone::Bad, "down"), "down");
         let coloured = Style { colour: true, width: None };
         assert_eq!(coloured.paint(Tone::Bad, "down"), "\x1b[1;31mdown\x1b[0m");
         let mut table = plain.table(&["a"]);
         table.add_row([plain.cell(Tone::Bad, "x")]);
-        assert!(!lines(&table).contains('\x1b'));
+        assert!(!render_table(&table).contains('\x1b'));
         let mut table = coloured.table(&["a"]);
         table.add_row([coloured.cell(Tone::Bad, "x")]);
-        assert!(lines(&table).contains('\x1b'));
+        assert!(render_table(&table).contains('\x1b'));
     }
 
     #[test]
-    fn a_terminal_obeys_nothing_that_came_from_outside() {
-        assert_eq!(clean("a\x1b[2Jb\rc\nd\u{202e}"), "a\\u{1b}[2Jb\\rc\\nd\\u{202e}");
+    fn control_characters_are_escaped() {
+        assert_eq!(sanitize("a\x1b[2Jb\rc\nd\u{202e}"), "a\\u{1b}[2Jb\\rc\\nd\\u{202e}");
     }
 }

@@ -1,28 +1,28 @@
-//! Times for people: when, and how long ago.
+//! Formats absolute and relative times for display.
 
 use std::time::Duration;
 
 use kernel::model::WallTime;
-pub use kernel::model::said::span;
+pub use kernel::model::said::format_span;
 
-/// In whole seconds: what counts down or up before somebody's eyes should not flicker.
-pub fn whole(time: Duration) -> String {
-    span(Duration::from_secs(time.as_secs()))
+/// Formats a duration in whole seconds, so that live counters do not flicker.
+pub fn whole_seconds(time: Duration) -> String {
+    format_span(Duration::from_secs(time.as_secs()))
 }
 
-/// `12 s ago`, `in 3 min 10 s`, `now`.
+/// Formats `at` relative to `now`: `12 s ago`, `in 3 min 10 s` or `now`.
 pub fn relative(now: WallTime, at: WallTime) -> String {
     let (past, future) = (now.since(at), at.since(now));
     if future >= Duration::from_secs(1) {
-        format!("in {}", whole(future))
+        format!("in {}", whole_seconds(future))
     } else if past >= Duration::from_secs(1) {
-        format!("{} ago", whole(past))
+        format!("{} ago", whole_seconds(past))
     } else {
         "now".into()
     }
 }
 
-/// `2026-07-30 03:12:44 UTC`.
+/// Formats a time as `2026-07-30 03:12:44 UTC`.
 pub fn absolute(at: WallTime) -> String {
     // RFC 3339 in UTC: YYYY-MM-DDTHH:MM:SS.mmmZ.
     let text = at.to_string();
@@ -30,20 +30,20 @@ pub fn absolute(at: WallTime) -> String {
     format!("{date} {} UTC", clock.split('.').next().unwrap_or_default())
 }
 
-/// `2026-07-30 03:12:44 UTC (12 s ago)`.
-pub fn moment(now: WallTime, at: WallTime) -> String {
+/// Formats a time as `2026-07-30 03:12:44 UTC (12 s ago)`.
+pub fn timestamp(now: WallTime, at: WallTime) -> String {
     format!("{} ({})", absolute(at), relative(now, at))
 }
 
-/// `03:12:44`: for lines whose date is on the page already.
-pub fn clock(at: WallTime) -> String {
+/// Formats a time as `03:12:44`, for lines whose date is already shown.
+pub fn time_of_day(at: WallTime) -> String {
     absolute(at).get(11..19).unwrap_or_default().to_owned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::sample::{NOW, ago, hence};
+    use crate::control::sample::{NOW, ago, from_now};
 
     #[test]
     fn spans_have_two_units_at_most() {
@@ -58,15 +58,15 @@ mod tests {
             (7_500_000, "2 h 5 min"),
             (3 * 86_400_000 + 4 * 3_600_000, "3 d 4 h"),
         ] {
-            assert_eq!(span(Duration::from_millis(milliseconds)), text);
+            assert_eq!(format_span(Duration::from_millis(milliseconds)), text);
         }
     }
 
     #[test]
-    fn moments_are_both_absolute_and_relative() {
-        assert_eq!(moment(NOW, ago(12)), "2026-07-30 03:12:32 UTC (12 s ago)");
-        assert_eq!(moment(NOW, hence(190)), "2026-07-30 03:15:54 UTC (in 3 min 10 s)");
+    fn timestamps_are_absolute_and_relative() {
+        assert_eq!(timestamp(NOW, ago(12)), "2026-07-30 03:12:32 UTC (12 s ago)");
+        assert_eq!(timestamp(NOW, from_now(190)), "2026-07-30 03:15:54 UTC (in 3 min 10 s)");
         assert_eq!(relative(NOW, NOW), "now");
-        assert_eq!(clock(NOW), "03:12:44");
+        assert_eq!(time_of_day(NOW), "03:12:44");
     }
 }

@@ -1,46 +1,46 @@
-//! Conditions: names resolved, groups put in place of their names, quorums that can be reached.
+//! Validates conditions: resolves names, inlines groups and rejects unreachable thresholds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Names;
 use crate::config::shape::{ConditionConfig, ConditionTable, File};
-use crate::settings::common::dangling;
+use crate::settings::common::report_unknown_name;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::suggest;
-use kernel::model::{Condition, Health, Is, Subject, Weighted};
+use kernel::model::{Condition, ExpectedState, Health, Subject, Weighted};
 
-const FORMS: &str =
+const SYNTAX_HINT: &str =
     "write `NAME`, `NAME is up`, `NAME is down`, `NAME is unknown`, `NAME is degraded`, or one of these with `is not`";
 
-/// Makes conditions out of what the file says.
+/// Builds conditions from their raw configuration.
 #[derive(Debug)]
 pub struct Resolver<'a> {
     file: &'a File,
     names: &'a Names,
-    /// The groups that are made already; none where one could not be made.
-    made: BTreeMap<String, Option<Condition>>,
-    /// The groups that are being made, each within the one before.
-    within: Vec<String>,
-    /// The groups in which a probe's name stands alone, directly or through another group.
-    bare: BTreeSet<String>,
+    /// Groups that are already resolved. `None` marks an invalid group.
+    resolved: BTreeMap<String, Option<Condition>>,
+    /// The stack of groups being resolved, outermost first.
+    stack: Vec<String>,
+    /// Groups that contain a bare probe name, directly or through another group.
+    groups_with_bare_names: BTreeSet<String>,
 }
 
 impl<'a> Resolver<'a> {
-    /// No group is made yet.
+    /// Creates a resolver with no groups resolved.
     pub fn new(file: &'a File, names: &'a Names) -> Self {
-        Self { file, names, made: BTreeMap::new(), within: Vec::new(), bare: BTreeSet::new() }
+        Self { file, names, resolved: BTreeMap::new(), stack: Vec::new(), groups_with_bare_names: BTreeSet::new() }
     }
 
-    /// Makes every group, so that a wrong one is told even where nothing uses it.
-    pub fn all_groups(&mut self, report: &mut Report<'_>) {
+    /// Resolves every group, so that an invalid group is reported even if it is unused.
+    pub fn validate_groups(&mut self, report: &mut Report<'_>) {
         for name in self.file.groups.keys() {
-            self.group(report, &Path::of(&["groups", name]), name);
+            self.resolve_group(report, &Path::from_keys(&["groups", name]), name);
         }
     }
 
-    /// A condition of `requires` (`bare` is Up) or of anything else (`bare` is Down).
-    pub fn condition(
+    /// Resolves a condition. `bare` is the meaning of a bare probe name: Up in `requires`, Down elsewhere.
+    pub fn resolve(
         &mut self,
         report: &mut Report<'_>,
         path: &Path,
@@ -48,54 +48,54 @@ impl<'a> Resolver<'a> {
         bare: Health,
     ) -> Option<Condition> {
         match config {
-            ConditionConfig::Text(text) => self.text(report, path, text, bare),
+            ConditionConfig::Text(text) => self.resolve_str(report, path, text, bare),
             ConditionConfig::Table(table) => {
-                weight_of_nothing(report, path, table);
-                self.table(report, path, table, bare)
+                reject_weight(report, path, table);
+                self.resolve_table(report, path, table, bare)
             }
         }
     }
 
-    fn group(&mut self, report: &mut Report<'_>, used_at: &Path, name: &str) -> Option<Condition> {
-        if let Some(made) = self.made.get(name) {
-            if self.bare.contains(name) {
-                self.bare.extend(self.within.iter().cloned());
+    fn resolve_group(&mut self, report: &mut Report<'_>, used_at: &Path, name: &str) -> Option<Condition> {
+        if let Some(resolved) = self.resolved.get(name) {
+            if self.groups_with_bare_names.contains(name) {
+                self.groups_with_bare_names.extend(self.stack.iter().cloned());
             }
-            return made.clone();
+            return resolved.clone();
         }
-        if let Some(start) = self.within.iter().position(|outer| outer == name) {
-            let circle: Vec<&str> = self.within[start..].iter().map(String::as_str).chain([name]).collect();
-            let message = format!("the group `{name}` contains itself: {}", circle.join(" → "));
+        if let Some(start) = self.stack.iter().position(|outer| outer == name) {
+            let cycle: Vec<&str> = self.stack[start..].iter().map(String::as_str).chain([name]).collect();
+            let message = format!("the group `{name}` contains itself: {}", cycle.join(" → "));
             report.error("circle", used_at, message, "take one of these groups out of another");
             return None;
         }
         let table = self.file.groups.get(name)?;
-        self.within.push(name.to_owned());
-        let path = Path::of(&["groups", name]);
-        weight_of_nothing(report, &path, table);
-        let condition = self.table(report, &path, table, Health::Down);
-        self.within.pop();
-        self.made.insert(name.to_owned(), condition.clone());
+        self.stack.push(name.to_owned());
+        let path = Path::from_keys(&["groups", name]);
+        reject_weight(report, &path, table);
+        let condition = self.resolve_table(report, &path, table, Health::Down);
+        self.stack.pop();
+        self.resolved.insert(name.to_owned(), condition.clone());
         condition
     }
 
-    fn text(&mut self, report: &mut Report<'_>, path: &Path, text: &str, bare: Health) -> Option<Condition> {
-        let words: Vec<&str> = text.split_whitespace().collect();
-        let (name, state, negated) = match words.as_slice() {
+    fn resolve_str(&mut self, report: &mut Report<'_>, path: &Path, text: &str, bare: Health) -> Option<Condition> {
+        let tokens: Vec<&str> = text.split_whitespace().collect();
+        let (name, state, negated) = match tokens.as_slice() {
             [name] => (*name, None, false),
             [name, "is", "not", state] => (*name, Some(*state), true),
             [name, "is", state] => (*name, Some(*state), false),
             _ => {
-                report.error("bad_condition", path, format!("{text:?} is not a condition"), FORMS);
+                report.error("bad_condition", path, format!("{text:?} is not a condition"), SYNTAX_HINT);
                 return None;
             }
         };
-        let is = match state {
-            None => Some(Is::from(bare)),
-            Some("up") => Some(Is::Up),
-            Some("down") => Some(Is::Down),
-            Some("unknown") => Some(Is::Unknown),
-            Some("degraded") => Some(Is::Degraded),
+        let expected = match state {
+            None => Some(ExpectedState::from(bare)),
+            Some("up") => Some(ExpectedState::Up),
+            Some("down") => Some(ExpectedState::Down),
+            Some("unknown") => Some(ExpectedState::Unknown),
+            Some("degraded") => Some(ExpectedState::Degraded),
             Some(other) => {
                 let fix = suggest::fix(other, "state", ["up", "down", "unknown", "degraded"]);
                 report.error("bad_condition", path, format!("`{other}` is not a state"), fix);
@@ -103,20 +103,20 @@ impl<'a> Resolver<'a> {
             }
         };
         if self.names.groups.contains(name) && !self.names.probes.contains(name) {
-            return self.group_in_text(report, path, name, state.is_some(), bare);
+            return self.resolve_group_reference(report, path, name, state.is_some(), bare);
         }
         if !self.names.probes.contains(name) {
-            let all: BTreeSet<String> = self.names.probes.union(&self.names.groups).cloned().collect();
-            dangling(report, path, "probe or group", name, &all);
+            let candidates: BTreeSet<String> = self.names.probes.union(&self.names.groups).cloned().collect();
+            report_unknown_name(report, path, "probe or group", name, &candidates);
             return None;
         }
         if state.is_none() {
-            self.bare.extend(self.within.iter().cloned());
+            self.groups_with_bare_names.extend(self.stack.iter().cloned());
         }
-        Some(leaf(name, is?, negated))
+        Some(probe_condition(name, expected?, negated))
     }
 
-    fn group_in_text(
+    fn resolve_group_reference(
         &mut self,
         report: &mut Report<'_>,
         path: &Path,
@@ -133,8 +133,8 @@ impl<'a> Resolver<'a> {
             );
             return None;
         }
-        let condition = self.group(report, path, name);
-        if bare == Health::Up && self.bare.contains(name) {
+        let condition = self.resolve_group(report, path, name);
+        if bare == Health::Up && self.groups_with_bare_names.contains(name) {
             report.warn(
                 "group_means_down",
                 path,
@@ -145,28 +145,28 @@ impl<'a> Resolver<'a> {
         condition
     }
 
-    fn table(
+    fn resolve_table(
         &mut self,
         report: &mut Report<'_>,
         path: &Path,
         table: &ConditionTable,
         bare: Health,
     ) -> Option<Condition> {
-        exactly_one(report, path, table)?;
+        validate_single_form(report, path, table)?;
         if let Some(text) = &table.probe {
-            return self.text(report, &path.key("probe"), text, bare);
+            return self.resolve_str(report, &path.key("probe"), text, bare);
         }
         if let Some(parts) = &table.all {
-            return self.parts(report, &path.key("all"), parts, bare).map(Condition::All);
+            return self.resolve_list(report, &path.key("all"), parts, bare).map(Condition::All);
         }
         if let Some(parts) = &table.any {
-            return self.parts(report, &path.key("any"), parts, bare).map(Condition::Any);
+            return self.resolve_list(report, &path.key("any"), parts, bare).map(Condition::Any);
         }
         let (weight, parts) = (table.at_least?, table.of.as_ref()?);
-        self.at_least(report, path, weight, parts, bare)
+        self.resolve_threshold(report, path, weight, parts, bare)
     }
 
-    fn parts(
+    fn resolve_list(
         &mut self,
         report: &mut Report<'_>,
         path: &Path,
@@ -177,16 +177,16 @@ impl<'a> Resolver<'a> {
             report.error("empty", path, "there is nothing in this list", "put at least one condition into it");
             return None;
         }
-        // All of them are made, so that each tells what is wrong with it.
-        let made: Vec<Option<Condition>> = parts
+        // Resolve every part before failing, so that each reports its own errors.
+        let resolved: Vec<Option<Condition>> = parts
             .iter()
             .enumerate()
-            .map(|(place, part)| self.condition(report, &path.index(place), part, bare))
+            .map(|(index, part)| self.resolve(report, &path.index(index), part, bare))
             .collect();
-        made.into_iter().collect()
+        resolved.into_iter().collect()
     }
 
-    fn at_least(
+    fn resolve_threshold(
         &mut self,
         report: &mut Report<'_>,
         path: &Path,
@@ -200,32 +200,32 @@ impl<'a> Resolver<'a> {
             return None;
         }
         let threshold = path.key("at_least");
-        crate::settings::common::at_least_one(report, &threshold, Some(weight));
+        crate::settings::common::validate_at_least_one(report, &threshold, Some(weight));
         let mut sum: u64 = 0;
-        let mut of = Vec::new();
-        let mut whole = true;
-        for (place, part) in parts.iter().enumerate() {
-            let at = list.index(place);
-            let (own, condition) = match part {
-                ConditionConfig::Text(text) => (1, self.text(report, &at, text, bare)),
+        let mut weighted = Vec::new();
+        let mut all_resolved = true;
+        for (index, part) in parts.iter().enumerate() {
+            let at = list.index(index);
+            let (part_weight, condition) = match part {
+                ConditionConfig::Text(text) => (1, self.resolve_str(report, &at, text, bare)),
                 ConditionConfig::Table(table) => {
-                    crate::settings::common::at_least_one(report, &at.key("weight"), table.weight);
-                    (table.weight.unwrap_or(1), self.table(report, &at, table, bare))
+                    crate::settings::common::validate_at_least_one(report, &at.key("weight"), table.weight);
+                    (table.weight.unwrap_or(1), self.resolve_table(report, &at, table, bare))
                 }
             };
-            sum += u64::from(own);
+            sum += u64::from(part_weight);
             match condition {
-                Some(condition) if of.iter().any(|part: &Weighted| part.condition == condition) => report.error(
+                Some(condition) if weighted.iter().any(|part: &Weighted| part.condition == condition) => report.error(
                     "twice",
                     &at,
                     format!("`{condition}` is counted twice: one failure would count as two"),
                     "leave one of them out, or give it a `weight`",
                 ),
-                Some(condition) => of.push(Weighted { weight: own, condition }),
-                None => whole = false,
+                Some(condition) => weighted.push(Weighted { weight: part_weight, condition }),
+                None => all_resolved = false,
             }
         }
-        if u64::from(weight) > sum && !report.touches_broken(&list) {
+        if u64::from(weight) > sum && !report.overlaps_broken(&list) {
             report.error(
                 "impossible_quorum",
                 &threshold,
@@ -233,45 +233,46 @@ impl<'a> Resolver<'a> {
                 format!("write {sum} or less"),
             );
         }
-        whole.then_some(Condition::AtLeast { weight, of })
+        all_resolved.then_some(Condition::AtLeast { weight, of: weighted })
     }
 }
 
-/// One probe has, or has not, one health.
+/// Builds the condition that a probe has, or does not have, a health state.
 ///
-/// What is not up is down, and what is not down is up: where it cannot be told both are unknown. So
-/// the leaf says it in the plain way, and whatever asks for what is down (the last look, the start
-/// of the outage, the loss) finds it there too.
-fn leaf(name: &str, is: Is, negated: bool) -> Condition {
-    let probe = |is| Condition::Probe(Subject { probe: name.into(), is });
-    match (negated, is) {
-        (true, Is::Up) => probe(Is::Down),
-        (true, Is::Down) => probe(Is::Up),
-        (true, Is::Unknown | Is::Degraded) => Condition::Not(Box::new(probe(is))),
-        (false, is) => probe(is),
+/// "Not up" is equivalent to "down" and vice versa, because both are unknown when the health is unknown. The negation
+/// is normalized away so that code that searches for down probes (the precheck, the outage start, the data loss) finds
+/// them.
+fn probe_condition(name: &str, expected: ExpectedState, negated: bool) -> Condition {
+    let probe = |expected| Condition::Probe(Subject { probe: name.into(), is: expected });
+    match (negated, expected) {
+        (true, ExpectedState::Up) => probe(ExpectedState::Down),
+        (true, ExpectedState::Down) => probe(ExpectedState::Up),
+        (true, ExpectedState::Unknown | ExpectedState::Degraded) => Condition::Not(Box::new(probe(expected))),
+        (false, expected) => probe(expected),
     }
 }
 
-/// Exactly one of `all`, `any`, `of` with `at_least`, `probe`.
-fn exactly_one(report: &mut Report<'_>, path: &Path, table: &ConditionTable) -> Option<()> {
-    let given: Vec<&str> = [
+/// Validates that exactly one of `all`, `any`, `of` with `at_least`, and `probe` is set.
+fn validate_single_form(report: &mut Report<'_>, path: &Path, table: &ConditionTable) -> Option<()> {
+    let present: Vec<&str> = [
         ("all", table.all.is_some()),
         ("any", table.any.is_some()),
         ("of", table.of.is_some()),
         ("probe", table.probe.is_some()),
     ]
     .into_iter()
-    .filter(|(_, given)| *given)
+    .filter(|(_, present)| *present)
     .map(|(key, _)| key)
     .collect();
-    if report.touches_broken(path) && given.len() != 1 {
+    if report.overlaps_broken(path) && present.len() != 1 {
         return None;
     }
     let fix = "write { all = [ … ] }, { any = [ … ] }, { at_least = 2, of = [ … ] } or { probe = \"name\" }";
-    match given.as_slice() {
+    match present.as_slice() {
         [] => {
-            let what = if table.at_least.is_some() { "`at_least` needs `of`" } else { "this condition says nothing" };
-            report.error("not_exactly_one", path, what, fix);
+            let message =
+                if table.at_least.is_some() { "`at_least` needs `of`" } else { "this condition says nothing" };
+            report.error("not_exactly_one", path, message, fix);
             None
         }
         ["of"] if table.at_least.is_none() => {
@@ -280,12 +281,12 @@ fn exactly_one(report: &mut Report<'_>, path: &Path, table: &ConditionTable) -> 
             }
             None
         }
-        [one] if *one != "of" && table.at_least.is_some() => {
+        [key] if *key != "of" && table.at_least.is_some() => {
             report.error(
                 "not_exactly_one",
                 &path.key("at_least"),
-                format!("`at_least` counts what is in `of`, and says nothing of `{one}`"),
-                format!("write `of` in place of `{one}`, or leave `at_least` out"),
+                format!("`at_least` counts what is in `of`, and says nothing of `{key}`"),
+                format!("write `of` in place of `{key}`, or leave `at_least` out"),
             );
             None
         }
@@ -293,7 +294,7 @@ fn exactly_one(report: &mut Report<'_>, path: &Path, table: &ConditionTable) -> 
         several => {
             let message = format!(
                 "a condition is exactly one of `all`, `any`, `of`, `probe`, and this one is {}",
-                suggest::list(several).replace(" or ", " and ")
+                suggest::format_alternatives(several).replace(" or ", " and ")
             );
             report.error_at_key("not_exactly_one", &path.key(several[1]), message, fix);
             None
@@ -301,7 +302,7 @@ fn exactly_one(report: &mut Report<'_>, path: &Path, table: &ConditionTable) -> 
     }
 }
 
-fn weight_of_nothing(report: &mut Report<'_>, path: &Path, table: &ConditionTable) {
+fn reject_weight(report: &mut Report<'_>, path: &Path, table: &ConditionTable) {
     if table.weight.is_some() {
         report.error_at_key(
             "weight_of_nothing",

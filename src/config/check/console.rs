@@ -1,27 +1,27 @@
-//! `[console]`, and the routes to approvers.
+//! Validates `[console]` and the receivers that belong to approvers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::config::shape::{Console, File, Oidc};
-use crate::settings::common::{file_is_there, not_empty, not_zero};
+use crate::settings::common::{validate_file, validate_nonzero, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use crate::settings::secrets::{reference, secret_file};
-use crate::settings::trust::{self, Matter};
+use crate::settings::secrets::{validate_reference, validate_secret_file};
+use crate::settings::trust::{self, FilePurpose};
 use kernel::model::access::is_remote;
 
-/// Tells what is wrong with the console.
-pub fn check(file: &File, report: &mut Report<'_>) {
+/// Validates the console and the approver settings.
+pub fn validate(file: &File, report: &mut Report<'_>) {
     if let Some(console) = &file.console {
-        table(console, report);
+        validate_console(console, report);
     }
-    let mut people: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut link_approvers: BTreeMap<&str, usize> = BTreeMap::new();
     for (name, route) in &file.notify {
-        let Some(person) = &route.approver else { continue };
-        let at = Path::of(&["notify"]).key(name).key("approver");
-        not_empty(report, &at, person);
-        if person.contains(['(', ')']) {
+        let Some(approver) = &route.approver else { continue };
+        let at = Path::from_keys(&["notify"]).key(name).key("approver");
+        validate_not_empty(report, &at, approver);
+        if approver.contains(['(', ')']) {
             let fix = "write the person's name as it is in /etc/passwd";
             report.error(
                 "bad_name",
@@ -30,31 +30,31 @@ pub fn check(file: &File, report: &mut Report<'_>) {
                 fix,
             );
         }
-        if file.console.is_none() && !report.touches_broken(&Path::of(&["console"])) {
+        if file.console.is_none() && !report.overlaps_broken(&Path::from_keys(&["console"])) {
             report.error(
                 "no_links",
                 &at,
-                format!("nothing signs links for {person}"),
+                format!("nothing signs links for {approver}"),
                 "add [console] with `url`, `listen` and `key`, or leave `approver` out",
             );
         }
-        *people.entry(person).or_default() += 1;
+        *link_approvers.entry(approver).or_default() += 1;
     }
-    enough_people(file, &people, report);
-    remote_entries(file, report);
+    validate_approver_count(file, &link_approvers, report);
+    validate_remote_entries(file, report);
 }
 
-fn table(console: &Console, report: &mut Report<'_>) {
-    let at = Path::of(&["console"]);
+fn validate_console(console: &Console, report: &mut Report<'_>) {
+    let at = Path::from_keys(&["console"]);
     let url = url::Url::parse(&console.url);
     let is_plain =
         |url: &url::Url| matches!(url.scheme(), "https" | "http") && url.path() == "/" && url.query().is_none();
     let host = url.as_ref().ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
-    let local = matches!(host.as_str(), "localhost" | "127.0.0.1" | "[::1]");
+    let is_local = matches!(host.as_str(), "localhost" | "127.0.0.1" | "[::1]");
     if !url.as_ref().is_ok_and(is_plain) {
         let message = format!("`{}` is not an address without a path", console.url);
         report.error("bad_url", &at.key("url"), message, "write it as `https://failoverd.example`");
-    } else if !console.url.starts_with("https://") && !local {
+    } else if !console.url.starts_with("https://") && !is_local {
         report.error(
             "not_secret",
             &at.key("url"),
@@ -62,18 +62,18 @@ fn table(console: &Console, report: &mut Report<'_>) {
             "write `https://…`",
         );
     }
-    reference(report, &at.key("key"), &console.key);
-    not_zero(report, &at.key("session"), Some(console.session));
+    validate_reference(report, &at.key("key"), &console.key);
+    validate_nonzero(report, &at.key("session"), Some(console.session));
     if let Some(oidc) = &console.oidc {
-        provider(oidc, &at.key("oidc"), report);
+        validate_oidc(oidc, &at.key("oidc"), report);
     }
     if let Some(tls) = &console.tls {
         let at = at.key("tls");
-        file_is_there(report, &at.key("certificate_file"), Some(&tls.certificate_file));
-        secret_file(report, &at.key("key_file"), &tls.key_file);
+        validate_file(report, &at.key("certificate_file"), Some(&tls.certificate_file));
+        validate_secret_file(report, &at.key("key_file"), &tls.key_file);
         if let Some(path) = &tls.client_ca_file {
-            file_is_there(report, &at.key("client_ca_file"), Some(path));
-            trust::check(report, &at.key("client_ca_file"), path, Matter::Decision);
+            validate_file(report, &at.key("client_ca_file"), Some(path));
+            trust::validate(report, &at.key("client_ca_file"), path, FilePurpose::Decision);
         }
     }
     match console.listen.parse::<SocketAddr>() {
@@ -91,19 +91,21 @@ fn table(console: &Console, report: &mut Report<'_>) {
     }
 }
 
-/// A scenario that takes more persons than links lead to is not wrong: there is the socket as well.
-fn enough_people(file: &File, people: &BTreeMap<&str, usize>, report: &mut Report<'_>) {
+/// Warns if a scenario needs more approvers than exist. Approvers on the control socket count as well as those with
+/// signed links.
+fn validate_approver_count(file: &File, link_approvers: &BTreeMap<&str, usize>, report: &mut Report<'_>) {
     for (name, scenario) in &file.scenarios {
         let Some(needed) = scenario.approvals else { continue };
-        let at = Path::of(&["scenarios"]).key(name).key("approvals");
+        let at = Path::from_keys(&["scenarios"]).key(name).key("approvals");
         if !(1..=5).contains(&needed) {
             report.error("out_of_range", &at, format!("{needed} persons"), "write a number from 1 to 5");
             continue;
         }
-        let socket = file.control.approvers.len();
-        let grouped = file.control.approvers.iter().any(|who| who.starts_with('@') || who.starts_with("oidc:"));
-        // Root, and the daemon's user, are one more.
-        if needed > 1 && !grouped && people.len() + socket + 1 < needed as usize {
+        let socket_approvers = file.control.approvers.len();
+        let has_groups =
+            file.control.approvers.iter().any(|entry| entry.starts_with('@') || entry.starts_with("oidc:"));
+        // Root and the daemon's user count as one more approver.
+        if needed > 1 && !has_groups && link_approvers.len() + socket_approvers + 1 < needed as usize {
             report.warn(
                 "too_few_approvers",
                 &at,
@@ -114,8 +116,8 @@ fn enough_people(file: &File, people: &BTreeMap<&str, usize>, report: &mut Repor
     }
 }
 
-fn provider(oidc: &Oidc, at: &Path, report: &mut Report<'_>) {
-    if !url::Url::parse(&oidc.issuer).is_ok_and(|url| crate::clients::http::is_private(&url)) {
+fn validate_oidc(oidc: &Oidc, at: &Path, report: &mut Report<'_>) {
+    if !url::Url::parse(&oidc.issuer).is_ok_and(|url| crate::clients::http::is_confidential(&url)) {
         report.error(
             "bad_url",
             &at.key("issuer"),
@@ -123,20 +125,20 @@ fn provider(oidc: &Oidc, at: &Path, report: &mut Report<'_>) {
             "write it as `https://login.example`",
         );
     }
-    not_empty(report, &at.key("client_id"), &oidc.client_id);
-    file_is_there(report, &at.key("ca_file"), oidc.ca_file.as_deref());
+    validate_not_empty(report, &at.key("client_id"), &oidc.client_id);
+    validate_file(report, &at.key("ca_file"), oidc.ca_file.as_deref());
     if let Some(secret) = &oidc.client_secret {
-        reference(report, &at.key("client_secret"), secret);
+        validate_reference(report, &at.key("client_secret"), secret);
     }
 }
 
-/// The entries of `[control]` that are for the console.
-fn remote_entries(file: &File, report: &mut Report<'_>) {
+/// Validates the `[control]` entries that need a console sign-in method.
+fn validate_remote_entries(file: &File, report: &mut Report<'_>) {
     let (control, console) = (&file.control, file.console.as_ref());
     for (list, entries) in
         [("viewers", &control.viewers), ("operators", &control.operators), ("approvers", &control.approvers)]
     {
-        for (place, entry) in entries.iter().enumerate().filter(|(_, entry)| is_remote(entry)) {
+        for (index, entry) in entries.iter().enumerate().filter(|(_, entry)| is_remote(entry)) {
             let (setting, is_set) = match entry.starts_with("oidc:") {
                 true => ("console.oidc", console.is_some_and(|console| console.oidc.is_some())),
                 false => {
@@ -144,8 +146,8 @@ fn remote_entries(file: &File, report: &mut Report<'_>) {
                     ("console.tls.client_ca_file", tls.is_some_and(|tls| tls.client_ca_file.is_some()))
                 }
             };
-            if !is_set && !report.touches_broken(&Path::of(&["console"])) {
-                let at = Path::of(&["control", list]).index(place);
+            if !is_set && !report.overlaps_broken(&Path::from_keys(&["console"])) {
+                let at = Path::from_keys(&["control", list]).index(index);
                 report.warn(
                     "no_sign_in",
                     &at,

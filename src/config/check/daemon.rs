@@ -1,56 +1,59 @@
-//! `[daemon]`, `[defaults]`, `[quorum]`, `[policy]`, `[control]`, `[metrics]`, `[history]`, `[recording]`, `[journal]`, `[log]`, `[limits]`.
+//! Validates `[daemon]`, `[defaults]`, `[quorum]`, `[policy]`, `[control]`, `[metrics]`, `[history]`, `[recording]`,
+//! `[journal]`, `[log]` and `[limits]`.
 
 use std::net::SocketAddr;
 use std::path::Path as FilePath;
 
 use super::Names;
 use crate::config::shape::{File, Policy, StateAddress};
-use crate::settings::common::{at_least_one, dangling, not_empty, not_zero, plain_value};
+use crate::settings::common::{
+    report_unknown_name, validate_at_least_one, validate_name_value, validate_nonzero, validate_not_empty,
+};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::trust;
-use crate::settings::trust::Matter;
+use crate::settings::trust::FilePurpose;
 use kernel::model::{FlapDamping, HumanDuration, Retry};
 
-/// Tells what is wrong with the daemon's own tables.
-pub fn check(file: &File, names: &Names, report: &mut Report<'_>) {
-    daemon(file, names, report);
-    defaults(file, report);
-    policy(&file.policy, report);
-    let vantages = Path::of(&["quorum", "vantages"]);
-    at_least_one(report, &vantages, Some(file.quorum.vantages));
-    let control = Path::of(&["control"]);
-    for (role, who) in [
+/// Validates the daemon-wide sections.
+pub fn validate(file: &File, names: &Names, report: &mut Report<'_>) {
+    validate_daemon(file, names, report);
+    validate_defaults(file, report);
+    validate_policy(&file.policy, report);
+    let vantages = Path::from_keys(&["quorum", "vantages"]);
+    validate_at_least_one(report, &vantages, Some(file.quorum.vantages));
+    let control = Path::from_keys(&["control"]);
+    for (role, entries) in [
         ("viewers", &file.control.viewers),
         ("operators", &file.control.operators),
         ("approvers", &file.control.approvers),
     ] {
-        for (place, name) in who.iter().enumerate() {
-            not_empty(report, &control.key(role).index(place), name.trim_start_matches('@'));
+        for (index, name) in entries.iter().enumerate() {
+            validate_not_empty(report, &control.key(role).index(index), name.trim_start_matches('@'));
         }
     }
-    outputs(file, report);
-    journal(file, report);
-    let size = Path::of(&["history", "max_size_mib"]);
-    at_least_one(report, &size, Some(file.history.max_size_mib));
-    let size = Path::of(&["recording", "max_size_mib"]);
-    at_least_one(report, &size, Some(file.recording.max_size_mib));
+    validate_telemetry_and_limits(file, report);
+    validate_journal(file, report);
+    let size = Path::from_keys(&["history", "max_size_mib"]);
+    validate_at_least_one(report, &size, Some(file.history.max_size_mib));
+    let size = Path::from_keys(&["recording", "max_size_mib"]);
+    validate_at_least_one(report, &size, Some(file.recording.max_size_mib));
 }
 
-fn journal(file: &File, report: &mut Report<'_>) {
-    let (base, table) = (Path::of(&["journal"]), &file.journal);
-    let folder = base.key("folder");
+fn validate_journal(file: &File, report: &mut Report<'_>) {
+    let (base, table) = (Path::from_keys(&["journal"]), &file.journal);
+    let dir_path = base.key("folder");
     if let Some(path) = &table.folder {
         if path.is_absolute() {
-            trust::check(report, &folder, path, Matter::Ours);
+            trust::validate(report, &dir_path, path, FilePurpose::Ours);
         } else {
-            let what = "this depends on the folder that the daemon is started in";
-            report.warn("relative_path", &folder, what, "write an absolute path: `/var/lib/failoverd/archive`");
+            let message = "this depends on the folder that the daemon is started in";
+            report.warn("relative_path", &dir_path, message, "write an absolute path: `/var/lib/failoverd/archive`");
         }
     }
     if table.archive_after.is_none() && (table.folder.is_some() || table.s3.is_some()) {
-        let what = "nothing is archived: it is not said after how long";
-        report.error("never_archives", &base, what, "add `archive_after = \"400d\"`");
+        let message = "nothing is archived: it is not said after how long";
+        report.error("never_archives", &base, message, "add `archive_after = \"400d\"`");
     }
     if table.archive_after.is_some()
         && matches!(StateAddress::parse(&file.daemon.state), Some(StateAddress::Etcd { .. }))
@@ -64,16 +67,16 @@ fn journal(file: &File, report: &mut Report<'_>) {
     }
 }
 
-fn daemon(file: &File, names: &Names, report: &mut Report<'_>) {
-    let base = Path::of(&["daemon"]);
-    plain_value(report, &base.key("name"), &file.daemon.name);
+fn validate_daemon(file: &File, names: &Names, report: &mut Report<'_>) {
+    let base = Path::from_keys(&["daemon"]);
+    validate_name_value(report, &base.key("name"), &file.daemon.name);
     if let Some(domain) = &file.daemon.failure_domain {
-        plain_value(report, &base.key("failure_domain"), domain);
+        validate_name_value(report, &base.key("failure_domain"), domain);
     }
     let state = base.key("state");
     if let Some(directory) = file.local_state().as_deref().filter(|path| path.is_absolute()).and_then(FilePath::parent)
     {
-        trust::check(report, &state, directory, Matter::Ours);
+        trust::validate(report, &state, directory, FilePurpose::Ours);
     }
     match StateAddress::parse(&file.daemon.state) {
         Some(StateAddress::Sqlite(path)) if path.is_absolute() => {}
@@ -112,7 +115,7 @@ fn daemon(file: &File, names: &Names, report: &mut Report<'_>) {
         let at = base.key("manual_scenario");
         match file.scenarios.get(scenario) {
             None if names.scenarios.contains(scenario) => {}
-            None => dangling(report, &at, "scenario", scenario, &names.scenarios),
+            None => report_unknown_name(report, &at, "scenario", scenario, &names.scenarios),
             Some(table) if table.plan.is_none() => report.error(
                 "nothing_to_do",
                 &at,
@@ -124,25 +127,25 @@ fn daemon(file: &File, names: &Names, report: &mut Report<'_>) {
     }
 }
 
-fn defaults(file: &File, report: &mut Report<'_>) {
+fn validate_defaults(file: &File, report: &mut Report<'_>) {
     let timing = &file.defaults.probe;
-    let base = Path::of(&["defaults", "probe"]);
-    not_zero(report, &base.key("interval"), timing.interval);
-    not_zero(report, &base.key("fast_interval"), timing.fast_interval);
-    not_zero(report, &base.key("timeout"), timing.timeout);
-    not_zero(report, &base.key("max_age"), timing.max_age);
-    at_least_one(report, &base.key("fall"), timing.fall);
-    at_least_one(report, &base.key("rise"), timing.rise);
-    let base = Path::of(&["defaults", "step"]);
-    not_zero(report, &base.key("timeout"), file.defaults.step.timeout);
+    let base = Path::from_keys(&["defaults", "probe"]);
+    validate_nonzero(report, &base.key("interval"), timing.interval);
+    validate_nonzero(report, &base.key("fast_interval"), timing.fast_interval);
+    validate_nonzero(report, &base.key("timeout"), timing.timeout);
+    validate_nonzero(report, &base.key("max_age"), timing.max_age);
+    validate_at_least_one(report, &base.key("fall"), timing.fall);
+    validate_at_least_one(report, &base.key("rise"), timing.rise);
+    let base = Path::from_keys(&["defaults", "step"]);
+    validate_nonzero(report, &base.key("timeout"), file.defaults.step.timeout);
     if let Some(retries) = &file.defaults.step.retry {
-        retry(report, &base.key("retry"), retries);
+        validate_retry(report, &base.key("retry"), retries);
     }
 }
 
-/// Retries that can be carried out.
-pub fn retry(report: &mut Report<'_>, path: &Path, retry: &Retry) {
-    at_least_one(report, &path.key("attempts"), Some(retry.attempts));
+/// Validates a retry policy.
+pub fn validate_retry(report: &mut Report<'_>, path: &Path, retry: &Retry) {
+    validate_at_least_one(report, &path.key("attempts"), Some(retry.attempts));
     if retry.backoff > retry.max_backoff {
         report.error(
             "bad_retry",
@@ -153,10 +156,10 @@ pub fn retry(report: &mut Report<'_>, path: &Path, retry: &Retry) {
     }
 }
 
-fn policy(policy: &Policy, report: &mut Report<'_>) {
-    let base = Path::of(&["policy"]);
-    not_zero(report, &base.key("failover_window"), policy.failover_window);
-    damping(policy, report);
+fn validate_policy(policy: &Policy, report: &mut Report<'_>) {
+    let base = Path::from_keys(&["policy"]);
+    validate_nonzero(report, &base.key("failover_window"), policy.failover_window);
+    validate_flap_damping(policy, report);
     if policy.failover_limit == Some(0) {
         report.warn(
             "never_acts",
@@ -181,7 +184,7 @@ fn policy(policy: &Policy, report: &mut Report<'_>) {
     }
 }
 
-/// How flapping probes are held back; `None` where it is switched off.
+/// Returns the flap damping settings, or `None` if damping is disabled.
 pub fn flap_damping(policy: &Policy) -> Option<FlapDamping> {
     let table = &policy.flap_damping;
     table.enabled.unwrap_or(true).then(|| FlapDamping {
@@ -193,12 +196,12 @@ pub fn flap_damping(policy: &Policy) -> Option<FlapDamping> {
     })
 }
 
-fn damping(policy: &Policy, report: &mut Report<'_>) {
-    let base = Path::of(&["policy", "flap_damping"]);
+fn validate_flap_damping(policy: &Policy, report: &mut Report<'_>) {
+    let base = Path::from_keys(&["policy", "flap_damping"]);
     let table = &policy.flap_damping;
-    not_zero(report, &base.key("half_life"), table.half_life);
-    not_zero(report, &base.key("max_suppress"), table.max_suppress);
-    at_least_one(report, &base.key("reuse"), table.reuse);
+    validate_nonzero(report, &base.key("half_life"), table.half_life);
+    validate_nonzero(report, &base.key("max_suppress"), table.max_suppress);
+    validate_at_least_one(report, &base.key("reuse"), table.reuse);
     let Some(damping) = flap_damping(policy) else { return };
     if damping.reuse >= damping.suppress {
         report.error(
@@ -220,15 +223,15 @@ fn damping(policy: &Policy, report: &mut Report<'_>) {
     }
 }
 
-/// `safety` in percent, between 100 and 1000.
+/// Returns `safety` as a percentage between 100 and 1000.
 pub fn safety_percent(policy: &Policy) -> u32 {
     let percent = (policy.safety.unwrap_or(1.2).clamp(1.0, 10.0) * 100.0).round();
     // Clamped above, so that the cast neither truncates nor loses a sign.
     percent as u32
 }
 
-fn outputs(file: &File, report: &mut Report<'_>) {
-    let listen = Path::of(&["metrics", "listen"]);
+fn validate_telemetry_and_limits(file: &File, report: &mut Report<'_>) {
+    let listen = Path::from_keys(&["metrics", "listen"]);
     match file.metrics.listen.as_deref() {
         None | Some("") => {}
         Some(text) => match text.parse::<SocketAddr>() {
@@ -252,14 +255,14 @@ fn outputs(file: &File, report: &mut Report<'_>) {
     {
         report.error(
             "bad_filter",
-            &Path::of(&["log", "filter"]),
+            &Path::from_keys(&["log", "filter"]),
             format!("`{filter}` is not a filter: {error}"),
             "write `info`, or by module: `kernel=debug,info`",
         );
     }
-    let limits = Path::of(&["limits"]);
-    at_least_one(report, &limits.key("route53"), file.limits.route53);
-    at_least_one(report, &limits.key("rds"), file.limits.rds);
-    at_least_one(report, &limits.key("sns"), file.limits.sns);
-    at_least_one(report, &limits.key("kubernetes"), file.limits.kubernetes);
+    let limits = Path::from_keys(&["limits"]);
+    validate_at_least_one(report, &limits.key("route53"), file.limits.route53);
+    validate_at_least_one(report, &limits.key("rds"), file.limits.rds);
+    validate_at_least_one(report, &limits.key("sns"), file.limits.sns);
+    validate_at_least_one(report, &limits.key("kubernetes"), file.limits.kubernetes);
 }

@@ -1,28 +1,28 @@
-//! `[health_switch]`, and the steps that set one: what nobody serves moves no traffic.
+//! Validates `[health_switch]` and the steps that set a switch. A switch that is not served moves no traffic.
 
 use std::net::SocketAddr;
 
 use super::Names;
-use crate::config::references::Taken;
+use crate::config::references::ExtractedReference;
 use crate::config::shape::File;
 use crate::services::ActionConfig;
 use crate::services::health_switch::HealthSwitchAction;
-use crate::settings::common::dangling;
+use crate::settings::common::report_unknown_name;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::trust;
-use crate::settings::trust::Matter;
+use crate::settings::trust::FilePurpose;
 
-/// Tells what is wrong with the table.
-pub fn check(file: &File, report: &mut Report<'_>) {
-    let (table, base) = (&file.health_switch, Path::of(&["health_switch"]));
+/// Validates `[health_switch]`.
+pub fn validate(file: &File, report: &mut Report<'_>) {
+    let (table, base) = (&file.health_switch, Path::from_keys(&["health_switch"]));
     if !table.directory().is_absolute() {
         let fix = "write the whole path, from `/` on";
         report.error("not_absolute", &base.key("directory"), "this is not an absolute path", fix);
     } else if table.address().is_some() {
-        trust::check(report, &base.key("directory"), table.directory(), Matter::Ours);
+        trust::validate(report, &base.key("directory"), table.directory(), FilePurpose::Ours);
     }
-    // It becomes the name of a file.
+    // The name is used as a file name.
     for name in table.switches.keys().filter(|name| name.starts_with('.') || name.len() > 100) {
         let fix = "let it begin with a letter or a digit, and be at most 100 characters long";
         report.error_at_key("bad_name", &base.key("switches").key(name), "a switch cannot be called so", fix);
@@ -40,7 +40,7 @@ pub fn check(file: &File, report: &mut Report<'_>) {
         let fix = "give it a port of its own: health checkers need not see the metrics";
         report.error("twice", &at, "the metrics listen there already", fix);
     }
-    if table.switches.is_empty() && !report.touches_broken(&base.key("switches")) {
+    if table.switches.is_empty() && !report.overlaps_broken(&base.key("switches")) {
         report.warn(
             "empty",
             &at,
@@ -50,20 +50,20 @@ pub fn check(file: &File, report: &mut Report<'_>) {
     }
 }
 
-/// A step that sets a switch: one that this daemon serves, in the directory that it serves it from. `open`
-/// are the places of the step that are filled in later.
-pub fn set(
+/// Validates that a step sets a switch that this daemon serves, in the directory that it is served from, and pins that
+/// directory. `references` are the step's values that are resolved at run time.
+pub fn validate_step(
     file: &File,
     names: &Names,
     report: &mut Report<'_>,
     step: &Path,
-    open: &[Taken],
+    references: &[ExtractedReference],
     action: &mut ActionConfig,
 ) {
     let ActionConfig::HealthSwitch(HealthSwitchAction::Set(set)) = action else { return };
     let at = step.key("health_switch").key("set");
     let table = &file.health_switch;
-    if table.address().is_none() && !report.touches_broken(&Path::of(&["health_switch", "listen"])) {
+    if table.address().is_none() && !report.overlaps_broken(&Path::from_keys(&["health_switch", "listen"])) {
         report.error(
             "not_served",
             &at,
@@ -71,11 +71,11 @@ pub fn set(
             "write `health_switch.listen`, for example `0.0.0.0:9465`",
         );
     }
-    if open.iter().any(|taken| taken.pointer == "/health_switch/set/name") {
+    if references.iter().any(|reference| reference.pointer == "/health_switch/set/name") {
         let fix = "write the name itself; `for_each` makes a step for each of several";
         report.error("bad_name", &at, "whether a switch is served has to be seen before a run", fix);
     } else if !names.switches.contains(&set.name) {
-        dangling(report, &at.key("name"), "health switch", &set.name, &names.switches);
+        report_unknown_name(report, &at.key("name"), "health switch", &set.name, &names.switches);
     }
     if set.directory.as_deref().is_some_and(|directory| directory != table.directory()) {
         report.error(
@@ -85,6 +85,6 @@ pub fn set(
             "leave it out; `health_switch.directory` says where they are",
         );
     }
-    // A run that has begun goes on in the directory that it began with.
+    // Pin the directory, so that a run keeps using the one it started with.
     set.directory = Some(table.directory().to_owned());
 }

@@ -1,26 +1,26 @@
-//! `[members]` and `[etcd]`: several daemons on one state.
+//! Validates `[members]` and `[etcd]`, which let several daemons share one state.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::witnesses::check_vantage;
+use super::witnesses::validate_vantage;
 use crate::config::shape::{File, StateAddress};
-use crate::settings::common::file_is_there;
+use crate::settings::common::validate_file;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use crate::settings::secrets::{reference, secret_file};
+use crate::settings::secrets::{validate_reference, validate_secret_file};
 use kernel::model::WitnessSettings;
 
-/// etcd itself takes longer than that to find another leader of its own.
-const SHORTEST_TTL: Duration = Duration::from_secs(2);
-const LONGEST_TTL: Duration = Duration::from_secs(300);
+/// Minimum lease TTL. etcd's own leader election takes longer than this.
+const MIN_TTL: Duration = Duration::from_secs(2);
+const MAX_TTL: Duration = Duration::from_secs(300);
 
-/// The other members, as vantages that are asked for their votes.
-pub fn members(file: &File, report: &mut Report<'_>) -> Vec<WitnessSettings> {
-    let base = Path::of(&["members"]);
+/// Validates the members and returns all but this daemon, as voting vantages.
+pub fn validate(file: &File, report: &mut Report<'_>) -> Vec<WitnessSettings> {
+    let base = Path::from_keys(&["members"]);
     let is_shared = matches!(StateAddress::parse(&file.daemon.state), Some(StateAddress::Etcd { .. }));
     for (name, member) in &file.members {
-        check_vantage(report, &base.key(name), member);
+        validate_vantage(report, &base.key(name), member);
         if file.witnesses.contains_key(name) {
             report.error_at_key(
                 "ambiguous_name",
@@ -31,47 +31,47 @@ pub fn members(file: &File, report: &mut Report<'_>) -> Vec<WitnessSettings> {
         }
     }
     if is_shared {
-        shared(file, report);
-    } else if !file.members.is_empty() && !report.touches_broken(&Path::of(&["daemon"])) {
+        validate_shared_state(file, report);
+    } else if !file.members.is_empty() && !report.overlaps_broken(&Path::from_keys(&["daemon"])) {
         report.error(
             "no_shared_state",
             &base,
             "members share a state, and `daemon.state` is a file of this daemon alone: each of them would act",
             "write `daemon.state = \"etcd://HOST:PORT,HOST:PORT,HOST:PORT\"`, or make them witnesses",
         );
-    } else if file.etcd.is_some() && !report.touches_broken(&Path::of(&["daemon"])) {
+    } else if file.etcd.is_some() && !report.overlaps_broken(&Path::from_keys(&["daemon"])) {
         report.warn(
             "not_used",
-            &Path::of(&["etcd"]),
+            &Path::from_keys(&["etcd"]),
             "`daemon.state` names no etcd cluster, so that this table says nothing",
             "remove it, or write `daemon.state = \"etcd://HOST:PORT,…\"`",
         );
     }
-    let others = file.members.iter().filter(|(name, _)| **name != file.daemon.name);
-    others
+    let peers = file.members.iter().filter(|(name, _)| **name != file.daemon.name);
+    peers
         .map(|(name, member)| WitnessSettings { name: name.as_str().into(), domain: member.domain.as_str().into() })
         .collect()
 }
 
-fn shared(file: &File, report: &mut Report<'_>) {
-    let base = Path::of(&["members"]);
+fn validate_shared_state(file: &File, report: &mut Report<'_>) {
+    let base = Path::from_keys(&["members"]);
     match file.members.get(&file.daemon.name) {
-        None if report.touches_broken(&base) => {}
+        None if report.overlaps_broken(&base) => {}
         None => report.error(
             "not_a_member",
-            &Path::of(&["daemon", "name"]),
+            &Path::from_keys(&["daemon", "name"]),
             format!("several daemons share this state, and there is no [members.{}]", file.daemon.name),
             format!(
                 "add [members.{}] with domain and url, and the same table in the files of the others",
                 file.daemon.name
             ),
         ),
-        Some(own) => {
-            if let Some(domain) = file.daemon.failure_domain.as_ref().filter(|domain| **domain != own.domain) {
+        Some(local_member) => {
+            if let Some(domain) = file.daemon.failure_domain.as_ref().filter(|domain| **domain != local_member.domain) {
                 report.error(
                     "two_domains",
-                    &Path::of(&["daemon", "failure_domain"]),
-                    format!("it is `{domain}` here, and `{}` in [members.{}]", own.domain, file.daemon.name),
+                    &Path::from_keys(&["daemon", "failure_domain"]),
+                    format!("it is `{domain}` here, and `{}` in [members.{}]", local_member.domain, file.daemon.name),
                     "leave it out here: a member's domain is in [members]",
                 );
             }
@@ -97,19 +97,19 @@ fn shared(file: &File, report: &mut Report<'_>) {
     if !file.health_switch.switches.is_empty() {
         report.error(
             "not_shared",
-            &Path::of(&["health_switch", "switches"]),
+            &Path::from_keys(&["health_switch", "switches"]),
             "a health switch is kept by the daemon that serves it, and the other members would go on answering as before",
             "move traffic by DNS records instead, or keep the state of this daemon in a file of its own",
         );
     }
-    etcd(file, report);
+    validate_etcd(file, report);
 }
 
-fn etcd(file: &File, report: &mut Report<'_>) {
+fn validate_etcd(file: &File, report: &mut Report<'_>) {
     let Some(table) = &file.etcd else { return };
-    let base = Path::of(&["etcd"]);
+    let base = Path::from_keys(&["etcd"]);
     let ttl = table.ttl.get();
-    if !(SHORTEST_TTL..=LONGEST_TTL).contains(&ttl) || ttl.subsec_nanos() != 0 {
+    if !(MIN_TTL..=MAX_TTL).contains(&ttl) || ttl.subsec_nanos() != 0 {
         report.error(
             "bad_ttl",
             &base.key("ttl"),
@@ -126,14 +126,14 @@ fn etcd(file: &File, report: &mut Report<'_>) {
         );
     }
     if let Some(user) = &table.user {
-        reference(report, &base.key("user").key("password"), &user.password);
+        validate_reference(report, &base.key("user").key("password"), &user.password);
     }
     if let Some(tls) = &table.tls {
         let at = base.key("tls");
-        file_is_there(report, &at.key("ca_file"), tls.ca_file.as_deref());
-        file_is_there(report, &at.key("certificate_file"), tls.certificate_file.as_deref());
+        validate_file(report, &at.key("ca_file"), tls.ca_file.as_deref());
+        validate_file(report, &at.key("certificate_file"), tls.certificate_file.as_deref());
         if let Some(key) = &tls.key_file {
-            secret_file(report, &at.key("key_file"), key);
+            validate_secret_file(report, &at.key("key_file"), key);
         }
         if tls.certificate_file.is_some() != tls.key_file.is_some() {
             report.error(

@@ -1,7 +1,7 @@
-//! The checks across the file, and the settings that come out of them.
+//! Validates the file across sections and builds the settings.
 //!
-//! Each module reads its part of the [`File`], tells what is wrong with it, and gives back what
-//! could be made of it, so that the checks behind it go on and all faults are told at once.
+//! Each module validates its part of the [`File`], reports diagnostics and returns a best-effort result, so that
+//! validation continues and all diagnostics are reported at once.
 
 pub mod conditions;
 pub mod console;
@@ -30,56 +30,59 @@ use super::LoadedProbe;
 use super::expand::Order;
 use super::references::References;
 use super::shape::File;
-use crate::settings::common::plain_name;
+use crate::settings::common::validate_name_key;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{HumanDuration, Settings};
 
-/// The names that others may refer to. What could not be read is among them: a reference to it is
-/// not wrong.
+/// The names that can be referenced. Includes entries that failed to deserialize, so that references to them are not
+/// reported too.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
-    /// `[probes]`.
+    /// The names in `[probes]`.
     pub probes: BTreeSet<String>,
-    /// `[groups]`.
+    /// The names in `[groups]`.
     pub groups: BTreeSet<String>,
-    /// `[regions]`.
+    /// The names in `[regions]`.
     pub regions: BTreeSet<String>,
-    /// `[scenarios]`.
+    /// The names in `[scenarios]`.
     pub scenarios: BTreeSet<String>,
-    /// `[plans]`.
+    /// The names in `[plans]`.
     pub plans: BTreeSet<String>,
-    /// `[health_switch.switches]`.
+    /// The names in `[health_switch.switches]`.
     pub switches: BTreeSet<String>,
-    /// `[witnesses]`.
+    /// The names in `[witnesses]`.
     pub witnesses: BTreeSet<String>,
 }
 
 impl Names {
-    /// All names of the file, each checked for its characters.
+    /// Collects all names in the file and validates their characters.
     pub fn collect(file: &File, report: &mut Report<'_>) -> Self {
-        let mut all = |table: &[&str], names: Vec<&String>| -> BTreeSet<String> {
-            let base = Path::of(table);
+        let mut validate_names = |table: &[&str], names: Vec<&String>| -> BTreeSet<String> {
+            let base = Path::from_keys(table);
             for name in &names {
-                plain_name(report, &base.key(name), name);
+                validate_name_key(report, &base.key(name), name);
             }
             names.into_iter().cloned().chain(report.broken_names(&base)).collect()
         };
         let names = Self {
-            probes: all(&["probes"], file.probes.keys().collect()),
-            groups: all(&["groups"], file.groups.keys().collect()),
-            regions: all(&["regions"], file.regions.keys().collect()),
-            scenarios: all(&["scenarios"], file.scenarios.keys().collect()),
-            plans: all(&["plans"], file.plans.keys().filter(|name| super::drills::parts(name).is_none()).collect()),
-            switches: all(&["health_switch", "switches"], file.health_switch.switches.keys().collect()),
-            witnesses: all(&["witnesses"], file.witnesses.keys().collect()),
+            probes: validate_names(&["probes"], file.probes.keys().collect()),
+            groups: validate_names(&["groups"], file.groups.keys().collect()),
+            regions: validate_names(&["regions"], file.regions.keys().collect()),
+            scenarios: validate_names(&["scenarios"], file.scenarios.keys().collect()),
+            plans: validate_names(
+                &["plans"],
+                file.plans.keys().filter(|name| super::drills::split_plan_name(name).is_none()).collect(),
+            ),
+            switches: validate_names(&["health_switch", "switches"], file.health_switch.switches.keys().collect()),
+            witnesses: validate_names(&["witnesses"], file.witnesses.keys().collect()),
         };
-        all(&["notify"], file.notify.keys().collect());
-        all(&["members"], file.members.keys().collect());
+        validate_names(&["notify"], file.notify.keys().collect());
+        validate_names(&["members"], file.members.keys().collect());
         for name in names.probes.intersection(&names.groups) {
             report.error_at_key(
                 "ambiguous_name",
-                &Path::of(&["groups", name]),
+                &Path::from_keys(&["groups", name]),
                 format!("`{name}` is a probe and a group"),
                 "give one of them another name",
             );
@@ -88,41 +91,40 @@ impl Names {
     }
 }
 
-/// The checked settings, as far as they could be made. They are to be used only where the report
-/// holds no error.
-pub fn all(
+/// Validates the whole file and returns best-effort settings. They must only be used if the report has no errors.
+pub fn validate(
     file: &File,
     order: &Order,
     references: &References,
     report: &mut Report<'_>,
 ) -> (Settings, Vec<LoadedProbe>) {
     let names = Names::collect(file, report);
-    daemon::check(file, &names, report);
-    health_switch::check(file, report);
-    notify::check(file, report);
-    console::check(file, report);
-    services::audit(file, report);
-    counts::check(file, report);
-    readiness::check(file, &names, report);
-    let mut probes = probes::probes(file, &names, report);
-    let (anchors, anchors_at_least) = probes::anchors(file, report);
+    daemon::validate(file, &names, report);
+    health_switch::validate(file, report);
+    notify::validate(file, report);
+    console::validate(file, report);
+    services::validate_audit(file, report);
+    counts::validate(file, report);
+    readiness::validate(file, &names, report);
+    let mut probes = probes::validate(file, &names, report);
+    let (anchors, anchors_at_least) = probes::validate_anchors(file, report);
     let mut resolver = conditions::Resolver::new(file, &names);
-    resolver.all_groups(report);
-    let plans = plans::plans(file, &names, &mut resolver, order, references, report);
-    let severities = people::severities(file, report);
-    people::templates(file, report);
-    let (plans, written_out) = drills::take_out(plans);
-    let scenarios = scenarios::scenarios(file, &names, &mut resolver, &plans, &severities, report);
-    let services = services::services(file, &scenarios, report);
-    let drills = drills::drills(file, &names, &mut resolver, written_out, (&plans, &scenarios), report);
+    resolver.validate_groups(report);
+    let plans = plans::validate(file, &names, &mut resolver, order, references, report);
+    let severities = people::validate_severities(file, report);
+    people::validate_templates(file, report);
+    let (plans, drill_plans) = drills::partition_plans(plans);
+    let scenarios = scenarios::validate(file, &names, &mut resolver, &plans, &severities, report);
+    let services = services::validate(file, &scenarios, report);
+    let drills = drills::validate(file, &names, &mut resolver, drill_plans, (&plans, &scenarios), report);
     let anchor_names = anchors.iter().map(|anchor| anchor.settings.name.clone()).collect();
-    windows::fit(file, &names, &mut probes, report);
+    windows::validate(file, &names, &mut probes, report);
     probes.extend(anchors);
     let policy = &file.policy;
-    let own = file.members.get(&file.daemon.name).map(|member| &member.domain);
-    let domain = file.daemon.failure_domain.as_ref().or(own).unwrap_or(&file.daemon.name);
-    let mut vantages = witnesses::witnesses(file, report);
-    vantages.extend(members::members(file, report));
+    let member_domain = file.members.get(&file.daemon.name).map(|member| &member.domain);
+    let domain = file.daemon.failure_domain.as_ref().or(member_domain).unwrap_or(&file.daemon.name);
+    let mut vantages = witnesses::validate(file, report);
+    vantages.extend(members::validate(file, report));
     let settings = Settings {
         name: file.daemon.name.as_str().into(),
         domain: domain.as_str().into(),
@@ -155,7 +157,7 @@ pub fn all(
             .map(|(name, _)| name.as_str().into())
             .collect(),
     };
-    objectives::check(&settings, report);
-    witnesses::quorum(&settings, file, report);
+    objectives::validate(&settings, report);
+    witnesses::validate_quorum(&settings, file, report);
     (settings, probes)
 }

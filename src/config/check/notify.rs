@@ -1,4 +1,4 @@
-//! `[notify]`: the routes to people.
+//! Validates the notification receivers in `[notify]`.
 
 use std::collections::BTreeSet;
 
@@ -7,17 +7,17 @@ use crate::notify::{KINDS, NotifyRoute};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 
-/// Tells what is wrong with the routes.
-pub fn check(file: &File, report: &mut Report<'_>) {
-    let base = Path::of(&["notify"]);
-    let mut fate = BTreeSet::new();
+/// Validates the receivers and warns if they all depend on the same service.
+pub fn validate(file: &File, report: &mut Report<'_>) {
+    let base = Path::from_keys(&["notify"]);
+    let mut dependencies = BTreeSet::new();
     for (name, route) in &file.notify {
         let at = base.key(name);
-        exactly_one(route, &at, report);
-        super::people::route(file, report, &at, name, route);
+        validate_single_kind(route, &at, report);
+        super::people::validate_receiver(file, report, &at, name, route);
         if let Some(role) = route.role() {
-            let calls_aws = route.needs().iter().any(|needs| !needs.aws.is_empty());
-            crate::settings::identity::check(report, &at, &role, "route", calls_aws);
+            let calls_aws = route.needs().iter().any(|permissions| !permissions.aws.is_empty());
+            crate::settings::identity::validate(report, &at, &role, "route", calls_aws);
         }
         if route.reports && (route.s3.is_none() || route.audience() != kernel::model::Audience::Internal) {
             report.error(
@@ -27,11 +27,11 @@ pub fn check(file: &File, report: &mut Report<'_>) {
                 "use `s3`, without `audience`",
             );
         }
-        fate.extend(route.check(&at, report));
+        dependencies.extend(route.check(&at, report));
     }
     // L3: paging must not depend on what failed.
-    if fate.len() < 2 && !file.scenarios.is_empty() && !report.touches_broken(&base) {
-        let message = match (fate.iter().next(), file.notify.len()) {
+    if dependencies.len() < 2 && !file.scenarios.is_empty() && !report.overlaps_broken(&base) {
+        let message = match (dependencies.iter().next(), file.notify.len()) {
             (_, 0) => "nobody is told of anything: there is no route to people".to_owned(),
             (_, 1) => "there is only one route to people; when it fails too, nobody is told".to_owned(),
             (first, _) => format!(
@@ -49,7 +49,7 @@ pub fn check(file: &File, report: &mut Report<'_>) {
     }
 }
 
-fn exactly_one(route: &NotifyRoute, at: &Path, report: &mut Report<'_>) {
+fn validate_single_kind(route: &NotifyRoute, at: &Path, report: &mut Report<'_>) {
     match route.kinds()[..] {
         [_] => {}
         [first, second, ..] => report.error(
@@ -58,7 +58,7 @@ fn exactly_one(route: &NotifyRoute, at: &Path, report: &mut Report<'_>) {
             format!("a route is exactly one of {}, and this one is both {first} and {second}", KINDS.join(", ")),
             "make two routes of it, each with its own name",
         ),
-        [] if !report.touches_broken(at) => {
+        [] if !report.overlaps_broken(at) => {
             let fix = format!(
                 "add one of {}",
                 KINDS.iter().map(|kind| format!("`{kind} = {{ … }}`")).collect::<Vec<_>>().join(", ")

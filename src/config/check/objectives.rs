@@ -1,24 +1,24 @@
-//! Can the recovery-time objective be met at all? Asked before any incident.
+//! Validates, before any incident, that each recovery-time objective can be met.
 
 use std::time::Duration;
 
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{HumanDuration, ScenarioSettings, Settings};
-use kernel::plan::{Late, RecoveryBudget, late_together, recovery_budget};
+use kernel::plan::{DelayedRecovery, RecoveryBudget, delayed_recoveries, recovery_budget};
 
-/// Refuses each scenario that cannot meet its RTO, with every term of the sum.
-pub fn check(settings: &Settings, report: &mut Report<'_>) {
-    together(settings, report);
+/// Rejects each scenario that cannot meet its RTO. The message lists every term of the sum.
+pub fn validate(settings: &Settings, report: &mut Report<'_>) {
+    validate_regional_outage(settings, report);
     for scenario in &settings.scenarios {
-        let at = Path::of(&["scenarios", scenario.name.as_str()]);
-        if !is_sound(scenario, &at, report) {
+        let at = Path::from_keys(&["scenarios", scenario.name.as_str()]);
+        if !has_valid_inputs(scenario, &at, report) {
             continue;
         }
         let Some(budget) = recovery_budget(settings, scenario) else { continue };
         let rto = scenario.rto.get();
         if budget.total <= rto {
-            after_flapping(settings, scenario, budget.total, &at, report);
+            validate_flapping_delay(settings, scenario, budget.total, &at, report);
             continue;
         }
         let steps: Vec<String> = budget
@@ -43,7 +43,7 @@ pub fn check(settings: &Settings, report: &mut Report<'_>) {
                 HumanDuration(budget.total),
                 HumanDuration(budget.total.saturating_sub(rto)),
                 HumanDuration(budget.detection),
-                waits(scenario, &budget),
+                format_delays(scenario, &budget),
                 HumanDuration(budget.look),
                 HumanDuration(budget.plan.total),
                 f64::from(settings.safety_percent) / 100.0,
@@ -55,27 +55,27 @@ pub fn check(settings: &Settings, report: &mut Report<'_>) {
     }
 }
 
-/// Where a region takes them all along, some services wait for others, and may be back too late.
-fn together(settings: &Settings, report: &mut Report<'_>) {
-    if report.touches_unread(&Path::of(&["services"])) {
+/// Warns about services that miss their RTO in a regional outage because they wait for other services.
+fn validate_regional_outage(settings: &Settings, report: &mut Report<'_>) {
+    if report.overlaps_unparsed(&Path::from_keys(&["services"])) {
         return;
     }
-    for Late { scenario, back, after } in late_together(settings) {
-        let at = Path::of(&["scenarios", scenario.name.as_str()]);
-        if back <= scenario.rto.get() || !is_sound(scenario, &at, report) {
+    for DelayedRecovery { scenario, back: recovery_time, after } in delayed_recoveries(settings) {
+        let at = Path::from_keys(&["scenarios", scenario.name.as_str()]);
+        if recovery_time <= scenario.rto.get() || !has_valid_inputs(scenario, &at, report) {
             continue;
         }
-        let (back, rto) = (HumanDuration(back), scenario.rto);
+        let (recovery_time, rto) = (HumanDuration(recovery_time), scenario.rto);
         let (message, fix) = match after {
             Some(service) => (
                 format!(
-                    "it comes after {service}: where both fall at once it is back within {back}, and its RTO is {rto}"
+                    "it comes after {service}: where both fall at once it is back within {recovery_time}, and its RTO is {rto}"
                 ),
                 "allow a longer `rto`, shorten the plans before it, or leave the service out of `after`",
             ),
             None => (
                 format!(
-                    "where all services fall at once it waits for its turn and is back within {back}, and its RTO is {rto}"
+                    "where all services fall at once it waits for its turn and is back within {recovery_time}, and its RTO is {rto}"
                 ),
                 "raise policy.failovers_at_once or leave it out, or allow a longer `rto`",
             ),
@@ -84,22 +84,24 @@ fn together(settings: &Settings, report: &mut Report<'_>) {
     }
 }
 
-/// What stands between the condition and the plan.
-fn waits(scenario: &ScenarioSettings, budget: &RecoveryBudget) -> String {
+/// Formats the delays between the condition being met and the start of the plan.
+fn format_delays(scenario: &ScenarioSettings, budget: &RecoveryBudget) -> String {
     let confirm = format!("confirm_for {}", scenario.confirm_for);
-    let beside = match &scenario.local_failover_first {
-        Some(lower) => format!("the longer one of {confirm} and the grace of {} for {}", lower.grace, lower.layer),
+    let delay = match &scenario.local_failover_first {
+        Some(local_failover) => format!(
+            "the longer one of {confirm} and the grace of {} for {}",
+            local_failover.grace, local_failover.layer
+        ),
         None => confirm,
     };
     match budget.correlation {
-        Duration::ZERO => beside,
-        correlation => format!("{beside} + correlation {}", HumanDuration(correlation)),
+        Duration::ZERO => delay,
+        correlation => format!("{delay} + correlation {}", HumanDuration(correlation)),
     }
 }
 
-/// L1 is of an outage that begins at once. One that begins with flapping is acted upon later, and that may
-/// be too late.
-fn after_flapping(
+/// Warns if flap damping delays the response beyond the RTO. L1 only covers an outage that starts without flapping.
+fn validate_flapping_delay(
     settings: &Settings,
     scenario: &ScenarioSettings,
     total: Duration,
@@ -107,14 +109,14 @@ fn after_flapping(
     report: &mut Report<'_>,
 ) {
     let Some(damping) = settings.flap_damping.filter(|damping| !damping.never_suppresses()) else { return };
-    let later = damping.steady_for.get().saturating_sub(scenario.confirm_for.get());
-    if total.saturating_add(later) > scenario.rto.get() {
+    let extra_delay = damping.steady_for.get().saturating_sub(scenario.confirm_for.get());
+    if total.saturating_add(extra_delay) > scenario.rto.get() {
         report.warn(
             "late_after_flapping",
             &at.key("rto"),
             format!(
                 "an outage that begins with flapping is acted upon {} later, after {} of steady outage, and misses the RTO of {}",
-                HumanDuration(later),
+                HumanDuration(extra_delay),
                 damping.steady_for,
                 scenario.rto
             ),
@@ -123,12 +125,12 @@ fn after_flapping(
     }
 }
 
-/// Where something that goes into the sum is wrong, the sum is wrong too.
-fn is_sound(scenario: &ScenarioSettings, at: &Path, report: &Report<'_>) -> bool {
-    let plan = scenario.plan.as_ref().map(|plan| Path::of(&["plans", plan.as_str()]));
-    let tables = ["probes", "groups", "defaults", "policy"].map(|table| Path::of(&[table]));
+/// Returns true if no input of the recovery budget has errors, which would make the sum meaningless.
+fn has_valid_inputs(scenario: &ScenarioSettings, at: &Path, report: &Report<'_>) -> bool {
+    let plan = scenario.plan.as_ref().map(|plan| Path::from_keys(&["plans", plan.as_str()]));
+    let tables = ["probes", "groups", "defaults", "policy"].map(|table| Path::from_keys(&[table]));
     std::iter::once(at)
         .chain(&plan)
         .chain(&tables)
-        .all(|path| !report.touches_unread(path) && !report.has_errors_below(path))
+        .all(|path| !report.overlaps_unparsed(path) && !report.has_errors_below(path))
 }

@@ -1,4 +1,4 @@
-//! `[probes]` and `[anchors]`.
+//! Validates `[probes]` and `[anchors]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,42 +8,45 @@ use crate::config::shape::{Anchors, File, Probe, ProbeTiming};
 use crate::services::ProbeKind;
 use crate::services::registry::probes::KINDS;
 use crate::services::tcp::TcpProbe;
-use crate::settings::common::{address, at_least_one, dangling, not_zero, plain_value};
+use crate::settings::common::{
+    report_unknown_name, validate_address, validate_at_least_one, validate_name_value, validate_nonzero,
+};
 use crate::settings::identity;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration, Meaning, ProbeSettings, RegionName};
 
-/// A cloud's API is asked more often than this only by mistake.
-const CLOUD_INTERVAL: HumanDuration = HumanDuration::secs(10);
+/// Polling a cloud API more often than this is assumed to be a mistake.
+const MIN_CLOUD_INTERVAL: HumanDuration = HumanDuration::secs(10);
 
-/// The probes, with their timing resolved.
-pub fn probes(file: &File, names: &Names, report: &mut Report<'_>) -> Vec<LoadedProbe> {
-    let base = Path::of(&["probes"]);
+/// Validates the probes and returns them with their timing resolved.
+pub fn validate(file: &File, names: &Names, report: &mut Report<'_>) -> Vec<LoadedProbe> {
+    let base = Path::from_keys(&["probes"]);
     let mut loaded = Vec::new();
     for (name, probe) in &file.probes {
         let at = base.key(name);
         if let Some(region) = &probe.region
             && !names.regions.contains(region)
         {
-            dangling_region(report, &at.key("region"), region, names);
+            report_unknown_region(report, &at.key("region"), region, names);
         }
         if let Some(zone) = &probe.zone {
-            plain_value(report, &at.key("zone"), zone);
+            validate_name_value(report, &at.key("zone"), zone);
         }
-        let timing = own_timing(probe);
-        check_timing(report, &at, &timing);
-        let kind = kind(report, &at, probe);
-        let mut settings = resolve(name, probe.region.as_deref(), kind.as_ref(), &timing, &file.defaults.probe);
+        let timing = explicit_timing(probe);
+        validate_timing(report, &at, &timing);
+        let kind = validate_kind(report, &at, probe);
+        let mut settings =
+            resolve_settings(name, probe.region.as_deref(), kind.as_ref(), &timing, &file.defaults.probe);
         settings.zone = probe.zone.as_deref().map(Into::into);
-        settings.causes = causes(report, &at, probe, kind.as_ref());
-        check_resolved(report, &at, &timing, &settings);
+        settings.causes = validate_causes(report, &at, probe, kind.as_ref());
+        validate_resolved_timing(report, &at, &timing, &settings);
         if let Some(kind) = kind {
             kind.check(&at, report, settings.timeout);
-            check_cloud(report, &at, &kind, &settings, file);
-            let role = identity::written([&probe.role_arn, &probe.external_id, &probe.profile]);
+            validate_cloud_interval(report, &at, &kind, &settings, file);
+            let role = identity::from_keys([&probe.role_arn, &probe.external_id, &probe.profile]);
             if let Some(role) = &role {
-                identity::check(report, &at, role, "probe", !kind.needs().aws.is_empty());
+                identity::validate(report, &at, role, "probe", !kind.needs().aws.is_empty());
                 settings.target = kind.fingerprint_in(role.account());
             }
             loaded.push(LoadedProbe { name: settings.name.clone(), kind, role, settings });
@@ -52,7 +55,7 @@ pub fn probes(file: &File, names: &Names, report: &mut Report<'_>) -> Vec<Loaded
     loaded
 }
 
-fn dangling_region(report: &mut Report<'_>, path: &Path, region: &str, names: &Names) {
+fn report_unknown_region(report: &mut Report<'_>, path: &Path, region: &str, names: &Names) {
     if names.regions.is_empty() {
         report.error(
             "unknown_name",
@@ -61,19 +64,19 @@ fn dangling_region(report: &mut Report<'_>, path: &Path, region: &str, names: &N
             format!("add [regions.{region}] with role = \"primary\", \"backup\" or \"witness\""),
         );
     } else {
-        dangling(report, path, "region", region, &names.regions);
+        report_unknown_name(report, path, "region", region, &names.regions);
     }
 }
 
-/// The one kind of a probe.
-fn kind(report: &mut Report<'_>, at: &Path, probe: &Probe) -> Option<ProbeKind> {
+/// Validates that the probe has exactly one kind, and returns it.
+fn validate_kind(report: &mut Report<'_>, at: &Path, probe: &Probe) -> Option<ProbeKind> {
     let mut kinds = probe.kinds();
     if kinds.len() > 1 {
-        let all: Vec<&str> = kinds.iter().map(ProbeKind::name).collect();
+        let kind_names: Vec<&str> = kinds.iter().map(ProbeKind::name).collect();
         report.error_at_key(
             "not_exactly_one",
-            &at.key(all[1]),
-            format!("a probe asks exactly one thing, and this one asks {}", all.join(" and ")),
+            &at.key(kind_names[1]),
+            format!("a probe asks exactly one thing, and this one asks {}", kind_names.join(" and ")),
             "make two probes of it, and put both names into the condition",
         );
     }
@@ -84,17 +87,23 @@ fn kind(report: &mut Report<'_>, at: &Path, probe: &Probe) -> Option<ProbeKind> 
             "this probe asks nothing",
             format!(
                 "add one of {}",
-                crate::settings::suggest::list(&KINDS.iter().map(|kind| kind.name).collect::<Vec<_>>())
+                crate::settings::suggest::format_alternatives(&KINDS.iter().map(|kind| kind.name).collect::<Vec<_>>())
             ),
         );
     }
     (!kinds.is_empty()).then(|| kinds.swap_remove(0))
 }
 
-/// What the owner says that causes mean.
-fn causes(report: &mut Report<'_>, at: &Path, probe: &Probe, kind: Option<&ProbeKind>) -> BTreeMap<CauseKind, Meaning> {
-    let seen: Option<BTreeSet<CauseKind>> = kind.map(|kind| kind.causes().iter().map(|row| row.cause).collect());
-    for cause in probe.causes.keys().filter(|cause| seen.as_ref().is_some_and(|seen| !seen.contains(cause))) {
+/// Validates and returns the probe's overrides of what each cause means.
+fn validate_causes(
+    report: &mut Report<'_>,
+    at: &Path,
+    probe: &Probe,
+    kind: Option<&ProbeKind>,
+) -> BTreeMap<CauseKind, Meaning> {
+    let possible: Option<BTreeSet<CauseKind>> = kind.map(|kind| kind.causes().iter().map(|row| row.cause).collect());
+    for cause in probe.causes.keys().filter(|cause| possible.as_ref().is_some_and(|possible| !possible.contains(cause)))
+    {
         let kind = kind.map_or("such", ProbeKind::name);
         report.warn(
             "never_seen",
@@ -103,7 +112,7 @@ fn causes(report: &mut Report<'_>, at: &Path, probe: &Probe, kind: Option<&Probe
             format!("leave it out; `failoverd probes {kind}` lists what it sees"),
         );
     }
-    for (cause, _) in probe.causes.iter().filter(|(cause, meaning)| cause.is_ours() && **meaning == Meaning::Down) {
+    for (cause, _) in probe.causes.iter().filter(|(cause, meaning)| cause.is_local() && **meaning == Meaning::Down) {
         report.error(
             "never_down",
             &at.key("causes").key(cause.as_str()),
@@ -114,7 +123,7 @@ fn causes(report: &mut Report<'_>, at: &Path, probe: &Probe, kind: Option<&Probe
     probe.causes.clone()
 }
 
-fn own_timing(probe: &Probe) -> ProbeTiming {
+fn explicit_timing(probe: &Probe) -> ProbeTiming {
     ProbeTiming {
         interval: probe.interval,
         fast_interval: probe.fast_interval,
@@ -125,33 +134,33 @@ fn own_timing(probe: &Probe) -> ProbeTiming {
     }
 }
 
-fn check_timing(report: &mut Report<'_>, at: &Path, timing: &ProbeTiming) {
-    not_zero(report, &at.key("interval"), timing.interval);
-    not_zero(report, &at.key("fast_interval"), timing.fast_interval);
-    not_zero(report, &at.key("timeout"), timing.timeout);
-    not_zero(report, &at.key("max_age"), timing.max_age);
-    at_least_one(report, &at.key("fall"), timing.fall);
-    at_least_one(report, &at.key("rise"), timing.rise);
+fn validate_timing(report: &mut Report<'_>, at: &Path, timing: &ProbeTiming) {
+    validate_nonzero(report, &at.key("interval"), timing.interval);
+    validate_nonzero(report, &at.key("fast_interval"), timing.fast_interval);
+    validate_nonzero(report, &at.key("timeout"), timing.timeout);
+    validate_nonzero(report, &at.key("max_age"), timing.max_age);
+    validate_at_least_one(report, &at.key("fall"), timing.fall);
+    validate_at_least_one(report, &at.key("rise"), timing.rise);
 }
 
-/// The timing of a probe: its own, else the default, else what the embedded default has.
-fn resolve(
+/// Resolves a probe's timing from its own values, then `[defaults.probe]`, then the embedded defaults.
+fn resolve_settings(
     name: &str,
     region: Option<&str>,
     kind: Option<&ProbeKind>,
-    own: &ProbeTiming,
+    explicit: &ProbeTiming,
     defaults: &ProbeTiming,
 ) -> ProbeSettings {
-    let interval = own.interval.or(defaults.interval).unwrap_or(HumanDuration::secs(2));
-    let timeout = own.timeout.or(defaults.timeout).unwrap_or(HumanDuration::secs(1));
-    // A default `fast_interval` is meant for the default interval; it never slows a quicker probe.
-    // And never makes one that asks a cloud hasten: the cloud limits how often it is asked.
+    let interval = explicit.interval.or(defaults.interval).unwrap_or(HumanDuration::secs(2));
+    let timeout = explicit.timeout.or(defaults.timeout).unwrap_or(HumanDuration::secs(1));
+    // The default `fast_interval` is meant for the default interval, so it never slows a faster probe. It also never
+    // speeds up a probe of a rate-limited cloud API.
     let fast_default = defaults.fast_interval.filter(|_| kind.is_none_or(|kind| kind.cloud_limit().is_none()));
-    let fast_interval = own.fast_interval.or(fast_default.map(|fast| fast.min(interval))).unwrap_or(interval);
-    let lived = HumanDuration(interval.get().saturating_mul(3).saturating_add(timeout.get()));
-    // A default `max_age` is meant for the default interval too: a slower probe would never have
-    // a fresh vote.
-    let max_age = own.max_age.or(defaults.max_age.map(|age| age.max(lived))).unwrap_or(lived);
+    let fast_interval = explicit.fast_interval.or(fast_default.map(|fast| fast.min(interval))).unwrap_or(interval);
+    let default_max_age = HumanDuration(interval.get().saturating_mul(3).saturating_add(timeout.get()));
+    // The default `max_age` is also meant for the default interval. Raise it for a slower probe, which would otherwise
+    // never have a fresh vote.
+    let max_age = explicit.max_age.or(defaults.max_age.map(|age| age.max(default_max_age))).unwrap_or(default_max_age);
     ProbeSettings {
         name: name.into(),
         region: region.map(RegionName::new),
@@ -160,17 +169,17 @@ fn resolve(
         interval,
         fast_interval,
         timeout,
-        fall: own.fall.or(defaults.fall).unwrap_or(3),
-        rise: own.rise.or(defaults.rise).unwrap_or(2),
+        fall: explicit.fall.or(defaults.fall).unwrap_or(3),
+        rise: explicit.rise.or(defaults.rise).unwrap_or(2),
         max_age,
         causes: BTreeMap::new(),
         window: None,
     }
 }
 
-fn check_resolved(report: &mut Report<'_>, at: &Path, own: &ProbeTiming, settings: &ProbeSettings) {
+fn validate_resolved_timing(report: &mut Report<'_>, at: &Path, explicit: &ProbeTiming, settings: &ProbeSettings) {
     let needed = settings.interval.get().saturating_add(settings.timeout.get());
-    if own.max_age.is_some() && settings.max_age.get() < needed {
+    if explicit.max_age.is_some() && settings.max_age.get() < needed {
         report.error(
             "vote_expires",
             &at.key("max_age"),
@@ -182,7 +191,7 @@ fn check_resolved(report: &mut Report<'_>, at: &Path, own: &ProbeTiming, setting
             "write at least interval + timeout, or leave it out (3 intervals + timeout)",
         );
     }
-    if own.fast_interval.is_some() && settings.fast_interval > settings.interval {
+    if explicit.fast_interval.is_some() && settings.fast_interval > settings.interval {
         report.warn(
             "slow_fast_interval",
             &at.key("fast_interval"),
@@ -195,62 +204,69 @@ fn check_resolved(report: &mut Report<'_>, at: &Path, own: &ProbeTiming, setting
     }
 }
 
-/// Clouds limit how often their API is asked, and plans ask the same API.
-fn check_cloud(report: &mut Report<'_>, at: &Path, kind: &ProbeKind, settings: &ProbeSettings, file: &File) {
+/// Warns if a probe polls a cloud API too often. The API is rate-limited, and plans share the limit.
+fn validate_cloud_interval(
+    report: &mut Report<'_>,
+    at: &Path,
+    kind: &ProbeKind,
+    settings: &ProbeSettings,
+    file: &File,
+) {
     let Some((key, default)) = kind.cloud_limit() else { return };
     let limits = &file.limits;
-    let own = if key == "rds" { limits.rds } else { limits.aws };
-    let limit = own.unwrap_or(default);
-    for (name, every) in [("interval", settings.interval), ("fast_interval", settings.fast_interval)] {
-        if every < CLOUD_INTERVAL {
+    let configured = if key == "rds" { limits.rds } else { limits.aws };
+    let limit = configured.unwrap_or(default);
+    for (name, interval) in [("interval", settings.interval), ("fast_interval", settings.fast_interval)] {
+        if interval < MIN_CLOUD_INTERVAL {
             return report.warn(
                 "asks_too_often",
                 &at.key(name),
                 format!(
-                    "AWS would be asked every {every}: it limits how often it is asked, and what plans and probes \
+                    "AWS would be asked every {interval}: it limits how often it is asked, and what plans and probes \
                      ask of it shares {limit} calls a second (limits.{key})"
                 ),
-                format!("write `{name} = \"{CLOUD_INTERVAL}\"` or longer"),
+                format!("write `{name} = \"{MIN_CLOUD_INTERVAL}\"` or longer"),
             );
         }
     }
 }
 
-/// The anchors as probes named `anchor:HOST:PORT`, and how many of them must be up.
-pub fn anchors(file: &File, report: &mut Report<'_>) -> (Vec<LoadedProbe>, u32) {
+/// Returns the anchors as probes named `anchor:HOST:PORT`, and the number that must be up.
+pub fn validate_anchors(file: &File, report: &mut Report<'_>) -> (Vec<LoadedProbe>, u32) {
     let Some(anchors) = &file.anchors else {
-        // A daemon that is cut off itself sees everything down.
+        // Without anchors, an isolated daemon sees every target as down.
         if file.scenarios.values().any(|scenario| scenario.plan.is_some())
-            && !report.touches_broken(&Path::of(&["anchors"]))
+            && !report.overlaps_broken(&Path::from_keys(&["anchors"]))
         {
             report.warn(
                 "no_anchors",
-                &Path::of(&["anchors"]),
+                &Path::from_keys(&["anchors"]),
                 "there are no anchors: when this daemon is cut off itself, everything looks down",
                 "add [anchors] with tcp = [\"1.1.1.1:443\", \"9.9.9.9:443\"]",
             );
         }
         return (Vec::new(), 0);
     };
-    let base = Path::of(&["anchors"]);
-    check_anchors(report, &base, anchors);
+    let base = Path::from_keys(&["anchors"]);
+    validate_anchor_list(report, &base, anchors);
     let timing = ProbeTiming { interval: anchors.interval, timeout: anchors.timeout, ..ProbeTiming::default() };
-    check_timing(report, &base, &timing);
+    validate_timing(report, &base, &timing);
     let mut seen = BTreeSet::new();
     let loaded = anchors
         .tcp
         .iter()
-        .filter(|text| seen.insert(text.as_str()))
-        .map(|text| {
-            let kind = ProbeKind::Tcp(TcpProbe { address: text.clone(), every_address: false });
-            let settings = resolve(&format!("anchor:{text}"), None, Some(&kind), &timing, &file.defaults.probe);
+        .filter(|endpoint| seen.insert(endpoint.as_str()))
+        .map(|endpoint| {
+            let kind = ProbeKind::Tcp(TcpProbe { address: endpoint.clone(), every_address: false });
+            let settings =
+                resolve_settings(&format!("anchor:{endpoint}"), None, Some(&kind), &timing, &file.defaults.probe);
             LoadedProbe { name: settings.name.clone(), kind, role: None, settings }
         })
         .collect();
     (loaded, anchors.at_least)
 }
 
-fn check_anchors(report: &mut Report<'_>, base: &Path, anchors: &Anchors) {
+fn validate_anchor_list(report: &mut Report<'_>, base: &Path, anchors: &Anchors) {
     let tcp = base.key("tcp");
     if anchors.tcp.is_empty() {
         report.error(
@@ -261,13 +277,13 @@ fn check_anchors(report: &mut Report<'_>, base: &Path, anchors: &Anchors) {
         );
     }
     let mut seen = BTreeSet::new();
-    for (place, text) in anchors.tcp.iter().enumerate() {
-        address(report, &tcp.index(place), text);
-        if !seen.insert(text) {
-            report.error("twice", &tcp.index(place), format!("`{text}` is there twice"), "leave one of them out");
+    for (index, endpoint) in anchors.tcp.iter().enumerate() {
+        validate_address(report, &tcp.index(index), endpoint);
+        if !seen.insert(endpoint) {
+            report.error("twice", &tcp.index(index), format!("`{endpoint}` is there twice"), "leave one of them out");
         }
     }
-    at_least_one(report, &base.key("at_least"), Some(anchors.at_least));
+    validate_at_least_one(report, &base.key("at_least"), Some(anchors.at_least));
     if usize::try_from(anchors.at_least).is_ok_and(|needed| needed > seen.len()) && !anchors.tcp.is_empty() {
         report.error(
             "impossible_quorum",

@@ -1,18 +1,18 @@
-//! `[scenarios]`: when, what stops it, how fast, and what is done.
+//! Validates `[scenarios]`: triggers, guards, objectives and plans.
 
 use super::conditions::Resolver;
 use super::{Names, people};
 use crate::config::shape::{ConditionConfig, File, Probe, Replication, Scenario};
-use crate::settings::common::{dangling, not_empty, not_zero, plain_value};
+use crate::settings::common::{report_unknown_name, validate_name_value, validate_nonzero, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{
-    Condition, EffectKind, Given, Health, HumanDuration, LowerLayers, Mode, Plan, ReplicationPair, Role,
+    Arguments, Condition, EffectKind, Health, HumanDuration, LocalFailover, Mode, Plan, ReplicationPair, Role,
     ScenarioSettings, ServiceName, Severity, SeveritySettings,
 };
 
-/// The scenarios that could be made, the most severe first.
-pub fn scenarios(
+/// Validates the scenarios and returns the valid ones, most severe first.
+pub fn validate(
     file: &File,
     names: &Names,
     resolver: &mut Resolver<'_>,
@@ -20,24 +20,26 @@ pub fn scenarios(
     severities: &[SeveritySettings],
     report: &mut Report<'_>,
 ) -> Vec<ScenarioSettings> {
-    let base = Path::of(&["scenarios"]);
-    let mut made: Vec<ScenarioSettings> = file
+    let base = Path::from_keys(&["scenarios"]);
+    let mut scenarios: Vec<ScenarioSettings> = file
         .scenarios
         .iter()
-        .filter_map(|(name, table)| scenario(file, names, resolver, plans, report, &base.key(name), name, table))
+        .filter_map(|(name, table)| {
+            validate_scenario(file, names, resolver, plans, report, &base.key(name), name, table)
+        })
         .collect();
-    // The table is sorted by name already, and this sort is stable. Where severities are declared, that is
-    // their order; a rank is for those that are only words.
-    let declared = |severity: &Severity| severities.iter().position(|known| known.name == *severity);
-    made.sort_by_key(|scenario| match declared(&scenario.severity) {
-        Some(place) => (0, (place as u64, String::new())),
-        None => (1, rank(&scenario.severity)),
+    // The map is already sorted by name, and this sort is stable. Declared severities sort in declaration order;
+    // undeclared ones sort by rank.
+    let declared = |severity: &Severity| severities.iter().position(|settings| settings.name == *severity);
+    scenarios.sort_by_key(|scenario| match declared(&scenario.severity) {
+        Some(index) => (0, (index as u64, String::new())),
+        None => (1, severity_rank(&scenario.severity)),
     });
-    made
+    scenarios
 }
 
 #[allow(clippy::too_many_arguments, reason = "each is one part of the file, and none is kept")]
-fn scenario(
+fn validate_scenario(
     file: &File,
     names: &Names,
     resolver: &mut Resolver<'_>,
@@ -48,34 +50,34 @@ fn scenario(
     table: &Scenario,
 ) -> Option<ScenarioSettings> {
     if let Some(service) = &table.service {
-        plain_value(report, &at.key("service"), service);
+        validate_name_value(report, &at.key("service"), service);
     }
-    not_zero(report, &at.key("rto"), table.rto);
-    let objectives = people::objectives(file, report, at, table);
-    local_failover_first(report, at, table);
-    // Its own mode only: the daemon's may be another one at run time, and is looked at then.
+    validate_nonzero(report, &at.key("rto"), table.rto);
+    let objectives = people::resolve_objectives(file, report, at, table);
+    validate_local_failover(report, at, table);
+    // Store only the scenario's own mode. The daemon's mode can change at run time and is applied then.
     let mode = table.mode.unwrap_or(Mode::Auto);
-    freer_than_daemon(report, at, table, file.daemon.mode);
-    let when = resolver.condition(report, &at.key("when"), &table.when, Health::Down);
-    let unless = conditions(resolver, report, &at.key("unless"), &table.unless, Health::Down);
-    let requires = conditions(resolver, report, &at.key("requires"), &table.requires, Health::Up);
-    replication(file, names, report, at, table, objectives.rpo);
-    let plan = plan(names, plans, report, at, table);
+    validate_mode(report, at, table, file.daemon.mode);
+    let when = resolver.resolve(report, &at.key("when"), &table.when, Health::Down);
+    let unless = resolve_conditions(resolver, report, &at.key("unless"), &table.unless, Health::Down);
+    let requires = resolve_conditions(resolver, report, &at.key("requires"), &table.requires, Health::Up);
+    validate_replication(file, names, report, at, table, objectives.rpo);
+    let plan = resolve_plan(names, plans, report, at, table);
     if let (Some(plan), Some(when)) = (plan, &when) {
-        somebody_to_look_at(report, &at.key("when"), when, plan);
+        validate_precheck_target(report, &at.key("when"), when, plan);
     }
-    if let Some(Err(why)) = plan.map(|plan| plan.with(&Given::new())) {
+    if let Some(Err(reason)) = plan.map(|plan| plan.bind(&Arguments::new())) {
         let fix = "give each parameter a `default`, or carry the plan out by hand only (`failoverd execute`)";
-        report.error("missing_parameter", &at.key("plan"), format!("this plan cannot start by itself: {why}"), fix);
+        report.error("missing_parameter", &at.key("plan"), format!("this plan cannot start by itself: {reason}"), fix);
     }
     if let Some(plan) = plan {
-        what_it_needs(report, at, table, objectives.rpo, plan, mode.max(file.daemon.mode));
+        validate_safeguards(report, at, table, objectives.rpo, plan, mode.max(file.daemon.mode));
     }
-    after_it(names, plans, report, at, table, ("failback", table.failback.as_ref()));
-    after_it(names, plans, report, at, table, ("fence_returned", table.fence_returned.as_ref()));
-    // Of several daemons each has to call it the same.
-    let unnamed = file.members.keys().next().unwrap_or(&file.daemon.name);
-    let service = table.service.as_ref().unwrap_or(unnamed);
+    validate_follow_up_plan(names, plans, report, at, table, ("failback", table.failback.as_ref()));
+    validate_follow_up_plan(names, plans, report, at, table, ("fence_returned", table.fence_returned.as_ref()));
+    // All members of a cluster must agree on the default service name.
+    let default_service = file.members.keys().next().unwrap_or(&file.daemon.name);
+    let service = table.service.as_ref().unwrap_or(default_service);
     Some(ScenarioSettings {
         name: name.into(),
         severity: table.severity.clone(),
@@ -87,10 +89,10 @@ fn scenario(
         unless,
         requires,
         confirm_for: table.confirm_for,
-        local_failover_first: table
-            .local_failover_first
-            .as_ref()
-            .map(|lower| LowerLayers { grace: lower.grace, layer: lower.layer.trim().to_owned() }),
+        local_failover_first: table.local_failover_first.as_ref().map(|local_failover| LocalFailover {
+            grace: local_failover.grace,
+            layer: local_failover.layer.trim().to_owned(),
+        }),
         rto: objectives.rto?,
         rpo: objectives.rpo,
         replication: table
@@ -109,7 +111,7 @@ fn scenario(
     })
 }
 
-fn conditions(
+fn resolve_conditions(
     resolver: &mut Resolver<'_>,
     report: &mut Report<'_>,
     at: &Path,
@@ -119,11 +121,11 @@ fn conditions(
     configs
         .iter()
         .enumerate()
-        .filter_map(|(place, config)| resolver.condition(report, &at.index(place), config, bare))
+        .filter_map(|(index, config)| resolver.resolve(report, &at.index(index), config, bare))
         .collect()
 }
 
-fn freer_than_daemon(report: &mut Report<'_>, at: &Path, table: &Scenario, daemon: Mode) {
+fn validate_mode(report: &mut Report<'_>, at: &Path, table: &Scenario, daemon: Mode) {
     if let Some(mode) = table.mode
         && mode < daemon
     {
@@ -136,11 +138,11 @@ fn freer_than_daemon(report: &mut Report<'_>, at: &Path, table: &Scenario, daemo
     }
 }
 
-fn local_failover_first(report: &mut Report<'_>, at: &Path, table: &Scenario) {
-    let Some(lower) = &table.local_failover_first else { return };
+fn validate_local_failover(report: &mut Report<'_>, at: &Path, table: &Scenario) {
+    let Some(local_failover) = &table.local_failover_first else { return };
     let at = at.key("local_failover_first");
-    not_zero(report, &at.key("grace"), Some(lower.grace));
-    not_empty(report, &at.key("layer"), &lower.layer);
+    validate_nonzero(report, &at.key("grace"), Some(local_failover.grace));
+    validate_not_empty(report, &at.key("layer"), &local_failover.layer);
     if table.plan.is_none() {
         report.warn(
             "grace_has_no_effect",
@@ -151,8 +153,8 @@ fn local_failover_first(report: &mut Report<'_>, at: &Path, table: &Scenario) {
     }
 }
 
-/// The plan, where it is named and could be made.
-fn plan<'p>(
+/// Returns the scenario's plan, if it names one that exists.
+fn resolve_plan<'p>(
     names: &Names,
     plans: &'p [Plan],
     report: &mut Report<'_>,
@@ -161,13 +163,13 @@ fn plan<'p>(
 ) -> Option<&'p Plan> {
     let name = table.plan.as_ref()?;
     if !names.plans.contains(name) {
-        dangling(report, &at.key("plan"), "plan", name, &names.plans);
+        report_unknown_name(report, &at.key("plan"), "plan", name, &names.plans);
     }
     plans.iter().find(|plan| plan.name.as_str() == name)
 }
 
-/// A plan for what comes after the failover: it is started with no parameters too.
-fn after_it(
+/// Validates a plan that runs after the failover. It is also started without parameters.
+fn validate_follow_up_plan(
     names: &Names,
     plans: &[Plan],
     report: &mut Report<'_>,
@@ -178,7 +180,7 @@ fn after_it(
     let Some(name) = name else { return };
     let at = at.key(key);
     if !names.plans.contains(name) {
-        dangling(report, &at, "plan", name, &names.plans);
+        report_unknown_name(report, &at, "plan", name, &names.plans);
     }
     if table.plan.as_ref() == Some(name) {
         let message = match key {
@@ -188,18 +190,18 @@ fn after_it(
         report.error("same_plan", &at, message, "name a plan of its own");
     }
     let plan = plans.iter().find(|plan| plan.name.as_str() == name);
-    if let Some(Err(why)) = plan.map(|plan| plan.with(&Given::new())) {
+    if let Some(Err(reason)) = plan.map(|plan| plan.bind(&Arguments::new())) {
         let fix = "give each parameter a `default`, or carry the plan out by `failoverd execute`";
-        report.error("missing_parameter", &at, format!("this plan cannot be started by `{key}`: {why}"), fix);
+        report.error("missing_parameter", &at, format!("this plan cannot be started by `{key}`: {reason}"), fix);
     }
 }
 
-/// Before the first change what has to be down is asked once more. Where nothing has to be, there
-/// would be no such look, and a plan would be carried out on a suspicion.
-fn somebody_to_look_at(report: &mut Report<'_>, at: &Path, when: &Condition, plan: &Plan) {
+/// Requires `when` to contain a probe that must be down. The precheck probes it again before the first change; without
+/// one, the plan would run unconfirmed.
+fn validate_precheck_target(report: &mut Report<'_>, at: &Path, when: &Condition, plan: &Plan) {
     let changes = plan.steps.iter().filter_map(|step| step.work.action());
     let changes = changes.filter(|spec| !matches!(spec.effect, EffectKind::Notify | EffectKind::Verify)).count() > 0;
-    if changes && when.wanted_down().is_empty() {
+    if changes && when.down_probes().is_empty() {
         report.error(
             "nothing_is_down",
             at,
@@ -209,8 +211,8 @@ fn somebody_to_look_at(report: &mut Report<'_>, at: &Path, when: &Condition, pla
     }
 }
 
-/// What a scenario that moves data or traffic should say.
-fn what_it_needs(
+/// Warns about missing safeguards in a scenario that moves data or traffic.
+fn validate_safeguards(
     report: &mut Report<'_>,
     at: &Path,
     table: &Scenario,
@@ -218,9 +220,10 @@ fn what_it_needs(
     plan: &Plan,
     mode: Mode,
 ) {
-    let has = |effect| plan.steps.iter().any(|step| step.work.action().is_some_and(|spec| spec.effect == effect));
-    let (promotes, routes) = (has(EffectKind::Promote), has(EffectKind::Route));
-    if (promotes || routes) && table.requires.is_empty() && !report.touches_broken(&at.key("requires")) {
+    let has_effect =
+        |effect| plan.steps.iter().any(|step| step.work.action().is_some_and(|spec| spec.effect == effect));
+    let (promotes, routes) = (has_effect(EffectKind::Promote), has_effect(EffectKind::Route));
+    if (promotes || routes) && table.requires.is_empty() && !report.overlaps_broken(&at.key("requires")) {
         report.warn(
             "nothing_required",
             at,
@@ -228,7 +231,7 @@ fn what_it_needs(
             "add `requires = [ … ]` with the probes of the backup",
         );
     }
-    if promotes && rpo.is_none() && !report.touches_broken(&at.key("rpo")) {
+    if promotes && rpo.is_none() && !report.overlaps_broken(&at.key("rpo")) {
         report.warn(
             "loss_not_bounded",
             at,
@@ -246,7 +249,7 @@ fn what_it_needs(
     }
 }
 
-fn replication(
+fn validate_replication(
     file: &File,
     names: &Names,
     report: &mut Report<'_>,
@@ -255,7 +258,7 @@ fn replication(
     rpo: Option<HumanDuration>,
 ) {
     let list = at.key("replication");
-    if table.rpo.is_some() && table.replication.is_empty() && !report.touches_broken(&list) {
+    if table.rpo.is_some() && table.replication.is_empty() && !report.overlaps_broken(&list) {
         report.error(
             "rpo_not_measured",
             &at.key("rpo"),
@@ -266,38 +269,38 @@ fn replication(
     if rpo.is_none() && !table.replication.is_empty() && !report.is_broken(&at.key("rpo")) {
         report.warn("rpo_not_set", &list, "without `rpo` nothing is done with it", "add `rpo = …`, or leave it out");
     }
-    for (place, pair) in table.replication.iter().enumerate() {
-        replication_pair(file, names, report, &list.index(place), pair);
+    for (index, pair) in table.replication.iter().enumerate() {
+        validate_replication_pair(file, names, report, &list.index(index), pair);
     }
-    super::rds_standby::check(file, report, &list, table);
+    super::rds_standby::validate(file, report, &list, table);
 }
 
-fn replication_pair(file: &File, names: &Names, report: &mut Report<'_>, at: &Path, pair: &Replication) {
-    let mut side = |key: &str, name: &str, wrong: Role, right: &str| {
+fn validate_replication_pair(file: &File, names: &Names, report: &mut Report<'_>, at: &Path, pair: &Replication) {
+    let mut validate_probe = |key: &str, name: &str, rejected_role: Role, expected: &str| {
         let at = at.key(key);
         if !names.probes.contains(name) {
-            return dangling(report, &at, "probe", name, &names.probes);
+            return report_unknown_name(report, &at, "probe", name, &names.probes);
         }
         let Some(probe) = file.probes.get(name) else { return };
-        if !measures_lag(probe) && !report.touches_broken(&Path::of(&["probes", name])) {
+        if !measures_lag(probe) && !report.overlaps_broken(&Path::from_keys(&["probes", name])) {
             report.error(
                 "lag_not_measured",
                 &at,
                 format!("the probe `{name}` does not measure replication"),
                 "name a `postgres`, `redis` or `rds` probe, or a `cloudwatch` probe of `ReplicaLag` or `AuroraGlobalDBRPOLag`",
             );
-        } else if expected_role(probe) == Some(wrong) {
+        } else if expected_role(probe) == Some(rejected_role) {
             report.error(
                 "wrong_side",
                 &at,
                 format!("the probe `{name}` expects the other side"),
-                format!("name the probe of the {right} here"),
+                format!("name the probe of the {expected} here"),
             );
         }
     };
-    side("standby", &pair.standby, Role::Primary, "standby");
+    validate_probe("standby", &pair.standby, Role::Primary, "standby");
     if let Some(primary) = &pair.primary {
-        side("primary", primary, Role::Replica, "primary");
+        validate_probe("primary", primary, Role::Replica, "primary");
     }
 }
 
@@ -310,9 +313,9 @@ fn expected_role(probe: &Probe) -> Option<Role> {
     postgres.or_else(|| probe.redis.as_ref().and_then(|redis| redis.expect))
 }
 
-/// The rank of a severity, the most severe first: numbered ones by their number (`P0`, `SEV-1`),
-/// then words in their usual order, then all others by name.
-fn rank(severity: &Severity) -> (u64, String) {
+/// Returns the sort key of a severity, most severe first: numbered ones by number (`P0`, `SEV-1`), common words in
+/// their usual order, then all others by name.
+fn severity_rank(severity: &Severity) -> (u64, String) {
     let text = severity.0.trim().to_lowercase();
     let digits = text.trim_start_matches(|c: char| !c.is_ascii_digit());
     let letters = text[..text.len() - digits.len()].trim_end_matches(['-', '_', ' ']);
@@ -333,10 +336,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_severe_comes_first_in_every_style() {
+    fn sorts_most_severe_first_in_every_naming_style() {
         for order in [["P0", "P1", "P10"], ["SEV-1", "sev 2", "SEV3"], ["critical", "high", "low"], ["P1", "a", "b"]] {
             let mut sorted: Vec<Severity> = order.iter().rev().map(|text| Severity((*text).into())).collect();
-            sorted.sort_by_key(rank);
+            sorted.sort_by_key(severity_rank);
             let sorted: Vec<&str> = sorted.iter().map(|severity| severity.0.as_str()).collect();
             assert_eq!(sorted, order);
         }

@@ -1,31 +1,31 @@
-//! `[services]` and `[audit]`.
+//! Validates `[services]` and `[audit]`.
 
 use std::collections::BTreeSet;
 
 use crate::config::shape::File;
-use crate::settings::common::{dangling, not_zero, plain_name};
+use crate::settings::common::{report_unknown_name, validate_name_key, validate_nonzero};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::suggest;
 use kernel::model::{Audience, HumanDuration, ScenarioSettings, ServiceSettings, Slo};
 
-/// More often would tell nobody anything more, and fill whatever keeps the anchors.
-const LEAST: HumanDuration = HumanDuration::secs(1);
+/// Minimum interval between audit checkpoints. More frequent ones add no information and fill the receiver's storage.
+const MIN_CHECKPOINT_INTERVAL: HumanDuration = HumanDuration::secs(1);
 
-/// The services, and what is wrong with them.
-pub fn services(file: &File, scenarios: &[ScenarioSettings], report: &mut Report<'_>) -> Vec<ServiceSettings> {
-    let known = || scenarios.iter().map(|scenario| scenario.service.as_str());
+/// Validates the services and returns their settings.
+pub fn validate(file: &File, scenarios: &[ScenarioSettings], report: &mut Report<'_>) -> Vec<ServiceSettings> {
+    let scenario_services = || scenarios.iter().map(|scenario| scenario.service.as_str());
     for (name, service) in &file.services {
-        let at = Path::of(&["services"]).key(name);
-        plain_name(report, &at, name);
-        not_zero(report, &at.key("window"), Some(service.window));
-        let read = !report.touches_broken(&Path::of(&["scenarios"]));
-        if read && !known().any(|service| service == name) {
+        let at = Path::from_keys(&["services"]).key(name);
+        validate_name_key(report, &at, name);
+        validate_nonzero(report, &at.key("window"), Some(service.window));
+        let scenarios_loaded = !report.overlaps_broken(&Path::from_keys(&["scenarios"]));
+        if scenarios_loaded && !scenario_services().any(|service| service == name) {
             report.warn(
                 "unknown_service",
                 &at,
                 format!("no scenario is of the service `{name}`: no incident will ever count against it"),
-                suggest::fix(name, "service", known()),
+                suggest::fix(name, "service", scenario_services()),
             );
         }
     }
@@ -34,68 +34,76 @@ pub fn services(file: &File, scenarios: &[ScenarioSettings], report: &mut Report
         slo: service.slo.map(|target| Slo { target, window: service.window }),
         after: service.after.iter().map(|name| name.as_str().into()).collect(),
     };
-    order(file, &known().collect(), report);
+    validate_dependencies(file, &scenario_services().collect(), report);
     file.services.iter().map(settings).collect()
 }
 
-/// Tells what is wrong with the order in which services come back.
-fn order(file: &File, known: &BTreeSet<&str>, report: &mut Report<'_>) {
-    let all = file.services.keys().map(String::as_str).chain(known.iter().copied()).map(str::to_owned).collect();
+/// Validates the dependencies between services.
+fn validate_dependencies(file: &File, scenario_services: &BTreeSet<&str>, report: &mut Report<'_>) {
+    let candidates =
+        file.services.keys().map(String::as_str).chain(scenario_services.iter().copied()).map(str::to_owned).collect();
     for (name, service) in &file.services {
-        let at = Path::of(&["services"]).key(name).key("after");
-        for (place, needed) in service.after.iter().enumerate() {
-            if !known.contains(needed.as_str()) && !file.services.contains_key(needed) {
-                dangling(report, &at.index(place), "service", needed, &all);
+        let at = Path::from_keys(&["services"]).key(name).key("after");
+        for (index, dependency) in service.after.iter().enumerate() {
+            if !scenario_services.contains(dependency.as_str()) && !file.services.contains_key(dependency) {
+                report_unknown_name(report, &at.index(index), "service", dependency, &candidates);
             }
         }
-        if let Some(circle) = circle(file, name) {
+        if let Some(cycle) = find_cycle(file, name) {
             report.error(
                 "circle",
                 &at,
-                format!("`{name}` waits for itself: {}", circle.join(" after ")),
+                format!("`{name}` waits for itself: {}", cycle.join(" after ")),
                 "leave one of them out: of services that need each other, both fail over at the same time",
             );
         }
     }
 }
 
-/// The way from a service to itself, told at the first of those that are on it.
-fn circle<'f>(file: &'f File, name: &'f str) -> Option<Vec<&'f str>> {
-    let mut ways = vec![vec![name]];
+/// Returns a dependency cycle through `name`, but only if `name` sorts first in it, so that each cycle is reported
+/// once.
+fn find_cycle<'f>(file: &'f File, name: &'f str) -> Option<Vec<&'f str>> {
+    let mut paths = vec![vec![name]];
     let mut seen = BTreeSet::new();
-    while let Some(way) = ways.pop() {
-        let needed = way.last().and_then(|last| file.services.get(*last)).into_iter().flat_map(|one| &one.after);
-        for next in needed {
+    while let Some(path) = paths.pop() {
+        let dependencies =
+            path.last().and_then(|last| file.services.get(*last)).into_iter().flat_map(|service| &service.after);
+        for next in dependencies {
             if next == name {
-                let is_first = way.iter().all(|other| name <= *other);
-                return is_first.then(|| way.iter().copied().chain([name]).collect());
+                let is_first = path.iter().all(|other| name <= *other);
+                return is_first.then(|| path.iter().copied().chain([name]).collect());
             }
             if seen.insert(next.as_str()) {
-                ways.push(way.iter().copied().chain([next.as_str()]).collect());
+                paths.push(path.iter().copied().chain([next.as_str()]).collect());
             }
         }
     }
     None
 }
 
-/// Tells what is wrong with the anchors.
-pub fn audit(file: &File, report: &mut Report<'_>) {
+/// Validates `[audit]`.
+pub fn validate_audit(file: &File, report: &mut Report<'_>) {
     let Some(audit) = &file.audit else { return };
-    let at = Path::of(&["audit"]);
-    if audit.checkpoint_every < LEAST {
+    let at = Path::from_keys(&["audit"]);
+    if audit.checkpoint_every < MIN_CHECKPOINT_INTERVAL {
         let message = format!("an anchor every {}", audit.checkpoint_every);
-        report.error("too_often", &at.key("checkpoint_every"), message, format!("write {LEAST} or more"));
+        report.error(
+            "too_often",
+            &at.key("checkpoint_every"),
+            message,
+            format!("write {MIN_CHECKPOINT_INTERVAL} or more"),
+        );
     }
     if audit.routes.is_empty() {
         report.error("empty", &at.key("routes"), "nobody would keep the anchors", "name routes of [notify]");
     }
-    let known = file.notify.keys().cloned().collect();
-    for (place, name) in audit.routes.iter().enumerate() {
-        let at = at.key("routes").index(place);
-        let broken = report.broken_names(&Path::of(&["notify"])).iter().any(|broken| broken == name);
+    let receivers = file.notify.keys().cloned().collect();
+    for (index, name) in audit.routes.iter().enumerate() {
+        let at = at.key("routes").index(index);
+        let broken = report.broken_names(&Path::from_keys(&["notify"])).iter().any(|broken| broken == name);
         match file.notify.get(name) {
             None if broken => {}
-            None => dangling(report, &at, "route", name, &known),
+            None => report_unknown_name(report, &at, "route", name, &receivers),
             Some(route) if route.audience() != Audience::Internal => report.error(
                 "not_internal",
                 &at,

@@ -1,83 +1,87 @@
-//! A step: the one thing that it does, its terms, its bounds.
+//! Validates a step: its single action, its conditions and its time limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Names;
 use super::conditions::Resolver;
-use crate::config::references::{References, Taken, put_back};
+use crate::config::references::{ExtractedReference, References, restore};
 use crate::config::role;
 use crate::config::shape::{FenceNeed, File, PlanTable, RegionRole, Step as StepTable, VerifyAction, WhenConfig};
 use crate::services::ActionConfig;
 use crate::services::registry::actions::FAMILIES;
 use crate::settings::arn::Partition;
-use crate::settings::common::{dangling, not_empty, not_zero};
+use crate::settings::common::{report_unknown_name, validate_nonzero, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::suggest;
-use kernel::model::reference::{Reference, shown};
+use kernel::model::reference::{Reference, format_value};
 use kernel::model::{EffectKind, Health, HumanDuration, OnError, Step, StepGuard, StepName, Terms, Work};
 use kernel::plan as arithmetic;
 
-/// What a step does without calling anything outside.
-const OWN: [&str; 6] = ["verify", "approval", "task", "wait", "run_plan", "gather"];
+/// Actions that belong to no provider family.
+const BUILTIN_ACTIONS: [&str; 6] = ["verify", "approval", "task", "wait", "run_plan", "gather"];
 
-/// All that a step can do, as keys of the file.
-fn all_actions() -> impl Iterator<Item = &'static str> {
-    FAMILIES.iter().copied().chain(OWN).filter(|name| *name != "gather")
+/// Returns the keys of all actions that a user can write in a step.
+fn action_keys() -> impl Iterator<Item = &'static str> {
+    FAMILIES.iter().copied().chain(BUILTIN_ACTIONS).filter(|name| *name != "gather")
 }
 
-/// Makes the steps of a plan.
-pub struct Maker<'a, 'b> {
-    /// The file.
+/// Validates and builds the steps of one plan.
+pub struct StepBuilder<'a, 'b> {
+    /// The raw configuration.
     pub file: &'b File,
-    /// What others may refer to.
+    /// The names that can be referenced.
     pub names: &'b Names,
-    /// For the conditions.
+    /// Resolves the steps' conditions.
     pub resolver: &'b mut Resolver<'a>,
-    /// What is left open.
+    /// The references that are resolved at run time.
     pub references: &'b References,
     /// The plan's name.
     pub plan: &'b str,
-    /// The plan.
+    /// The raw plan.
     pub table: &'b PlanTable,
-    /// What each step hands on.
+    /// The output names of each step built so far.
     pub outputs: BTreeMap<StepName, BTreeSet<String>>,
-    /// The steps that destroy something, so that a person has to say yes first.
+    /// The destructive steps, which require a preceding approval.
     pub destroys: Vec<StepName>,
 }
 
-impl Maker<'_, '_> {
-    /// A step whose action is wrong keeps its place, so that the order is checked all the same.
-    pub fn step(&mut self, report: &mut Report<'_>, at: &Path, name: &str, table: &StepTable) -> Step {
-        let work = self.work(report, at, name, table).unwrap_or(Work::Wait { duration: HumanDuration::ZERO });
-        let terms = self.terms(report, at, table);
-        let (timeout, estimate) = self.times(report, at, table, &work);
+impl StepBuilder<'_, '_> {
+    /// Validates and builds a step. A step with an invalid action is still returned, so that the step order can be
+    /// validated.
+    pub fn build(&mut self, report: &mut Report<'_>, at: &Path, name: &str, table: &StepTable) -> Step {
+        let work = self.build_work(report, at, name, table).unwrap_or(Work::Wait { duration: HumanDuration::ZERO });
+        let terms = self.build_terms(report, at, table);
+        let (timeout, estimate) = self.resolve_timing(report, at, table, &work);
         if let Some(retry) = &table.retry {
-            super::daemon::retry(report, &at.key("retry"), retry);
+            super::daemon::validate_retry(report, &at.key("retry"), retry);
         }
         let effect = work.action().map(|spec| spec.effect);
-        fence_fits(report, at, table, effect);
-        on_error_fits(report, at, table, &work);
-        let goes_on = effect == Some(EffectKind::Notify) || table.fence == Some(FenceNeed::BestEffort);
+        validate_fence(report, at, table, effect);
+        validate_on_error(report, at, table, &work);
+        let continues_on_error = effect == Some(EffectKind::Notify) || table.fence == Some(FenceNeed::BestEffort);
         Step {
             name: name.into(),
             after: table.after.iter().map(|name| name.as_str().into()).collect(),
             work,
             timeout,
             retry: table.retry.or(self.file.defaults.step.retry).unwrap_or_default(),
-            on_error: table.on_error.unwrap_or(if goes_on { OnError::Continue } else { OnError::Park }),
+            on_error: table.on_error.unwrap_or(if continues_on_error { OnError::Continue } else { OnError::Park }),
             estimate,
             terms,
         }
     }
 
-    /// The one thing that a step does.
-    fn work(&mut self, report: &mut Report<'_>, at: &Path, name: &str, table: &StepTable) -> Option<Work> {
-        let given = given_actions(table);
-        match given.as_slice() {
+    /// Validates that the step has exactly one action, and builds it.
+    fn build_work(&mut self, report: &mut Report<'_>, at: &Path, name: &str, table: &StepTable) -> Option<Work> {
+        let actions = configured_actions(table);
+        match actions.as_slice() {
             [] => {
-                if !all_actions().any(|action| report.touches_broken(&at.key(action))) {
-                    let fix = format!("add an action: one of {}", suggest::list(&all_actions().collect::<Vec<_>>()));
+                if !action_keys().any(|action| report.overlaps_broken(&at.key(action))) {
+                    let fix = format!(
+                        "add an action: one of {}",
+                        suggest::format_alternatives(&action_keys().collect::<Vec<_>>())
+                    );
                     report.error("not_exactly_one", at, "this step does nothing", fix);
                 }
                 return None;
@@ -92,8 +96,8 @@ impl Maker<'_, '_> {
         }
         match table.actions().into_iter().next() {
             Some((family, action)) => {
-                let role = role::of(report, at, table, Some(family));
-                let mut work = self.action(report, at, name, action)?;
+                let role = role::for_step(report, at, table, Some(family));
+                let mut work = self.build_action(report, at, name, action)?;
                 if let (Work::Action(spec), Some(role)) = (&mut work, role) {
                     spec.target = format!("{} as {}", spec.target, role.name());
                     spec.role = Some(Box::new(role));
@@ -101,19 +105,25 @@ impl Maker<'_, '_> {
                 Some(work)
             }
             None => {
-                role::of(report, at, table, None);
-                self.own(report, at, name, table)
+                role::for_step(report, at, table, None);
+                self.build_builtin(report, at, name, table)
             }
         }
     }
 
-    fn action(&mut self, report: &mut Report<'_>, at: &Path, name: &str, mut action: ActionConfig) -> Option<Work> {
-        call_own_partition(self.file, &mut action);
-        action.check(at, report);
-        in_primary_region(self.file, report, at, &action);
-        let taken = self.references.get(&(self.plan.to_owned(), name.to_owned()));
-        let taken = taken.map(Vec::as_slice).unwrap_or_default();
-        super::health_switch::set(self.file, self.names, report, at, taken, &mut action);
+    fn build_action(
+        &mut self,
+        report: &mut Report<'_>,
+        at: &Path,
+        name: &str,
+        mut action: ActionConfig,
+    ) -> Option<Work> {
+        apply_partition(self.file, &mut action);
+        action.validate(at, report);
+        validate_promotion_region(self.file, report, at, &action);
+        let references = self.references.get(&(self.plan.to_owned(), name.to_owned()));
+        let references = references.map(Vec::as_slice).unwrap_or_default();
+        super::health_switch::validate_step(self.file, self.names, report, at, references, &mut action);
         let parameters = action.parameters();
         let fixed = parameters.outputs().iter().map(|output| output.name.to_string());
         let outputs = fixed.chain(parameters.named_outputs()).collect();
@@ -121,54 +131,54 @@ impl Maker<'_, '_> {
         if action.parameters().needs_approval() {
             self.destroys.push(name.into());
         }
-        values_in_statements(report, at, &action, taken);
-        let made = action.to_spec().and_then(|mut spec| {
-            put_back(&mut spec, taken, |pointer| action.syntax_at(pointer))?;
+        validate_interpolation(report, at, &action, references);
+        let result = action.to_spec().and_then(|mut spec| {
+            restore(&mut spec, references, |pointer| action.syntax_at(pointer))?;
             Ok(spec)
         });
-        match made {
+        match result {
             Ok(spec) => Some(Work::Action(spec)),
-            // What stands under a key that is wrong was told with the key.
+            // An invalid parameter has already been reported at its key.
             Err(_) if report.has_errors_below(at) => None,
-            Err(why) => {
-                report.error("bad_parameters", at, why, "write the value itself here (a path in UTF-8)");
+            Err(reason) => {
+                report.error("bad_parameters", at, reason, "write the value itself here (a path in UTF-8)");
                 None
             }
         }
     }
 
-    /// What is done without an outside call.
-    fn own(&mut self, report: &mut Report<'_>, at: &Path, name: &str, table: &StepTable) -> Option<Work> {
+    /// Builds a built-in action, which makes no external call.
+    fn build_builtin(&mut self, report: &mut Report<'_>, at: &Path, name: &str, table: &StepTable) -> Option<Work> {
         if let Some(VerifyAction::Probe(verify)) = table.verify.as_deref() {
             let names = &self.names.probes;
             if !names.contains(&verify.probe) {
-                dangling(report, &at.key("verify").key("probe").key("probe"), "probe", &verify.probe, names);
+                report_unknown_name(report, &at.key("verify").key("probe").key("probe"), "probe", &verify.probe, names);
             }
             return Some(Work::VerifyProbe { probe: verify.probe.as_str().into(), hold: verify.hold });
         }
         if let Some(approval) = &table.approval {
-            not_empty(report, &at.key("approval").key("message"), &approval.message);
+            validate_not_empty(report, &at.key("approval").key("message"), &approval.message);
             return Some(Work::Approval { message: approval.message.clone() });
         }
         if let Some(task) = &table.task {
-            not_empty(report, &at.key("task").key("message"), &task.message);
-            not_zero(report, &at.key("task").key("remind"), task.remind);
+            validate_not_empty(report, &at.key("task").key("message"), &task.message);
+            validate_nonzero(report, &at.key("task").key("remind"), task.remind);
             return Some(Work::Task { message: task.message.clone(), remind: task.remind });
         }
         if let Some(gather) = &table.gather {
-            let of: Vec<StepName> = gather.of.iter().map(|step| step.as_str().into()).collect();
-            let outputs = of.iter().filter_map(|step| self.outputs.get(step)).flatten().cloned().collect();
+            let children: Vec<StepName> = gather.of.iter().map(|step| step.as_str().into()).collect();
+            let outputs = children.iter().filter_map(|step| self.outputs.get(step)).flatten().cloned().collect();
             self.outputs.insert(name.into(), outputs);
-            return Some(Work::Gather { of, minimum: gather.minimum });
+            return Some(Work::Gather { of: children, minimum: gather.minimum });
         }
-        not_zero(report, &at.key("wait"), table.wait);
+        validate_nonzero(report, &at.key("wait"), table.wait);
         table.wait.map(|duration| Work::Wait { duration })
     }
 
-    fn terms(&mut self, report: &mut Report<'_>, at: &Path, table: &StepTable) -> Terms {
+    fn build_terms(&mut self, report: &mut Report<'_>, at: &Path, table: &StepTable) -> Terms {
         let mut when = Vec::new();
         if let Some(config) = &table.when {
-            self.guards(report, &at.key("when"), config, &mut when);
+            self.collect_guards(report, &at.key("when"), config, &mut when);
         }
         Terms {
             when,
@@ -180,72 +190,75 @@ impl Maker<'_, '_> {
         }
     }
 
-    fn guards(&mut self, report: &mut Report<'_>, at: &Path, config: &WhenConfig, when: &mut Vec<StepGuard>) {
+    fn collect_guards(&mut self, report: &mut Report<'_>, at: &Path, config: &WhenConfig, when: &mut Vec<StepGuard>) {
         match config {
-            WhenConfig::All(of) => {
-                of.iter().enumerate().for_each(|(place, one)| self.guards(report, &at.index(place), one, when));
+            WhenConfig::All(configs) => {
+                configs
+                    .iter()
+                    .enumerate()
+                    .for_each(|(index, item)| self.collect_guards(report, &at.index(index), item, when));
             }
             WhenConfig::Condition(condition) => {
-                let made = self.resolver.condition(report, at, condition, Health::Down);
-                when.extend(made.map(StepGuard::Holds));
+                let resolved = self.resolver.resolve(report, at, condition, Health::Down);
+                when.extend(resolved.map(StepGuard::Holds));
             }
             WhenConfig::Step(guard) => {
-                let known: BTreeSet<String> = self.table.steps.keys().cloned().collect();
-                if !known.contains(&guard.step) {
-                    dangling(report, &at.key("step"), "step", &guard.step, &known);
+                let candidates: BTreeSet<String> = self.table.steps.keys().cloned().collect();
+                if !candidates.contains(&guard.step) {
+                    report_unknown_name(report, &at.key("step"), "step", &guard.step, &candidates);
                 }
                 when.push(StepGuard::Step { step: guard.step.as_str().into(), ended: guard.ended });
             }
             WhenConfig::Parameter(guard) => {
-                let is = match &guard.is {
-                    serde_json::Value::Array(of) => of.clone(),
-                    one => vec![one.clone()],
+                let accepted = match &guard.is {
+                    serde_json::Value::Array(values) => values.clone(),
+                    item => vec![item.clone()],
                 };
-                let known: BTreeSet<String> = self.table.parameters.keys().cloned().collect();
-                let own = self.table.parameters.get(&guard.param);
-                match own.filter(|_| guard.given.is_none()) {
+                let candidates: BTreeSet<String> = self.table.parameters.keys().cloned().collect();
+                let parameter = self.table.parameters.get(&guard.param);
+                match parameter.filter(|_| guard.given.is_none()) {
                     None if guard.given.is_none() => {
-                        dangling(report, &at.key("param"), "parameter", &guard.param, &known);
+                        report_unknown_name(report, &at.key("param"), "parameter", &guard.param, &candidates);
                     }
-                    Some(own) => {
-                        let own = super::plans::parameter(&guard.param, own);
-                        for why in is.iter().filter_map(|value| own.accepts(value).err()) {
+                    Some(parameter) => {
+                        let parameter = super::plans::build_parameter(&guard.param, parameter);
+                        for reason in accepted.iter().filter_map(|value| parameter.accepts(value).err()) {
                             let fix = "write a value that the parameter may have";
-                            report.error("wrong_value", &at.key("is"), why, fix);
+                            report.error("wrong_value", &at.key("is"), reason, fix);
                         }
                     }
                     None => {}
                 }
-                let open = serde_json::json!({ "param": guard.param });
-                let value = guard.given.clone().unwrap_or(open);
-                when.push(StepGuard::Parameter { value, name: guard.param.clone(), is });
+                let reference = serde_json::json!({ "param": guard.param });
+                let value = guard.given.clone().unwrap_or(reference);
+                when.push(StepGuard::Parameter { value, name: guard.param.clone(), is: accepted });
             }
         }
     }
 
-    /// The timeout, and how long it is expected to take.
-    fn times(
+    /// Returns the step's timeout and estimated duration.
+    fn resolve_timing(
         &self,
         report: &mut Report<'_>,
         at: &Path,
         table: &StepTable,
         work: &Work,
     ) -> (HumanDuration, HumanDuration) {
-        not_zero(report, &at.key("timeout"), table.timeout);
-        let needed = match work {
+        validate_nonzero(report, &at.key("timeout"), table.timeout);
+        let min_duration = match work {
             Work::Wait { duration } => *duration,
             Work::VerifyProbe { hold, .. } => *hold,
             Work::Action(_) | Work::Approval { .. } | Work::Task { .. } | Work::Gather { .. } => HumanDuration::ZERO,
         };
         let default = self.file.defaults.step.timeout.unwrap_or(HumanDuration::secs(600));
-        // Nobody should have to raise a timeout only because a wait is longer than the default one.
-        let timeout = table.timeout.unwrap_or_else(|| default.max(HumanDuration(needed.get().saturating_mul(2))));
-        if needed > timeout || (needed == timeout && matches!(work, Work::VerifyProbe { .. })) {
+        // Extend the default timeout for a long wait, so that users need not set it themselves.
+        let timeout = table.timeout.unwrap_or_else(|| default.max(HumanDuration(min_duration.get().saturating_mul(2))));
+        if min_duration > timeout || (min_duration == timeout && matches!(work, Work::VerifyProbe { .. })) {
             report.error(
                 "timeout_too_short",
                 &at.key("timeout"),
-                format!("this step takes {needed} at least, and has {timeout}"),
-                format!("write more than {needed}"),
+                format!("this step takes {min_duration} at least, and has {timeout}"),
+                format!("write more than {min_duration}"),
             );
         }
         let estimate = table.estimate.unwrap_or_else(|| arithmetic::default_estimate(work, timeout));
@@ -261,11 +274,11 @@ impl Maker<'_, '_> {
     }
 }
 
-/// A replica in the region that fails is no replica to promote.
-fn in_primary_region(file: &File, report: &mut Report<'_>, at: &Path, action: &ActionConfig) {
+/// Warns about a promotion in the primary region, which is the region expected to fail.
+fn validate_promotion_region(file: &File, report: &mut Report<'_>, at: &Path, action: &ActionConfig) {
     let parameters = action.parameters();
-    let elsewhere = parameters.effect() == EffectKind::Promote && !parameters.within_region();
-    let Some(region) = parameters.region().filter(|_| elsewhere) else { return };
+    let is_cross_region = parameters.effect() == EffectKind::Promote && !parameters.within_region();
+    let Some(region) = parameters.region().filter(|_| is_cross_region) else { return };
     if file.regions.get(&region).is_some_and(|table| table.role == RegionRole::Primary) {
         report.warn(
             "promotes_in_primary",
@@ -276,16 +289,16 @@ fn in_primary_region(file: &File, report: &mut Report<'_>, at: &Path, action: &A
     }
 }
 
-/// Where all regions are in GovCloud or in China, what has no region of its own is ruled from there, too:
-/// `us-east-1` would not know our credentials.
-fn call_own_partition(file: &File, action: &mut ActionConfig) {
-    let mut partitions = file.regions.keys().map(|region| Partition::of(region));
+/// If all regions are in one partition (GovCloud or China), directs global actions to that partition too. `us-east-1`
+/// would not accept the credentials.
+fn apply_partition(file: &File, action: &mut ActionConfig) {
+    let mut partitions = file.regions.keys().map(|region| Partition::for_region(region));
     let Some(first) = partitions.next().filter(|first| partitions.all(|other| other == *first)) else { return };
     action.parameters_mut().use_partition(first);
 }
 
-fn given_actions(table: &StepTable) -> Vec<&'static str> {
-    let given = [
+fn configured_actions(table: &StepTable) -> Vec<&'static str> {
+    let is_set = [
         table.verify.is_some(),
         table.approval.is_some(),
         table.task.is_some(),
@@ -293,12 +306,16 @@ fn given_actions(table: &StepTable) -> Vec<&'static str> {
         table.run_plan.is_some(),
         table.gather.is_some(),
     ];
-    let outside = table.actions().into_iter().map(|(name, _)| (name, true));
-    outside.chain(OWN.into_iter().zip(given)).filter(|(_, given)| *given).map(|(name, _)| name).collect()
+    let external = table.actions().into_iter().map(|(name, _)| (name, true));
+    external
+        .chain(BUILTIN_ACTIONS.into_iter().zip(is_set))
+        .filter(|(_, is_set)| *is_set)
+        .map(|(name, _)| name)
+        .collect()
 }
 
-/// `fence` is for fences, and says the same as `on_error`.
-fn fence_fits(report: &mut Report<'_>, at: &Path, table: &StepTable, effect: Option<EffectKind>) {
+/// Validates that `fence` is set only on a fence step and agrees with `on_error`.
+fn validate_fence(report: &mut Report<'_>, at: &Path, table: &StepTable, effect: Option<EffectKind>) {
     let Some(need) = table.fence else { return };
     let at = at.key("fence");
     if effect.is_some_and(|effect| effect != EffectKind::Fence) {
@@ -313,35 +330,43 @@ fn fence_fits(report: &mut Report<'_>, at: &Path, table: &StepTable, effect: Opt
     }
 }
 
-/// What nothing may go on without cannot say `continue`.
-fn on_error_fits(report: &mut Report<'_>, at: &Path, table: &StepTable, work: &Work) {
+/// Rejects `on_error = "continue"` on steps that the run cannot proceed without.
+fn validate_on_error(report: &mut Report<'_>, at: &Path, table: &StepTable, work: &Work) {
     if table.on_error != Some(OnError::Continue) {
         return;
     }
-    let why = match (work, work.action().map(|spec| spec.effect)) {
+    let reason = match (work, work.action().map(|spec| spec.effect)) {
         (Work::Approval { .. }, _) => "where nobody answers, the run would go on as if somebody had said yes",
         (_, Some(EffectKind::Promote | EffectKind::Route)) => {
             "it has no effect here: a promotion or a route that failed always parks the run"
         }
         _ => return,
     };
-    report.error("goes_on_without", &at.key("on_error"), why, "leave it out");
+    report.error("goes_on_without", &at.key("on_error"), reason, "leave it out");
 }
 
-/// A value that a statement is joined from is quoted as its place wants it; bound, it needs no quotes.
-fn values_in_statements(report: &mut Report<'_>, at: &Path, action: &ActionConfig, taken: &[Taken]) {
-    for one in taken {
-        let (Some(syntax), Reference::Join(parts)) = (action.syntax_at(&one.pointer), &one.reference) else { continue };
-        let mut before = String::new();
+/// Warns about a value that is interpolated into a statement where it could be bound. An interpolated value is quoted
+/// to suit its position; a bound one needs no quoting.
+fn validate_interpolation(
+    report: &mut Report<'_>,
+    at: &Path,
+    action: &ActionConfig,
+    references: &[ExtractedReference],
+) {
+    for item in references {
+        let (Some(syntax), Reference::Join(parts)) = (action.syntax_at(&item.pointer), &item.reference) else {
+            continue;
+        };
+        let mut prefix = String::new();
         for part in parts {
-            if Reference::of(part).is_some() && syntax.can_bind(&before) {
+            if Reference::from_value(part).is_some() && syntax.can_bind(&prefix) {
                 let fix = "write $1 there, without quotes, and add `parameters = [{ param = \"NAME\" }]`";
-                // Nothing is told of the value itself: it is open.
+                // Report at the action, because diagnostics on the placeholder value itself are suppressed.
                 let at = action.kind().as_str().split('.').fold(at.clone(), |path, key| path.key(key));
                 report.warn("value_in_statement", &at, "a value is written into the statement as text", fix);
                 break;
             }
-            before.push_str(&if Reference::of(part).is_some() { "x".to_owned() } else { shown(part) });
+            prefix.push_str(&if Reference::from_value(part).is_some() { "x".to_owned() } else { format_value(part) });
         }
     }
 }

@@ -1,20 +1,20 @@
-//! Wrong parameters of the actions of AWS, and what is said of them.
+//! Tests of the validation of AWS action parameters.
 
 use super::*;
 
-/// The codes of what is said of a step's action, but for those that a lone step brings.
+/// Returns the diagnostic codes for a step with `action`, except those that any single-step configuration produces.
 fn codes(action: &str) -> Vec<&'static str> {
     let text = format!("[plans.p.steps.x]\n{action}\n[probes.a]\ntcp = {{ address = \"a:1\" }}\n");
-    let faults = match Folder::new(&text).load() {
+    let diagnostics = match ConfigDir::new(&text).load() {
         Ok(loaded) => loaded.warnings,
-        Err(faults) => faults,
+        Err(diagnostics) => diagnostics,
     };
-    let lone = ["no_anchors", "one_route", "nothing_required", "loss_not_bounded"];
-    faults.iter().map(|fault| fault.code).filter(|code| !lone.contains(code)).collect()
+    let ignored = ["no_anchors", "one_route", "nothing_required", "loss_not_bounded"];
+    diagnostics.iter().map(|diagnostic| diagnostic.code).filter(|code| !ignored.contains(code)).collect()
 }
 
 #[test]
-fn what_is_well_is_let_through() {
+fn valid_actions_are_accepted() {
     for action in [
         r#"rds.failover = { region = "us-east-1", instance = "shop" }"#,
         r#"rds.restore_snapshot = { region = "us-east-1", instance = "new", snapshot = "newest", source = "shop", settings = { security_groups = ["sg-1"] } }"#,
@@ -28,10 +28,9 @@ fn what_is_well_is_let_through() {
     }
 }
 
-/// A failover among the copies of one region is for that region; what promotes a copy of another one has
-/// no use for the primary region's.
+/// An in-region failover belongs in the primary region. A cross-region promotion does not.
 #[test]
-fn only_what_leaves_the_primary_region_is_told_that_it_stays_there() {
+fn only_cross_region_promotion_warns_in_primary_region() {
     let primary = "[regions.us-west-2]\nrole = \"primary\"";
     for action in [
         r#"rds.failover = { region = "us-west-2", instance = "shop" }"#,
@@ -50,7 +49,7 @@ fn only_what_leaves_the_primary_region_is_told_that_it_stays_there() {
 }
 
 #[test]
-fn what_would_fail_in_the_outage_is_told_before_it() {
+fn invalid_actions_are_reported() {
     for (action, code) in [
         (r#"rds.failover = { region = "us-east-1", instance = "a.b" }"#, "bad_instance"),
         (r#"rds.failover = { region = "east", instance = "a" }"#, "odd_region"),
@@ -129,25 +128,25 @@ fn what_would_fail_in_the_outage_is_told_before_it() {
     }
 }
 
-/// `us-east-1` knows no credentials of another partition.
+/// `us-east-1` does not accept credentials from another partition.
 #[test]
-fn what_has_no_region_is_ruled_from_the_partition_of_the_regions() {
-    let called = |regions: [&str; 2]| {
+fn global_actions_use_partition_of_configured_regions() {
+    let action_regions = |regions: [&str; 2]| {
         let regions: String = regions.iter().map(|region| format!("[regions.{region}]\nrole = \"backup\"\n")).collect();
         let steps = "[plans.p.steps.a]\nroute53.upsert_alias = { zone = \"Z1\", name = \"a.example\", values = [\"192.0.2.1\"] }\n\
                      [plans.p.steps.b]\niam.deactivate_access_key = { user = \"u\", access_key_id = \"AKIA0000000000000000\" }\n";
-        let plan = Folder::new(&format!("{regions}{steps}")).loaded().settings.plans.remove(0);
+        let plan = ConfigDir::new(&format!("{regions}{steps}")).load_ok().settings.plans.remove(0);
         let regions = plan.steps.iter().filter_map(|step| step.work.action()?.region.as_ref());
         regions.map(ToString::to_string).collect::<Vec<_>>()
     };
-    assert_eq!(called(["us-gov-west-1", "us-gov-east-1"]), ["us-gov-west-1", "us-gov-west-1"]);
-    assert_eq!(called(["cn-north-1", "cn-northwest-1"]), ["cn-northwest-1", "cn-north-1"]);
-    assert_eq!(called(["us-gov-west-1", "eu-west-1"]), ["us-east-1", "us-east-1"]);
+    assert_eq!(action_regions(["us-gov-west-1", "us-gov-east-1"]), ["us-gov-west-1", "us-gov-west-1"]);
+    assert_eq!(action_regions(["cn-north-1", "cn-northwest-1"]), ["cn-northwest-1", "cn-north-1"]);
+    assert_eq!(action_regions(["us-gov-west-1", "eu-west-1"]), ["us-east-1", "us-east-1"]);
 }
 
-/// Both spellings say the same, and a drill may have a role of its own, or an action that needs none.
+/// Both forms are equivalent. A drill may use its own role, or an action that needs none.
 #[test]
-fn a_role_stands_beside_the_action_or_in_it() {
+fn role_can_be_set_on_step_or_action() {
     let steps = r#"
 [plans.p.steps.a]
 route53.upsert_alias = { zone = "Z1", name = "a.example", values = ["192.0.2.1"], role_arn = "arn:aws:iam::222222222222:role/dns", external_id = "x" }
@@ -159,24 +158,24 @@ route53.upsert_alias = { zone = "Z2", role_arn = "arn:aws:iam::333333333333:role
 [plans.p.drills.staging.steps.b]
 wait = "1s"
 "#;
-    let folder = Folder::new(steps);
-    let loaded = folder.loaded();
-    let of = |plan: &kernel::model::Plan, step: usize| {
+    let config = ConfigDir::new(steps);
+    let loaded = config.load_ok();
+    let role_of = |plan: &kernel::model::Plan, step: usize| {
         let role = plan.steps[step].work.action().and_then(|spec| spec.role.clone());
         role.map(|role| (role.account().to_owned(), role.external_id))
     };
     let plan = &loaded.settings.plans[0];
-    assert_eq!(of(plan, 0), Some(("222222222222".to_owned(), Some("x".to_owned()))));
-    assert_eq!(of(plan, 1), Some(("222222222222".to_owned(), None)));
+    assert_eq!(role_of(plan, 0), Some(("222222222222".to_owned(), Some("x".to_owned()))));
+    assert_eq!(role_of(plan, 1), Some(("222222222222".to_owned(), None)));
     assert!(plan.steps[0].work.action().unwrap().target.ends_with("as role/dns of 222222222222"));
     let drill = &loaded.settings.drills.all[0].plan;
-    assert_eq!((of(drill, 0).unwrap().0.as_str(), of(drill, 1)), ("333333333333", None));
+    assert_eq!((role_of(drill, 0).unwrap().0.as_str(), role_of(drill, 1)), ("333333333333", None));
 }
 
-/// Found out by its first bytes while the old database is still there.
+/// The dump format is detected from its first bytes while the old database still exists.
 #[test]
-fn what_is_fetched_has_to_be_what_the_restore_needs() {
-    for (more, holds) in [
+fn fetch_expects_dump_format_required_by_restore() {
+    for (extra, expected_format) in [
         ("", "postgres_dump"),
         (", clean = false, tables = []", "postgres_dump"),
         (", clean = true", "postgres_custom_dump"),
@@ -186,20 +185,20 @@ fn what_is_fetched_has_to_be_what_the_restore_needs() {
         let text = format!(
             "[plans.p.steps.fetch]\ns3.fetch = {{ region = \"us-east-1\", bucket = \"b\", key = \"k\", to = \"/tmp/x\" }}\n\
              [plans.p.steps.sure]\nafter = [\"fetch\"]\napproval = {{ message = \"Sure?\" }}\n[plans.p.steps.restore]\nafter = [\"sure\"]\n\
-             postgres.restore = {{ url = \"postgresql://db/shop\", dump = {{ step = \"fetch\", output = \"path\" }}{more} }}\n"
+             postgres.restore = {{ url = \"postgresql://db/shop\", dump = {{ step = \"fetch\", output = \"path\" }}{extra} }}\n"
         );
-        let loaded = Folder::new(&text).loaded();
+        let loaded = ConfigDir::new(&text).load_ok();
         let fetch = loaded
             .settings
             .plan(&"p".into())
             .and_then(|plan| plan.steps.iter().find(|step| step.name.as_str() == "fetch"));
         let params = &fetch.and_then(|step| step.work.action()).expect("it is there").params;
-        assert_eq!(params["s3"]["fetch"]["holds"], holds, "{more}");
+        assert_eq!(params["s3"]["fetch"]["holds"], expected_format, "{extra}");
     }
 }
 
 #[test]
-fn what_aws_would_refuse_in_an_outage_is_told_before() {
+fn parameters_that_aws_would_reject_are_reported() {
     let alias = "route53.upsert_alias = { zone = 'Z1', name = 'a.example', target = 'a.us-west-2.elb.amazonaws.com'";
     assert!(codes(&format!("{alias} }}")).is_empty());
     assert_eq!(codes(&format!("{alias}, target_zone = 'Z35SXDOTRQ7X7K' }}")), ["bad_zone"]);
@@ -227,7 +226,7 @@ fn standby_probe_must_measure_the_lag_of_the_promoted_replica() {
         ("rds = { region = 'us-west-2', instance = 'West' }".to_owned(), None),
         ("rds = { region = 'eu-west-1', instance = 'west' }".to_owned(), Some("other_standby")),
     ] {
-        let found = codes(&format!(
+        let reported = codes(&format!(
             "rds.promote_read_replica = {{ region = 'us-west-2', instance = 'west', replica_of = 'shop' }}
              [probes.lag]
              {probe}
@@ -240,8 +239,8 @@ fn standby_probe_must_measure_the_lag_of_the_promoted_replica() {
              replication = [{{ standby = 'lag' }}]
              plan = 'p'"
         ));
-        let fault = found.iter().copied().find(|code| ["other_standby", "lag_not_measured"].contains(code));
-        assert_eq!(fault, expected, "{probe}: {found:?}");
+        let diagnostic = reported.iter().copied().find(|code| ["other_standby", "lag_not_measured"].contains(code));
+        assert_eq!(diagnostic, expected, "{probe}: {reported:?}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Zones, lower layers, and what they and correlation add to the arithmetic.
+//! Tests of zones and local failovers, and of their effect and that of correlation on the recovery budget.
 
 use super::*;
 
@@ -22,56 +22,59 @@ plan = "p"
 wait = "1m"
 "#;
 
-const BROAD: &str = "[scenarios.regional-outage]\nseverity = \"P0\"\nwhen = { all = [\"api\", \"db\"] }\nconfirm_for = \"1m\"\n\
+const REGIONAL_SCENARIO: &str = "[scenarios.regional-outage]\nseverity = \"P0\"\nwhen = { all = [\"api\", \"db\"] }\nconfirm_for = \"1m\"\n\
     rto = \"5m\"\nplan = \"p\"\n";
 
 #[test]
-fn zones_and_lower_layers_are_read() {
-    let settings = Folder::new(SHOP).load().unwrap().settings;
+fn zones_and_local_failover_are_loaded() {
+    let settings = ConfigDir::new(SHOP).load().unwrap().settings;
     assert_eq!(settings.probe(&"db".into()).unwrap().zone, Some("us-east-1a".into()));
-    let lower = settings.scenarios[0].local_failover_first.clone().unwrap();
-    assert_eq!((lower.grace, lower.layer.as_str()), (HumanDuration::secs(90), "RDS Multi-AZ"));
-    for (right, wrong, code) in [
+    let local_failover = settings.scenarios[0].local_failover_first.clone().unwrap();
+    assert_eq!((local_failover.grace, local_failover.layer.as_str()), (HumanDuration::secs(90), "RDS Multi-AZ"));
+    for (valid, invalid, code) in [
         ("zone = \"us-east-1a\"", "zone = \"a zone\"", "bad_name"),
         ("grace = \"90s\"", "grace = \"0s\"", "zero"),
         ("layer = \" RDS Multi-AZ \"", "layer = \" \"", "empty"),
         ("layer = \" RDS Multi-AZ \"", "lair = \"\"", "unknown_key"),
     ] {
-        let faults = Folder::new(&SHOP.replace(right, wrong)).faults();
-        assert!(faults.iter().any(|fault| fault.code == code), "{wrong}: {faults:?}");
+        let diagnostics = ConfigDir::new(&SHOP.replace(valid, invalid)).errors();
+        assert!(diagnostics.iter().any(|diagnostic| diagnostic.code == code), "{invalid}: {diagnostics:?}");
     }
-    let alerts = SHOP.replace("plan = \"p\"\n", "");
-    let warned = Folder::new(&alerts).load().unwrap().warnings;
-    assert!(warned.iter().any(|fault| fault.code == "grace_has_no_effect"), "{warned:?}");
+    let alert_only = SHOP.replace("plan = \"p\"\n", "");
+    let warnings = ConfigDir::new(&alert_only).load().unwrap().warnings;
+    assert!(warnings.iter().any(|diagnostic| diagnostic.code == "grace_has_no_effect"), "{warnings:?}");
 }
 
-/// 7 s to detect, the longer one of 30 s and 90 s, up to 7 s of correlation, 1 s for the last look, 60 s × 1.2 of the plan.
+/// The budget is 7 s to detect, the longer of 30 s and 90 s, up to 7 s of correlation, 1 s for the precheck, and 60 s ×
+/// 1.2 for the plan.
 #[test]
-fn the_grace_runs_beside_the_confirmation_and_correlation_comes_after_both() {
-    let met = |rto: &str, text: &str| {
+fn grace_overlaps_confirmation_and_correlation_follows_both() {
+    let errors_with_rto = |rto: &str, text: &str| {
         let text = text.replacen("rto = \"5m\"", &format!("rto = \"{rto}\""), 1);
-        match Folder::new(&text).load() {
+        match ConfigDir::new(&text).load() {
             Ok(_) => String::new(),
-            Err(faults) => {
-                let errors = faults.iter().filter(|fault| fault.level == Level::Error);
-                errors.map(|fault| format!("{}: {}", fault.code, fault.message)).collect()
+            Err(diagnostics) => {
+                let errors = diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error);
+                errors.map(|diagnostic| format!("{}: {}", diagnostic.code, diagnostic.message)).collect()
             }
         }
     };
-    assert_eq!(met("170s", SHOP), "");
-    let refused = met("169s", SHOP);
-    assert!(refused.starts_with("rto_out_of_reach"), "{refused}");
+    assert_eq!(errors_with_rto("170s", SHOP), "");
+    let message = errors_with_rto("169s", SHOP);
+    assert!(message.starts_with("rto_out_of_reach"), "{message}");
     assert!(
-        refused.contains(
+        message.contains(
             "the longer one of confirm_for 30s and the grace of 1m 30s for RDS Multi-AZ + last look 1s + plan"
         ),
-        "{refused}"
+        "{message}"
     );
-    let both = format!("{SHOP}{BROAD}");
-    assert_eq!(met("177s", &both), "");
-    let refused = met("176s", &both);
-    assert!(refused.contains("RDS Multi-AZ + correlation 7s + last look 1s + plan"), "{refused}");
-    let alone = both.replace("local_failover_first = { grace = \"90s\", layer = \" RDS Multi-AZ \" }\n", "");
-    assert_eq!(met("117s", &alone), "");
-    assert!(met("116s", &alone).contains("+ confirm_for 30s + correlation 7s + last look 1s + plan"));
+    let both = format!("{SHOP}{REGIONAL_SCENARIO}");
+    assert_eq!(errors_with_rto("177s", &both), "");
+    let message = errors_with_rto("176s", &both);
+    assert!(message.contains("RDS Multi-AZ + correlation 7s + last look 1s + plan"), "{message}");
+    let without_grace = both.replace("local_failover_first = { grace = \"90s\", layer = \" RDS Multi-AZ \" }\n", "");
+    assert_eq!(errors_with_rto("117s", &without_grace), "");
+    assert!(
+        errors_with_rto("116s", &without_grace).contains("+ confirm_for 30s + correlation 7s + last look 1s + plan")
+    );
 }

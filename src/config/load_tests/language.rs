@@ -1,27 +1,27 @@
-//! The plan language: what is made of it, and what is said of what is wrong in it.
+//! Tests of the expansion and validation of the plan language.
 
 use super::*;
-use kernel::model::{Ended, Given, Plan, Reference, RunKind, Step, StepGuard, Work};
+use kernel::model::{Arguments, Plan, Reference, RunKind, Step, StepEndKind, StepGuard, Work};
 
-const HEAD: &str = "[daemon]\nname = \"shop\"\n";
+const HEADER: &str = "[daemon]\nname = \"shop\"\n";
 
-fn plan_of(text: &str) -> Plan {
-    let loaded = Folder::new(&format!("{HEAD}{text}")).loaded();
+fn load_plan(text: &str) -> Plan {
+    let loaded = ConfigDir::new(&format!("{HEADER}{text}")).load_ok();
     loaded.settings.plans.into_iter().find(|plan| plan.name.as_str() == "p").expect("there is a plan p")
 }
 
-/// `line:column code` of the errors; lines count from the end of the head.
+/// Returns `line code: message` for each error. Lines are counted from the end of the header.
 fn errors(text: &str) -> Vec<String> {
-    let head = HEAD.lines().count();
-    Folder::new(&format!("{HEAD}{text}"))
-        .faults()
+    let header_lines = HEADER.lines().count();
+    ConfigDir::new(&format!("{HEADER}{text}"))
+        .errors()
         .iter()
-        .filter(|fault| fault.level == Level::Error)
-        .map(|fault| format!("{} {}: {}", fault.line - head, fault.code, fault.message))
+        .filter(|diagnostic| diagnostic.level == Level::Error)
+        .map(|diagnostic| format!("{} {}: {}", diagnostic.line - header_lines, diagnostic.code, diagnostic.message))
         .collect()
 }
 
-fn names(plan: &Plan) -> Vec<&str> {
+fn step_names(plan: &Plan) -> Vec<&str> {
     plan.steps.iter().map(|step| step.name.as_str()).collect()
 }
 
@@ -30,8 +30,8 @@ fn step<'a>(plan: &'a Plan, name: &str) -> &'a Step {
 }
 
 #[test]
-fn references_stay_in_the_plan_and_are_shown_in_what_it_touches() {
-    let plan = plan_of(
+fn references_are_kept_and_shown_in_target() {
+    let plan = load_plan(
         r#"
 [plans.p.parameters.many]
 type = "integer"
@@ -42,31 +42,31 @@ kubernetes.scale = { deployment = { join = ["shop/", { param = "who" }] }, repli
 "#,
     );
     let spec = step(&plan, "scale").work.action().unwrap();
-    assert_eq!(Reference::all_in(&spec.params).len(), 2);
+    assert_eq!(Reference::find_all(&spec.params).len(), 2);
     assert_eq!(spec.target, "Deployment shop/‹who› to ‹many› replicas");
-    let given = plan.with(&[("who".to_owned(), "api".into())].into()).unwrap();
-    let spec = step(&given, "scale").work.action().unwrap();
+    let bound = plan.bind(&[("who".to_owned(), "api".into())].into()).unwrap();
+    let spec = step(&bound, "scale").work.action().unwrap();
     assert_eq!(spec.params["kubernetes"]["scale"]["deployment"], "shop/api");
     assert_eq!(spec.params["kubernetes"]["scale"]["replicas"], 3);
     assert_eq!(spec.target, "Deployment shop/api to 3 replicas");
-    assert_eq!(plan.with(&Given::new()).unwrap_err(), "the parameter `who` () is missing: add --set who=…");
+    assert_eq!(plan.bind(&Arguments::new()).unwrap_err(), "the parameter `who` () is missing: add --set who=…");
 }
 
 #[test]
-fn what_decides_the_service_is_known_before_a_run() {
+fn service_cannot_depend_on_runtime_value() {
     let text = r#"
 [plans.p.parameters.replica]
 [plans.p.steps.promote]
 rds.promote_read_replica = { region = "us-west-2", instance = { param = "replica" } }
 "#;
-    let said = errors(text);
-    assert!(said.len() == 1 && said[0].contains("‹replica› decides which service"), "{said:?}");
-    plan_of(&text.replace("} }", "}, service = \"shop\" }"));
+    let messages = errors(text);
+    assert!(messages.len() == 1 && messages[0].contains("‹replica› decides which service"), "{messages:?}");
+    load_plan(&text.replace("} }", "}, service = \"shop\" }"));
 }
 
 #[test]
-fn a_list_is_written_out_and_enough_of_it_is_waited_for() {
-    let plan = plan_of(
+fn for_each_expands_and_gathers_minimum() {
+    let plan = load_plan(
         r#"
 [plans.p.steps.scale]
 for_each = [{ name = "payment", n = 10 }, { name = "wallet", n = 8 }]
@@ -77,7 +77,7 @@ after = ["scale"]
 wait = "1s"
 "#,
     );
-    assert_eq!(names(&plan), ["scale.payment", "scale.wallet", "scale", "tell"]);
+    assert_eq!(step_names(&plan), ["scale.payment", "scale.wallet", "scale", "tell"]);
     let spec = step(&plan, "scale.wallet").work.action().unwrap();
     assert_eq!(spec.target, "Deployment pay/wallet to 8 replicas");
     assert_eq!(step(&plan, "scale.wallet").on_error, kernel::model::OnError::Continue);
@@ -87,8 +87,8 @@ wait = "1s"
 }
 
 #[test]
-fn a_child_plan_is_written_out_with_its_own_names() {
-    let plan = plan_of(
+fn child_plan_expands_with_qualified_names() {
+    let plan = load_plan(
         r#"
 [plans.tell]
 [plans.tell.parameters.what]
@@ -106,7 +106,7 @@ only_in = "graceful"
 run_plan = { plan = "tell", with = { what = "it is over" } }
 "#,
     );
-    assert_eq!(names(&plan), ["before", "told.first", "told.second", "told"]);
+    assert_eq!(step_names(&plan), ["before", "told.first", "told.second", "told"]);
     let (first, second) = (step(&plan, "told.first"), step(&plan, "told.second"));
     assert_eq!(first.after, ["before".into()]);
     assert_eq!(first.terms.values["what"], "it is over");
@@ -114,7 +114,7 @@ run_plan = { plan = "tell", with = { what = "it is over" } }
         (first.terms.only_in, second.after.as_slice()),
         (Some(RunKind::Graceful), ["told.first".into()].as_slice())
     );
-    assert!(second.terms.when.contains(&StepGuard::Step { step: "told.first".into(), ended: Ended::Done }));
+    assert!(second.terms.when.contains(&StepGuard::Step { step: "told.first".into(), ended: StepEndKind::Done }));
     assert!(
         second
             .terms
@@ -124,9 +124,9 @@ run_plan = { plan = "tell", with = { what = "it is over" } }
     );
 }
 
-/// Else the run would wait for the tasks that it leaves to people: for days, or for ever.
+/// Otherwise the run would wait for manual tasks, for days or indefinitely.
 #[test]
-fn what_stands_for_several_does_not_wait_for_the_tasks_after_the_recovery() {
+fn gather_does_not_wait_for_post_recovery_tasks() {
     let text = r#"
 [plans.review.steps.count]
 post_recovery = true
@@ -154,21 +154,21 @@ post_recovery = true
 for_each = ["a", "b"]
 task = { message = "once for each" }
 "#;
-    let plan = plan_of(text);
+    let plan = load_plan(text);
     let after = |name: &str| -> Vec<String> { step(&plan, name).after.iter().map(ToString::to_string).collect() };
     assert_eq!(after("then"), ["then.mend"], "the recovery waits for nothing that comes after it");
     assert_eq!(after("only"), ["then"], "where there is nothing else to wait for");
     assert_eq!(after("later"), ["later.count"], "but for what is no task");
     assert_eq!(after("each"), ["then"]);
     assert_eq!(after("each.a"), ["then"]);
-    let wrong = format!("{text}[plans.p.steps.last]\nafter = [\"then.officer\", \"only\"]\nwait = \"1s\"\n");
-    let said = errors(&wrong);
-    assert!(said.len() == 1 && said[0].contains("`last` waits for `then.officer`"), "{said:#?}");
+    let invalid = format!("{text}[plans.p.steps.last]\nafter = [\"then.officer\", \"only\"]\nwait = \"1s\"\n");
+    let messages = errors(&invalid);
+    assert!(messages.len() == 1 && messages[0].contains("`last` waits for `then.officer`"), "{messages:#?}");
 }
 
 #[test]
-fn what_the_probes_say_is_asked_once_for_a_child_plan() {
-    let plan = plan_of(
+fn child_plan_evaluates_probe_condition_once() {
+    let plan = load_plan(
         r#"
 [probes.api]
 tcp = { address = "127.0.0.1:9" }
@@ -189,43 +189,43 @@ when = ["api is down", { param = "how", is = "well" }]
 run_plan = { plan = "child" }
 "#,
     );
-    assert_eq!(names(&plan), ["before", "go.when", "go.first", "go.then", "go"]);
-    let asks = step(&plan, "go.when");
-    assert_eq!(asks.work, Work::Gather { of: Vec::new(), minimum: 0 });
-    assert_eq!((asks.after[0].as_str(), asks.terms.when.len()), ("before", 2));
+    assert_eq!(step_names(&plan), ["before", "go.when", "go.first", "go.then", "go"]);
+    let gate = step(&plan, "go.when");
+    assert_eq!(gate.work, Work::Gather { of: Vec::new(), minimum: 0 });
+    assert_eq!((gate.after[0].as_str(), gate.terms.when.len()), ("before", 2));
     for (name, after) in [("go.first", "go.when"), ("go.then", "go.first")] {
         let terms = &step(&plan, name).terms;
-        let asked = StepGuard::Step { step: "go.when".into(), ended: Ended::Done };
-        assert!(terms.when.contains(&asked) && terms.when.len() == 2, "{name}: {:?}", terms.when);
+        let gate_done = StepGuard::Step { step: "go.when".into(), ended: StepEndKind::Done };
+        assert!(terms.when.contains(&gate_done) && terms.when.len() == 2, "{name}: {:?}", terms.when);
         assert_eq!(terms.only_in, Some(RunKind::Ungraceful));
         assert_eq!(step(&plan, name).after[0].as_str(), after);
     }
-    assert_eq!(asks.terms.only_in, Some(RunKind::Ungraceful));
+    assert_eq!(gate.terms.only_in, Some(RunKind::Ungraceful));
 }
 
 #[test]
-fn a_parameter_has_one_of_its_values() {
-    let text = |default: &str, is: &str| {
+fn parameter_must_be_in_one_of() {
+    let text = |default: &str, value: &str| {
         format!(
             "[plans.p.parameters.how]\none_of = [\"a\", \"b\"]\ndefault = \"{default}\"\n\
-             [plans.p.steps.s]\nwhen = {{ param = \"how\", is = \"{is}\" }}\nwait = \"1s\"\n"
+             [plans.p.steps.s]\nwhen = {{ param = \"how\", is = \"{value}\" }}\nwait = \"1s\"\n"
         )
     };
-    let plan = plan_of(&text("a", "b"));
-    let given = |value: &str| plan.with(&[("how".to_owned(), value.into())].into());
-    assert!(given("b").is_ok());
-    assert_eq!(given("c").unwrap_err(), "the parameter `how`: `c` is none of a, b");
-    for (default, is) in [("c", "a"), ("a", "c")] {
-        let said = errors(&text(default, is));
-        assert!(said.len() == 1 && said[0].contains("`c` is none of a, b"), "{said:?}");
+    let plan = load_plan(&text("a", "b"));
+    let bound = |value: &str| plan.bind(&[("how".to_owned(), value.into())].into());
+    assert!(bound("b").is_ok());
+    assert_eq!(bound("c").unwrap_err(), "the parameter `how`: `c` is none of a, b");
+    for (default, value) in [("c", "a"), ("a", "c")] {
+        let messages = errors(&text(default, value));
+        assert!(messages.len() == 1 && messages[0].contains("`c` is none of a, b"), "{messages:?}");
     }
-    let said =
+    let messages =
         errors("[plans.p.parameters.n]\ntype = \"integer\"\none_of = [\"x\"]\n[plans.p.steps.s]\nwait = \"1s\"\n");
-    assert!(said.len() == 1 && said[0].contains("wrong_value"), "{said:?}");
+    assert!(messages.len() == 1 && messages[0].contains("wrong_value"), "{messages:?}");
 }
 
 #[test]
-fn a_value_that_nobody_hands_on_is_told_with_its_place() {
+fn unknown_output_is_reported_with_location() {
     let text = r#"
 [plans.p.steps.a]
 wait = "1s"
@@ -241,23 +241,23 @@ http.request = { url = "https://x.example", body = "{{ run.idd }}" }
 [plans.p.steps.f]
 http.request = { url = "https://x.example", body = "{{ run.id" }
 "#;
-    let said = errors(text);
-    let find = |line: usize, part: &str| {
+    let messages = errors(text);
+    let assert_error = |line: usize, part: &str| {
         assert!(
-            said.iter().any(|one| one.starts_with(&format!("{line} ")) && one.contains(part)),
-            "{line} {part}: {said:#?}"
+            messages.iter().any(|message| message.starts_with(&format!("{line} ")) && message.contains(part)),
+            "{line} {part}: {messages:#?}"
         );
     };
-    find(5, "`a` is no step before this one");
-    find(8, "`a` hands on no `endpoint`");
-    find(10, "the plan has no parameter `nothing`");
-    find(12, "undefined");
-    find(14, "syntax error");
-    assert_eq!(said.len(), 5, "{said:#?}");
+    assert_error(5, "`a` is no step before this one");
+    assert_error(8, "`a` hands on no `endpoint`");
+    assert_error(10, "the plan has no parameter `nothing`");
+    assert_error(12, "undefined");
+    assert_error(14, "syntax error");
+    assert_eq!(messages.len(), 5, "{messages:#?}");
 }
 
 #[test]
-fn what_is_wrong_in_lists_and_child_plans_is_told_once_and_in_its_place() {
+fn expansion_errors_are_reported_once_with_location() {
     let text = r#"
 [plans.p.steps.a]
 for_each = []
@@ -282,24 +282,27 @@ http.request = { url = "https://x.example", body = { item = "name" } }
 [plans.p.steps.g]
 http.request = { url = "https://x.example", body = { item = "value" } }
 "#;
-    let said = errors(text);
-    let find = |line: usize, part: &str| {
-        let found = said.iter().filter(|one| one.starts_with(&format!("{line} ")) && one.contains(part)).count();
-        assert_eq!(found, 1, "{line} {part}: {said:#?}");
+    let messages = errors(text);
+    let assert_error = |line: usize, part: &str| {
+        let count = messages
+            .iter()
+            .filter(|message| message.starts_with(&format!("{line} ")) && message.contains(part))
+            .count();
+        assert_eq!(count, 1, "{line} {part}: {messages:#?}");
     };
-    find(3, "no list of items");
-    find(6, "nothing to count");
-    find(10, "3 of 2 cannot be required");
-    find(11, "does not name a Deployment");
-    find(13, "there is no plan `q`");
-    find(15, "one level");
-    find(19, "has no `name`");
-    find(23, "no `for_each`");
+    assert_error(3, "no list of items");
+    assert_error(6, "nothing to count");
+    assert_error(10, "3 of 2 cannot be required");
+    assert_error(11, "does not name a Deployment");
+    assert_error(13, "there is no plan `q`");
+    assert_error(15, "one level");
+    assert_error(19, "has no `name`");
+    assert_error(23, "no `for_each`");
 }
 
 #[test]
-fn a_parameter_is_what_its_type_says_and_a_scenario_starts_by_itself() {
-    let said = errors(
+fn parameters_are_typed_and_scenario_plans_need_defaults() {
+    let messages = errors(
         r#"
 [plans.p.parameters.at]
 type = "time"
@@ -319,36 +322,38 @@ rto = "5m"
 plan = "p"
 "#,
     );
-    let find = |line: usize, part: &str| {
+    let assert_error = |line: usize, part: &str| {
         assert!(
-            said.iter().any(|one| one.starts_with(&format!("{line} ")) && one.contains(part)),
-            "{line} {part}: {said:#?}"
+            messages.iter().any(|message| message.starts_with(&format!("{line} ")) && message.contains(part)),
+            "{line} {part}: {messages:#?}"
         );
     };
-    find(4, "RFC 3339");
-    find(8, "whole number");
-    find(17, "this plan cannot start by itself");
+    assert_error(4, "RFC 3339");
+    assert_error(8, "whole number");
+    assert_error(17, "this plan cannot start by itself");
 }
 
 #[test]
-fn a_fence_says_whether_it_has_to_hold() {
+fn fence_requirement_sets_on_error() {
     let text = |fence: &str| {
         format!(
             "\n[plans.p.steps.fence]\nhttp.request = {{ url = \"https://x.example\", effect = \"fence\" }}\n{fence}\n\
              [plans.p.steps.promote]\nafter = [\"fence\"]\nredis.promote = {{ url = \"redis://cache.example\" }}\n"
         )
     };
-    assert_eq!(step(&plan_of(&text("fence = \"best-effort\"")), "fence").on_error, kernel::model::OnError::Continue);
-    assert_eq!(step(&plan_of(&text("fence = \"required\"")), "fence").on_error, kernel::model::OnError::Park);
-    assert_eq!(step(&plan_of(&text("")), "fence").retry, kernel::model::Retry::default(), "no limit of attempts");
+    assert_eq!(step(&load_plan(&text("fence = \"best-effort\"")), "fence").on_error, kernel::model::OnError::Continue);
+    assert_eq!(step(&load_plan(&text("fence = \"required\"")), "fence").on_error, kernel::model::OnError::Park);
+    assert_eq!(step(&load_plan(&text("")), "fence").retry, kernel::model::Retry::default(), "no limit of attempts");
     assert!(errors(&text("on_error = \"continue\""))[0].contains("fence_guards_nothing"));
     assert!(
-        errors(&text("fence = \"required\"\non_error = \"continue\"")).iter().any(|said| said.contains("contradict"))
+        errors(&text("fence = \"required\"\non_error = \"continue\""))
+            .iter()
+            .any(|message| message.contains("contradict"))
     );
 }
 
 #[test]
-fn a_route_waits_for_a_promotion_that_may_be_left_out_only_where_it_is_left_out_too() {
+fn routing_must_share_conditions_of_its_promotion() {
     let text = |route: &str| {
         format!(
             "\n[plans.p.steps.promote]\nonly_in = \"graceful\"\nredis.promote = {{ url = \"redis://cache.example\" }}\n\
@@ -356,12 +361,12 @@ fn a_route_waits_for_a_promotion_that_may_be_left_out_only_where_it_is_left_out_
              route53.upsert_alias = {{ zone = \"Z1\", name = \"a.example\", values = [\"192.0.2.1\"] }}\n"
         )
     };
-    assert!(errors(&text("")).iter().any(|said| said.contains("route_before_promotion")));
-    plan_of(&text("only_in = \"graceful\""));
+    assert!(errors(&text("")).iter().any(|message| message.contains("route_before_promotion")));
+    load_plan(&text("only_in = \"graceful\""));
 }
 
 #[test]
-fn nothing_is_destroyed_before_a_person_has_said_yes() {
+fn destructive_step_requires_approval() {
     let text = |after: &str| {
         format!(
             "\n[plans.p.steps.sure]\napproval = {{ message = \"Really?\" }}\n\
@@ -369,12 +374,12 @@ fn nothing_is_destroyed_before_a_person_has_said_yes() {
         )
     };
     assert!(errors(&text(""))[0].contains("needs_approval"));
-    plan_of(&text("after = [\"sure\"]"));
+    load_plan(&text("after = [\"sure\"]"));
 }
 
-/// A value that is not known yet keeps nothing else of the plan from being looked at.
+/// A value that is only known at run time does not stop the rest of the plan from being validated.
 #[test]
-fn the_rto_of_a_plan_with_open_values_is_looked_at() {
+fn rto_is_validated_despite_runtime_values() {
     let text = |rto: &str| {
         format!(
             r#"
@@ -398,8 +403,8 @@ estimate = "5m"
 "#
         )
     };
-    let told = errors(&text("5m"));
-    assert_eq!(told.len(), 1, "{told:?}");
-    assert!(told[0].contains("rto_out_of_reach"), "{told:?}");
+    let messages = errors(&text("5m"));
+    assert_eq!(messages.len(), 1, "{messages:?}");
+    assert!(messages[0].contains("rto_out_of_reach"), "{messages:?}");
     assert_eq!(errors(&text("10m")), [""; 0]);
 }

@@ -1,4 +1,4 @@
-//! Several daemons on one state.
+//! Tests of the cluster configuration.
 
 use super::*;
 
@@ -10,17 +10,21 @@ fn member(name: &str, domain: &str) -> String {
     format!("[members.{name}]\ndomain = \"{domain}\"\nurl = \"https://{name}.example:7946\"\n")
 }
 
-fn told(text: &str) -> Vec<String> {
-    let faults = match Folder::new(text).load() {
+fn codes(text: &str) -> Vec<String> {
+    let diagnostics = match ConfigDir::new(text).load() {
         Ok(loaded) => loaded.warnings,
-        Err(faults) => faults,
+        Err(diagnostics) => diagnostics,
     };
-    let others = ["no_anchors", "single_route", "no_route", "unheard_witnesses"];
-    faults.iter().map(|fault| fault.code.to_string()).filter(|code| !others.contains(&code.as_str())).collect()
+    let ignored = ["no_anchors", "single_route", "no_route", "unheard_witnesses"];
+    diagnostics
+        .iter()
+        .map(|diagnostic| diagnostic.code.to_string())
+        .filter(|code| !ignored.contains(&code.as_str()))
+        .collect()
 }
 
 #[test]
-fn what_several_daemons_need_is_told() {
+fn invalid_cluster_settings_are_reported() {
     let (a, b, c) = (member("a", "one"), member("b", "two"), member("c", "three"));
     let quorum = "[quorum]\nvantages = 2\n";
     for (text, expected) in [
@@ -47,15 +51,15 @@ fn what_several_daemons_need_is_told() {
             vec!["not_shared"],
         ),
     ] {
-        assert_eq!(told(&text), expected, "{text}");
+        assert_eq!(codes(&text), expected, "{text}");
     }
 }
 
 #[test]
-fn the_other_members_are_vantages_and_the_own_table_says_where_this_one_stands() {
+fn peers_are_vantages_and_own_entry_sets_domain() {
     let (a, b) = (member("a", "one"), member("b", "two"));
-    let settings = Folder::new(&format!("{STATE}[quorum]\nvantages = 2\n{TLS}{a}{b}")).loaded().settings;
+    let settings = ConfigDir::new(&format!("{STATE}[quorum]\nvantages = 2\n{TLS}{a}{b}")).load_ok().settings;
     assert_eq!(settings.domain.as_str(), "one");
-    let others: Vec<_> = settings.witnesses.iter().map(|other| (other.name.as_str(), other.domain.as_str())).collect();
-    assert_eq!(others, [("b", "two")]);
+    let peers: Vec<_> = settings.witnesses.iter().map(|peer| (peer.name.as_str(), peer.domain.as_str())).collect();
+    assert_eq!(peers, [("b", "two")]);
 }

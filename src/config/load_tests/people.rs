@@ -1,39 +1,39 @@
-//! Severities, templates, and routes with an audience.
+//! Tests of severities, templates and receiver audiences.
 
-use super::wrong::told_within;
+use super::wrong::diagnose_snippet;
 use super::*;
 use kernel::model::{Audience, DutyFrom, RouteName};
 
-const ROUTES: &str = "[notify.chat]\nfrom = \"info\"\nwebhook = { url = \"https://chat.example/\" }\n\
+const RECEIVERS: &str = "[notify.chat]\nfrom = \"info\"\nwebhook = { url = \"https://chat.example/\" }\n\
     [notify.pager]\nwebhook = { url = \"https://pager.example/\" }\n\
     [notify.boss]\nwebhook = { url = \"https://boss.example/\" }\n";
 
-fn scenario(name: &str, severity: &str, more: &str) -> String {
-    format!("[scenarios.{name}]\nseverity = \"{severity}\"\nwhen = \"a\"\nconfirm_for = \"1s\"\n{more}\n")
+fn scenario(name: &str, severity: &str, extra: &str) -> String {
+    format!("[scenarios.{name}]\nseverity = \"{severity}\"\nwhen = \"a\"\nconfirm_for = \"1s\"\n{extra}\n")
 }
 
-fn text(parts: &[&str]) -> String {
+fn config_text(parts: &[&str]) -> String {
     format!("[probes.a]\ntcp = {{ address = \"a.example:1\" }}\n{}", parts.join("\n"))
 }
 
-/// The codes of what is told of this text.
+/// Returns `path code` for each diagnostic of `text`.
 fn codes(text: &str) -> Vec<String> {
-    let faults = match Folder::new(text).load() {
+    let diagnostics = match ConfigDir::new(text).load() {
         Ok(loaded) => loaded.warnings,
-        Err(faults) => faults,
+        Err(diagnostics) => diagnostics,
     };
-    faults.iter().map(|fault| format!("{} {}", fault.path, fault.code)).collect()
+    diagnostics.iter().map(|diagnostic| format!("{} {}", diagnostic.path, diagnostic.code)).collect()
 }
 
 #[test]
-fn a_scenario_takes_from_its_severity_what_it_does_not_say_itself() {
+fn scenario_inherits_from_severity() {
     let severities = "[severities.minor]\nrto = \"4h\"\n[severities.P0]\nrto = \"15m\"\nrpo = \"1m\"\n\
         respond_within = \"5m\"\nupdate_every = \"30m\"\n\
         escalate = [{ after = \"0s\", routes = [\"pager\"], to = \"L1\" }, { after = \"15m\", routes = [\"boss\"] }]\n\
         follow_ups = [{ name = \"post-mortem\", after = \"48h\", from = \"closed\", message = \"Write it.\" }]";
     let scenarios =
         [scenario("mine", "P0", "rto = \"10m\""), scenario("theirs", "P0", ""), scenario("small", "minor", "")];
-    let loaded = Folder::new(&text(&[ROUTES, severities, &scenarios.concat()])).loaded();
+    let loaded = ConfigDir::new(&config_text(&[RECEIVERS, severities, &scenarios.concat()])).load_ok();
     assert!(loaded.warnings.is_empty(), "{}", loaded.warnings);
     let settings = loaded.settings;
     let order: Vec<(&str, HumanDuration)> =
@@ -49,10 +49,10 @@ fn a_scenario_takes_from_its_severity_what_it_does_not_say_itself() {
 }
 
 #[test]
-fn what_is_wrong_with_a_severity_is_told_where_it_is_written() {
-    let p0 = |more: &str| format!("[severities.P0]\nrto = \"15m\"\n{more}");
+fn severity_errors_point_at_their_key() {
+    let p0 = |extra: &str| format!("[severities.P0]\nrto = \"15m\"\n{extra}");
     let loose = scenario("s", "P0", "rto = \"20m\"");
-    for (severity, of, expected) in [
+    for (severity, scenario_text, expected) in [
         (p0(""), scenario("s", "P1", "rto = \"5m\""), "scenarios.s.severity unknown_name"),
         (p0(""), loose, "scenarios.s.rto looser_than_severity"),
         ("[severities.P0]\nrespond_within = \"5m\"".into(), scenario("s", "P0", ""), "scenarios.s missing_key"),
@@ -70,20 +70,24 @@ fn what_is_wrong_with_a_severity_is_told_where_it_is_written() {
             "severities.P0.follow_ups[0].name bad_name",
         ),
     ] {
-        assert_eq!(codes(&text(&[ROUTES, &severity, &of])), [expected], "{severity}\n{of}");
+        assert_eq!(
+            codes(&config_text(&[RECEIVERS, &severity, &scenario_text])),
+            [expected],
+            "{severity}\n{scenario_text}"
+        );
     }
-    assert_eq!(codes(&text(&[ROUTES, &scenario("s", "whatever", "")])), ["scenarios.s missing_key"]);
+    assert_eq!(codes(&config_text(&[RECEIVERS, &scenario("s", "whatever", "")])), ["scenarios.s missing_key"]);
 }
 
 #[test]
-fn a_misspelt_severity_is_suggested() {
-    let text = text(&[ROUTES, "[severities.critical]\nrto = \"5m\"", &scenario("s", "critcal", "")]);
-    let faults = Folder::new(&text).faults();
-    assert!(faults.to_string().contains("did you mean `critical`?"), "{faults}");
+fn misspelled_severity_gets_suggestion() {
+    let text = config_text(&[RECEIVERS, "[severities.critical]\nrto = \"5m\"", &scenario("s", "critcal", "")]);
+    let diagnostics = ConfigDir::new(&text).errors();
+    assert!(diagnostics.to_string().contains("did you mean `critical`?"), "{diagnostics}");
 }
 
 #[test]
-fn a_template_that_names_what_its_readers_must_not_know_is_refused() {
+fn template_cannot_use_fields_hidden_from_audience() {
     for (templates, expected) in [
         ("[templates.customers]\nbody = \"{{ known }}\"", vec!["templates.customers.body bad_template"]),
         ("[templates.executives]\nbody = \"{{ known }}\"", vec![]),
@@ -97,16 +101,17 @@ fn a_template_that_names_what_its_readers_must_not_know_is_refused() {
             vec!["templates.customers.kinds.run_parked never_used"],
         ),
     ] {
-        assert_eq!(codes(&text(&[ROUTES, templates])), expected, "{templates}");
+        assert_eq!(codes(&config_text(&[RECEIVERS, templates])), expected, "{templates}");
     }
 }
 
 #[test]
-fn routes_with_an_audience_a_fallback_or_mail() {
-    let mail =
-        |more: &str| format!("[notify.mail]\nemail = {{ host = \"mail.example\", from = \"f@shop.example\", {more} }}");
+fn validates_receiver_audience_fallback_and_email() {
+    let mail = |extra: &str| {
+        format!("[notify.mail]\nemail = {{ host = \"mail.example\", from = \"f@shop.example\", {extra} }}")
+    };
     let to = "to = [\"ann@shop.example\"]";
-    for (route, expected) in [
+    for (receiver, expected) in [
         (
             "[notify.x]\nfallback = \"x\"\nwebhook = { url = \"https://x/\" }".into(),
             vec!["notify.x.fallback fallback_to_itself"],
@@ -136,10 +141,10 @@ fn routes_with_an_audience_a_fallback_or_mail() {
             vec!["notify.mail.email.password plain_secret"],
         ),
     ] {
-        let told = codes(&text(&[ROUTES, &route]));
-        assert_eq!(told, expected, "{route}");
+        let reported = codes(&config_text(&[RECEIVERS, &receiver]));
+        assert_eq!(reported, expected, "{receiver}");
     }
-    let loaded = Folder::new(&text(&[ROUTES, &mail(to)])).loaded();
+    let loaded = ConfigDir::new(&config_text(&[RECEIVERS, &mail(to)])).load_ok();
     assert_eq!(loaded.file.notify["mail"].audience(), Audience::Internal);
-    assert!(!told_within("[severities.P0]\nrtoo = \"1m\"").is_empty());
+    assert!(!diagnose_snippet("[severities.P0]\nrtoo = \"1m\"").is_empty());
 }

@@ -1,9 +1,9 @@
-//! Earlier names of keys: read as the present ones, told once, refused beside them.
+//! Tests of deprecated key names: they are read as the new names, warned about once, and rejected if both are set.
 
 use super::super::renamed::RENAMED;
 use super::*;
 
-const EARLIER: &str = r#"
+const DEPRECATED_CONFIG: &str = r#"
 [probes.api]
 tcp = { address = "api.example:443" }
 [plans.sw]
@@ -29,32 +29,35 @@ listen = "127.0.0.1:9798"
 key = { env = "PATH" }
 "#;
 
-fn told(faults: &Faults, code: &str) -> Vec<String> {
-    faults.iter().filter(|fault| fault.code == code).map(|fault| fault.path.clone()).collect()
+fn paths_with_code(diagnostics: &Diagnostics, code: &str) -> Vec<String> {
+    diagnostics.iter().filter(|diagnostic| diagnostic.code == code).map(|diagnostic| diagnostic.path.clone()).collect()
 }
 
 #[test]
-fn an_earlier_name_is_read_as_the_present_one() {
-    let earlier = Folder::new(EARLIER).loaded();
-    let present =
-        Folder::new(&RENAMED.iter().fold(EARLIER.to_owned(), |text, of| text.replace(of.old, of.new))).loaded();
-    assert_eq!(earlier.settings, present.settings);
-    assert!(!earlier.settings.scenarios[0].replica_veto);
-    assert_eq!(told(&earlier.warnings, "renamed").len(), RENAMED.len(), "{}", earlier.warnings);
-    assert!(told(&present.warnings, "renamed").is_empty(), "{}", present.warnings);
+fn deprecated_name_is_read_as_new_name() {
+    let deprecated = ConfigDir::new(DEPRECATED_CONFIG).load_ok();
+    let current = ConfigDir::new(
+        &RENAMED.iter().fold(DEPRECATED_CONFIG.to_owned(), |text, rename| text.replace(rename.old, rename.new)),
+    )
+    .load_ok();
+    assert_eq!(deprecated.settings, current.settings);
+    assert!(!deprecated.settings.scenarios[0].replica_veto);
+    assert_eq!(paths_with_code(&deprecated.warnings, "renamed").len(), RENAMED.len(), "{}", deprecated.warnings);
+    assert!(paths_with_code(&current.warnings, "renamed").is_empty(), "{}", current.warnings);
 }
 
 #[test]
 fn a_later_layer_may_use_either_name() {
-    let later = Folder::new(EARLIER).variable("FAILOVERD__SCENARIOS__OUTAGE__REPLICA_VETO", "true").loaded();
-    assert!(later.settings.scenarios[0].replica_veto);
-    let present = EARLIER.replace("ask_replicas", "replica_veto");
-    let later = Folder::new(&present).variable("FAILOVERD__SCENARIOS__OUTAGE__ASK_REPLICAS", "true").loaded();
-    assert!(later.settings.scenarios[0].replica_veto);
+    let overridden =
+        ConfigDir::new(DEPRECATED_CONFIG).with_env("FAILOVERD__SCENARIOS__OUTAGE__REPLICA_VETO", "true").load_ok();
+    assert!(overridden.settings.scenarios[0].replica_veto);
+    let current = DEPRECATED_CONFIG.replace("ask_replicas", "replica_veto");
+    let overridden = ConfigDir::new(&current).with_env("FAILOVERD__SCENARIOS__OUTAGE__ASK_REPLICAS", "true").load_ok();
+    assert!(overridden.settings.scenarios[0].replica_veto);
 }
 
 #[test]
-fn both_names_of_a_key_are_refused() {
-    let text = EARLIER.replace("ask_replicas = false", "ask_replicas = false\nreplica_veto = true");
-    assert_eq!(told(&Folder::new(&text).faults(), "written_twice"), ["scenarios.outage.replica_veto"]);
+fn setting_both_names_is_rejected() {
+    let text = DEPRECATED_CONFIG.replace("ask_replicas = false", "ask_replicas = false\nreplica_veto = true");
+    assert_eq!(paths_with_code(&ConfigDir::new(&text).errors(), "written_twice"), ["scenarios.outage.replica_veto"]);
 }

@@ -1,11 +1,11 @@
-//! Health switches, and the steps that set them.
+//! Tests of health switches and the steps that set them.
 
-use super::wrong::told_within;
+use super::wrong::diagnose_snippet;
 use super::*;
 
-/// What nobody serves moves no traffic.
+/// A switch that is not served moves no traffic.
 #[test]
-fn a_health_switch_is_served_before_a_step_sets_it() {
+fn step_can_only_set_a_served_switch() {
     let listen = "[health_switch]\nlisten = \"0.0.0.0:9465\"\n";
     let east = "[health_switch.switches]\neast = { initially = \"on\" }\n";
     let step = "[plans.p.steps.x]\nhealth_switch.set = { name = \"east\", on = false }\n";
@@ -30,22 +30,22 @@ fn a_health_switch_is_served_before_a_step_sets_it() {
         ("[health_switch.switches]\neast = {}".into(), vec!["2 missing_key"]),
         ("[health_switch.switches]\n\".east\" = { initially = \"on\" }".into(), vec!["2 bad_name"]),
     ] {
-        // Where in its line is not looked at here.
-        let told = told_within(&text).into_iter().map(|told| {
-            let (place, code) = told.split_once(' ').unwrap();
-            format!("{} {code}", place.split(':').next().unwrap())
+        // Ignore the column.
+        let reported = diagnose_snippet(&text).into_iter().map(|reported| {
+            let (location, code) = reported.split_once(' ').unwrap();
+            format!("{} {code}", location.split(':').next().unwrap())
         });
-        assert_eq!(told.collect::<Vec<_>>(), expected, "{text}");
+        assert_eq!(reported.collect::<Vec<_>>(), expected, "{text}");
     }
 }
 
-/// A run that has begun goes on where it began.
+/// A run keeps using the directory it started with.
 #[test]
-fn the_directory_of_the_switches_is_pinned_in_the_plan() {
+fn switch_directory_is_pinned_in_plan() {
     let text = "[health_switch]\nlisten = \"0.0.0.0:9465\"\ndirectory = \"/srv/health\"\n\
         [health_switch.switches]\neast = { initially = \"on\" }\n\
         [plans.p.steps.x]\nhealth_switch.set = { name = \"east\", on = false }\n";
-    let loaded = Folder::new(text).loaded();
+    let loaded = ConfigDir::new(text).load_ok();
     let spec = loaded.settings.plans[0].steps[0].work.action().unwrap();
     assert_eq!(spec.params.pointer("/health_switch/set/directory").unwrap(), "/srv/health");
 }

@@ -1,4 +1,4 @@
-//! Witnesses, and whether their quorum can be reached.
+//! Tests of witnesses and quorum reachability.
 
 use super::*;
 
@@ -9,25 +9,29 @@ fn witness(name: &str, domain: &str) -> String {
     format!("[witnesses.{name}]\ndomain = \"{domain}\"\nurl = \"https://{name}.example:7946\"\n")
 }
 
-/// The codes that have to do with witnesses and quorum.
-fn told(text: &str) -> Vec<String> {
-    let faults = match Folder::new(text).load() {
+/// Returns the diagnostic codes that concern witnesses and the quorum.
+fn codes(text: &str) -> Vec<String> {
+    let diagnostics = match ConfigDir::new(text).load() {
         Ok(loaded) => loaded.warnings,
-        Err(faults) => faults,
+        Err(diagnostics) => diagnostics,
     };
-    let others = ["no_anchors", "single_route", "no_route"];
-    faults.iter().map(|fault| fault.code.to_string()).filter(|code| !others.contains(&code.as_str())).collect()
+    let ignored = ["no_anchors", "single_route", "no_route"];
+    diagnostics
+        .iter()
+        .map(|diagnostic| diagnostic.code.to_string())
+        .filter(|code| !ignored.contains(&code.as_str()))
+        .collect()
 }
 
 #[test]
-fn a_quorum_that_cannot_be_reached_is_refused() {
+fn unreachable_quorum_is_rejected() {
     let (eu, ap) = (witness("eu", "eu-central-1"), witness("ap", "ap-east-1"));
     let quorum = |vantages: u32| format!("[quorum]\nvantages = {vantages}\n");
     for (text, expected) in [
         (format!("{}{TLS}{eu}{ap}", quorum(2)), vec![]),
         (format!("{}{TLS}{eu}{ap}", quorum(4)), vec!["impossible_quorum"]),
         (quorum(2), vec!["impossible_quorum"]),
-        // Two vantages of one domain are one.
+        // Two vantages in one failure domain count as one.
         (format!("{}{TLS}{eu}{}", quorum(3), witness("ap", "eu-central-1")), vec!["impossible_quorum"]),
         (format!("{}{TLS}{eu}{ap}", quorum(1)), vec!["unheard_witnesses"]),
         (format!("{}{eu}{ap}", quorum(2)), vec!["missing_key"]),
@@ -36,22 +40,22 @@ fn a_quorum_that_cannot_be_reached_is_refused() {
         (format!("{}{TLS}{eu}listen = \"7946\"\n", quorum(2)), vec!["bad_address"]),
         (format!("{}{TLS}{}", quorum(2), witness("eu", "eu central")), vec!["bad_name"]),
     ] {
-        assert_eq!(told(&text), expected, "{text}");
+        assert_eq!(codes(&text), expected, "{text}");
     }
 }
 
 #[test]
-fn an_outage_that_leaves_too_few_vantages_is_told_beforehand() {
+fn warns_if_outage_would_lose_quorum() {
     let outage = "[regions.us-east-1]\nrole = \"primary\"\n[probes.api]\nregion = \"us-east-1\"\ntcp = { address = \"a:1\" }\n\
         [scenarios.outage]\nseverity = \"P0\"\nwhen = \"api\"\nconfirm_for = \"5s\"\nrto = \"1h\"\nplan = \"p\"\n\
         [plans.p.steps.rest]\nwait = \"1s\"\n";
-    let within = |domain: &str| format!("[quorum]\nvantages = 2\n{TLS}{}{outage}", witness("other", domain));
-    assert!(told(&within("us-east-1")).contains(&"no_third_vantage".to_owned()));
-    assert!(!told(&within("eu-central-1")).contains(&"no_third_vantage".to_owned()));
+    let with_witness_in = |domain: &str| format!("[quorum]\nvantages = 2\n{TLS}{}{outage}", witness("other", domain));
+    assert!(codes(&with_witness_in("us-east-1")).contains(&"no_third_vantage".to_owned()));
+    assert!(!codes(&with_witness_in("eu-central-1")).contains(&"no_third_vantage".to_owned()));
 }
 
 #[test]
-fn what_happens_without_a_third_vantage_is_told() {
+fn quorum_warning_states_the_consequence() {
     let warning = |quorum: &str, anchors: &str| {
         let text = format!(
             "[quorum]\nvantages = 2\n{quorum}{anchors}{TLS}{}[regions.us-east-1]\nrole = \"primary\"\n\
@@ -60,11 +64,11 @@ fn what_happens_without_a_third_vantage_is_told() {
              [plans.p.steps.rest]\nwait = \"1s\"\n",
             witness("east", "us-east-1")
         );
-        Folder::new(&text).loaded().warnings.to_string()
+        ConfigDir::new(&text).load_ok().warnings.to_string()
     };
     let anchors = "[anchors]\ntcp = [\"1.1.1.1:443\"]\n";
     assert!(warning("", anchors).contains("a person is asked to approve"));
     assert!(warning("", "").contains("by hand") && warning("", "").contains("[anchors]"));
-    let holds = warning("on_silent_witnesses = \"hold\"\n", anchors);
-    assert!(holds.contains("by hand") && holds.contains("on_silent_witnesses"));
+    let hold_warning = warning("on_silent_witnesses = \"hold\"\n", anchors);
+    assert!(hold_warning.contains("by hand") && hold_warning.contains("on_silent_witnesses"));
 }

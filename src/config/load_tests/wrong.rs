@@ -1,28 +1,34 @@
-//! Wrong configurations and what is said of them.
+//! Tests of the diagnostics for invalid configurations.
 
 use super::*;
 
-/// `line:column code` of every fault.
-fn told(text: &str) -> Vec<String> {
-    Folder::new(text).faults().iter().map(|fault| format!("{}:{} {}", fault.line, fault.column, fault.code)).collect()
+/// Returns `line:column code` for each diagnostic.
+fn diagnose(text: &str) -> Vec<String> {
+    ConfigDir::new(text)
+        .errors()
+        .iter()
+        .map(|diagnostic| format!("{}:{} {}", diagnostic.line, diagnostic.column, diagnostic.code))
+        .collect()
 }
 
-/// Of the errors and warnings, those that a probe, a scenario and a plan of their own do not bring.
-pub(super) fn told_within(text: &str) -> Vec<String> {
-    let around = "\n[probes.a]\ntcp = { address = \"a:1\" }\n[probes.b]\npostgres = { url = \"postgresql://b\" }\n";
-    match Folder::new(&format!("{text}{around}")).load() {
+/// Returns `line:column code` for each error and warning of a partial configuration, except those that any minimal
+/// probe, scenario or plan produces.
+pub(super) fn diagnose_snippet(text: &str) -> Vec<String> {
+    let boilerplate =
+        "\n[probes.a]\ntcp = { address = \"a:1\" }\n[probes.b]\npostgres = { url = \"postgresql://b\" }\n";
+    match ConfigDir::new(&format!("{text}{boilerplate}")).load() {
         Ok(loaded) => loaded.warnings,
-        Err(faults) => faults,
+        Err(diagnostics) => diagnostics,
     }
     .iter()
-    .filter(|fault| {
-        !["no_anchors", "one_route", "nothing_required", "loss_not_bounded", "any_replica"].contains(&fault.code)
+    .filter(|diagnostic| {
+        !["no_anchors", "one_route", "nothing_required", "loss_not_bounded", "any_replica"].contains(&diagnostic.code)
     })
-    .map(|fault| format!("{}:{} {}", fault.line, fault.column, fault.code))
+    .map(|diagnostic| format!("{}:{} {}", diagnostic.line, diagnostic.column, diagnostic.code))
     .collect()
 }
 
-const MANY: &str = r#"[daemon]
+const MANY_ERRORS: &str = r#"[daemon]
 mode = "atuo"
 stat = "x"
 [defaults.probe]
@@ -63,9 +69,9 @@ sns = { topic = "critical" }
 "#;
 
 #[test]
-fn every_fault_is_told_at_once() {
+fn all_diagnostics_are_reported_at_once() {
     assert_eq!(
-        told(MANY),
+        diagnose(MANY_ERRORS),
         [
             "2:8 unknown_value",
             "3:1 unknown_key",
@@ -96,17 +102,17 @@ fn every_fault_is_told_at_once() {
 }
 
 #[test]
-fn a_fault_is_told_with_its_lines_and_what_to_do() {
-    let folder = Folder::new("[daemon]\nmode = \"atuo\"\n");
-    let faults = folder.faults();
-    let text = faults.render(false);
+fn diagnostic_shows_source_and_fix() {
+    let config = ConfigDir::new("[daemon]\nmode = \"atuo\"\n");
+    let diagnostics = config.errors();
+    let text = diagnostics.render(false);
     for part in ["failoverd.toml:2:8]", "mode = \"atuo\"", "daemon.mode", "did you mean `auto`?", "1 error, 0 warnings"]
     {
         assert!(text.contains(part), "{part} is not in\n{text}");
     }
     assert!(!text.contains('\u{1b}'));
-    assert!(faults.render(true).contains('\u{1b}'));
-    let json = faults.to_json();
+    assert!(diagnostics.render(true).contains('\u{1b}'));
+    let json = diagnostics.to_json();
     assert_eq!(json[0]["line"], 2);
     assert_eq!(json[0]["column"], 8);
     assert_eq!(json[0]["code"], "unknown_value");
@@ -115,18 +121,19 @@ fn a_fault_is_told_with_its_lines_and_what_to_do() {
 }
 
 #[test]
-fn text_that_is_not_toml_is_told_in_every_file() {
-    let folder = Folder::new("[daemon\nname = 1\nname = 2\n").fragment("a.toml", "x = = 1");
-    let faults = folder.faults();
-    assert!(faults.iter().all(|fault| fault.code == "syntax" && fault.line > 0), "{faults}");
-    let files: std::collections::BTreeSet<&str> = faults.iter().map(|fault| fault.source.as_str()).collect();
+fn syntax_errors_are_reported_for_every_file() {
+    let config = ConfigDir::new("[daemon\nname = 1\nname = 2\n").with_fragment("a.toml", "x = = 1");
+    let diagnostics = config.errors();
+    assert!(diagnostics.iter().all(|diagnostic| diagnostic.code == "syntax" && diagnostic.line > 0), "{diagnostics}");
+    let files: std::collections::BTreeSet<&str> =
+        diagnostics.iter().map(|diagnostic| diagnostic.source.as_str()).collect();
     assert_eq!(files.len(), 2);
-    let huge = Folder::new("[policy]\nfailover_limit = 99999999999999999999\nsafety = inf").faults();
+    let huge = ConfigDir::new("[policy]\nfailover_limit = 99999999999999999999\nsafety = inf").errors();
     assert_eq!(huge.0.len(), 2, "{huge}");
 }
 
 #[test]
-fn no_fault_shows_a_secret() {
+fn diagnostics_redact_secrets() {
     for text in [
         "[probes.a]\nhttp = { url = \"https://user:sesame@x\" }\nfall = 0",
         "[probes.a]\nhttp = { url = \"https://sesame@x\" }",
@@ -143,25 +150,30 @@ fn no_fault_shows_a_secret() {
         "[notify.a]\nwebhook = { url = \"htps://hooks/sesame\" }",
         "[probes.a\nurl = \"https://user:sesame@x\"",
     ] {
-        let faults = Folder::new(text).faults();
-        assert!(faults.has_errors(), "{text}");
-        for shown in [faults.render(false), faults.to_string(), faults.to_json().to_string(), format!("{faults:?}")] {
-            assert!(!shown.contains("same"), "{text}\n{shown}");
+        let diagnostics = ConfigDir::new(text).errors();
+        assert!(diagnostics.has_errors(), "{text}");
+        for output in [
+            diagnostics.render(false),
+            diagnostics.to_string(),
+            diagnostics.to_json().to_string(),
+            format!("{diagnostics:?}"),
+        ] {
+            assert!(!output.contains("same"), "{text}\n{output}");
         }
     }
 }
 
 #[test]
-fn a_secret_in_the_environment_is_not_shown_either() {
-    let faults = Folder::new("[probes.a]\nfall = 2")
-        .variable("FAILOVERD__PROBES__A__HTTP__URL", "https://user:sesame@x")
-        .faults();
-    assert_eq!(faults.0.len(), 1);
-    assert!(!format!("{faults:?}{}", faults.render(false)).contains("sesame"));
+fn diagnostics_redact_secrets_from_environment() {
+    let diagnostics = ConfigDir::new("[probes.a]\nfall = 2")
+        .with_env("FAILOVERD__PROBES__A__HTTP__URL", "https://user:sesame@x")
+        .errors();
+    assert_eq!(diagnostics.0.len(), 1);
+    assert!(!format!("{diagnostics:?}{}", diagnostics.render(false)).contains("sesame"));
 }
 
 #[test]
-fn probes() {
+fn invalid_probes_are_reported() {
     for (text, expected) in [
         ("[probes.x]\nfall = 2", vec!["1:9 not_exactly_one"]),
         ("[probes.\"x y\"]\ntcp = { address = \"a:1\" }", vec!["1:9 bad_name"]),
@@ -184,12 +196,12 @@ fn probes() {
         ("[anchors]\ntcp = []", vec!["2:1 empty"]),
         ("[anchors]\ntcp = [\"a:1\", \"a:1\"]", vec!["2:15 twice"]),
     ] {
-        assert_eq!(told_within(text), expected, "{text}");
+        assert_eq!(diagnose_snippet(text), expected, "{text}");
     }
 }
 
 #[test]
-fn a_postgres_address_names_one_server() {
+fn postgres_url_must_name_one_host() {
     for (address, expected) in [
         ("app@a:5432,b:5432/shop", vec!["2:20 several_hosts"]),
         ("app@a,b/shop?sslmode=verify-full", vec!["2:20 several_hosts"]),
@@ -201,12 +213,12 @@ fn a_postgres_address_names_one_server() {
         ("/shop?host=/run/postgresql", vec![]),
     ] {
         let text = format!("[probes.x]\npostgres = {{ url = \"postgresql://{address}\" }}");
-        assert_eq!(told_within(&text), expected, "{text}");
+        assert_eq!(diagnose_snippet(&text), expected, "{text}");
     }
 }
 
 #[test]
-fn daemon_and_policy() {
+fn invalid_daemon_and_policy_settings_are_reported() {
     for (text, expected) in [
         ("[daemon]\nname = \"\"", vec!["2:8 bad_name"]),
         ("[daemon]\nstate = \"sqlite:x.db\"", vec!["2:9 relative_path"]),
@@ -232,12 +244,12 @@ fn daemon_and_policy() {
             vec!["2:66 wrong_region"],
         ),
     ] {
-        assert_eq!(told_within(text), expected, "{text}");
+        assert_eq!(diagnose_snippet(text), expected, "{text}");
     }
 }
 
 #[test]
-fn scenarios() {
+fn invalid_scenarios_are_reported() {
     let base = "[scenarios.s]\nseverity = \"P1\"\nconfirm_for = \"1s\"\nrto = \"1h\"\n";
     for (text, expected) in [
         ("when = \"a is donw\"", vec!["5:8 bad_condition"]),
@@ -260,13 +272,13 @@ fn scenarios() {
         ("when = \"g\"\nrequires = [\"g\"]\n[groups.g]\nany = [\"a is up\"]", vec![]),
         ("when = \"a\"\n[groups.a]\nany = [\"b\"]", vec!["6:9 ambiguous_name"]),
     ] {
-        assert_eq!(told_within(&format!("{base}{text}")), expected, "{text}");
+        assert_eq!(diagnose_snippet(&format!("{base}{text}")), expected, "{text}");
     }
 }
 
-/// Nothing would be looked at before the first change.
+/// Otherwise there would be nothing to precheck before the first change.
 #[test]
-fn a_plan_that_changes_something_needs_something_that_is_down() {
+fn mutating_plan_requires_a_down_condition() {
     let scenario = "[scenarios.s]\nseverity = \"P1\"\nconfirm_for = \"1s\"\nrto = \"1h\"\nplan = \"p\"\n";
     let promote = "redis.promote = { url = \"redis://a\" }";
     for (when, step, expected) in [
@@ -277,12 +289,12 @@ fn a_plan_that_changes_something_needs_something_that_is_down() {
         ("when = \"a is unknown\"", "verify.probe = { probe = \"b\" }", vec![]),
     ] {
         let text = format!("{scenario}{when}\n[plans.p.steps.x]\n{step}");
-        assert_eq!(told_within(&text), expected, "{when}, {step}");
+        assert_eq!(diagnose_snippet(&text), expected, "{when}, {step}");
     }
 }
 
 #[test]
-fn plans() {
+fn invalid_plans_are_reported() {
     let rds = "rds.promote_read_replica = { region = \"us-west-2\", instance = \"a\" }";
     let redis = "redis.promote = { url = \"redis://a\" }";
     for (text, expected) in [
@@ -317,28 +329,28 @@ fn plans() {
             vec!["3:16 promotes_in_primary"],
         ),
     ] {
-        assert_eq!(told_within(&text), expected, "{text}");
+        assert_eq!(diagnose_snippet(&text), expected, "{text}");
     }
 }
 
-/// The faults with this code that are errors.
-fn errors_of(text: &str, code: &str) -> Vec<String> {
-    let faults = Folder::new(text).load().err();
-    let faults = faults.iter().flat_map(|faults| faults.iter());
-    faults
-        .filter(|fault| fault.code == code)
-        .map(|fault| {
-            assert_eq!(fault.level, Level::Error);
-            format!("{}; {}", fault.message, fault.fix)
+/// Returns the diagnostics with `code`, and asserts that they are errors.
+fn errors_with_code(text: &str, code: &str) -> Vec<String> {
+    let diagnostics = ConfigDir::new(text).load().err();
+    let diagnostics = diagnostics.iter().flat_map(|diagnostics| diagnostics.iter());
+    diagnostics
+        .filter(|diagnostic| diagnostic.code == code)
+        .map(|diagnostic| {
+            assert_eq!(diagnostic.level, Level::Error);
+            format!("{}; {}", diagnostic.message, diagnostic.fix)
         })
         .collect()
 }
 
-/// S6 is no matter of taste: a route is refused that waits neither for each promotion nor for a look
-/// at where the traffic goes, in a plan of several services too.
+/// S6 is mandatory, even in a plan for several services: a routing step must wait for every promotion or for a
+/// verification of its target.
 #[test]
-fn traffic_moves_to_what_was_promoted_or_looked_at() {
-    let told = |after: &str, on_error: &str| {
+fn routing_must_follow_promotion_or_verification() {
+    let routing_errors = |after: &str, on_error: &str| {
         let plan = format!(
             "[probes.b]\ntcp = {{ address = \"b:1\" }}\n[plans.p.steps.db]\nredis.promote = {{ url = \"redis://a\" }}\n\
              [plans.p.steps.cache]\nredis.promote = {{ url = \"redis://c\", service = \"c\" }}\n\
@@ -346,9 +358,9 @@ fn traffic_moves_to_what_was_promoted_or_looked_at() {
              [plans.p.steps.between]\nafter = [\"cache\"]\nwait = \"1s\"\n[plans.p.steps.r]\nafter = [{after}]\n\
              route53.upsert_alias = {{ zone = \"Z\", name = \"a.b\", values = [\"192.0.2.1\"] }}"
         );
-        errors_of(&plan, "route_before_promotion")
+        errors_with_code(&plan, "route_before_promotion")
     };
-    for (after, on_error, ahead) in [
+    for (after, on_error, not_awaited) in [
         ("", "park", Some("`db` and `cache`")),
         ("\"db\"", "park", Some("`cache`")),
         ("\"between\"", "park", Some("`db`")),
@@ -357,44 +369,44 @@ fn traffic_moves_to_what_was_promoted_or_looked_at() {
         ("\"seen\"", "park", None),
         ("\"seen\"", "compensate", None),
     ] {
-        let told = told(after, on_error);
-        match ahead {
-            None => assert_eq!(told, Vec::<String>::new(), "{after}"),
+        let reported = routing_errors(after, on_error);
+        match not_awaited {
+            None => assert_eq!(reported, Vec::<String>::new(), "{after}"),
             Some(names) => {
-                assert_eq!(told.len(), 1, "{after}: {told:?}");
-                assert!(told[0].contains(&format!("does not wait for {names}; add {names} to")), "{told:?}");
+                assert_eq!(reported.len(), 1, "{after}: {reported:?}");
+                assert!(reported[0].contains(&format!("does not wait for {names}; add {names} to")), "{reported:?}");
             }
         }
     }
 }
 
-/// S7: what is to keep the old primary from writing comes before every promotion, and may not fail.
+/// S7: a fence precedes every promotion and is not allowed to fail.
 #[test]
 fn a_fence_guards_every_promotion() {
-    let told = |effect: &str, on_error: &str, after: &str| {
+    let fence_errors = |effect: &str, on_error: &str, after: &str| {
         let plan = format!(
             "[plans.p.steps.f]\nhttp.request = {{ url = \"https://x\", effect = \"{effect}\" }}\non_error = \"{on_error}\"\n\
              [plans.p.steps.db]\nafter = [\"f\"]\nredis.promote = {{ url = \"redis://a\" }}\n\
              [plans.p.steps.cache]\nafter = [{after}]\nredis.promote = {{ url = \"redis://c\", service = \"c\" }}"
         );
-        errors_of(&plan, "fence_guards_nothing")
+        errors_with_code(&plan, "fence_guards_nothing")
     };
-    let early = told("fence", "park", "");
+    let early = fence_errors("fence", "park", "");
     assert!(early.len() == 1 && early[0].contains("cache") && !early[0].contains("`db`"), "{early:?}");
-    let fails = told("fence", "continue", "\"db\"");
+    let fails = fence_errors("fence", "continue", "\"db\"");
     assert!(fails.len() == 1 && fails[0].contains("still takes writes"), "{fails:?}");
     for (effect, on_error, after) in
         [("fence", "park", "\"db\""), ("fence", "compensate", "\"f\""), ("call", "continue", "")]
     {
-        assert_eq!(told(effect, on_error, after), Vec::<String>::new(), "{effect} {on_error} {after}");
+        assert_eq!(fence_errors(effect, on_error, after), Vec::<String>::new(), "{effect} {on_error} {after}");
     }
-    let alone =
+    let fence_only =
         "[plans.p.steps.f]\nhttp.request = { url = \"https://x\", effect = \"fence\" }\non_error = \"continue\"";
-    assert_eq!(errors_of(alone, "fence_guards_nothing"), Vec::<String>::new(), "there is nothing to guard");
+    assert_eq!(errors_with_code(fence_only, "fence_guards_nothing"), Vec::<String>::new(), "there is nothing to guard");
 }
 
 #[test]
-fn actions() {
+fn invalid_actions_are_reported() {
     for (text, expected) in [
         ("kubernetes.scale = { deployment = \"api\", replicas = 1 }", vec!["2:35 bad_deployment"]),
         ("kubernetes.scale = { deployment = \"a/b/c\", replicas = 1 }", vec!["2:35 bad_deployment"]),
@@ -456,12 +468,12 @@ fn actions() {
         ),
         ("http.request = { url = \"https://x\", method = \"GET\", outputs = { a = \"b\" } }", vec!["2:69 bad_pointer"]),
     ] {
-        assert_eq!(told_within(&format!("[plans.p.steps.x]\n{text}")), expected, "{text}");
+        assert_eq!(diagnose_snippet(&format!("[plans.p.steps.x]\n{text}")), expected, "{text}");
     }
 }
 
 #[test]
-fn kubernetes_actions() {
+fn invalid_kubernetes_actions_are_reported() {
     for (text, expected) in [
         ("set_env = { deployment = \"a/b\" }", "nothing_to_do"),
         ("set_env = { deployment = \"a\", unset = [\"A\"] }", "bad_deployment"),
@@ -492,53 +504,62 @@ fn kubernetes_actions() {
         ("cordon = { selector = \" \" }", "empty_selector"),
         ("delete_pods = { namespace = \"a\", selector = \"\" }", "empty_selector"),
     ] {
-        let told = told_within(&format!("[plans.p.steps.x]\nkubernetes.{text}"));
-        assert!(told.len() == 1 && told[0].ends_with(expected), "{text}: {told:?}");
+        let reported = diagnose_snippet(&format!("[plans.p.steps.x]\nkubernetes.{text}"));
+        assert!(reported.len() == 1 && reported[0].ends_with(expected), "{text}: {reported:?}");
     }
     for (statement, expected) in [
         (r#""INSERT INTO a VALUES ($1)", parameters = [{ param = "w" }]"#, false),
         (r#"{ join = ["INSERT INTO a VALUES ('", { param = "w" }, "')"] }"#, true),
         (r#"{ join = ["DELETE FROM ", { param = "w" }] }"#, false),
     ] {
-        let around = "[plans.p.parameters.w]\n[plans.p.steps.x]\npostgres.sql = { url = \"postgresql://a\"";
-        let told = told_within(&format!("{around}, read_only = false, idempotent = true, statement = {statement} }}"));
-        assert_eq!(told.iter().any(|one| one.ends_with("value_in_statement")), expected, "{statement}: {told:?}");
-        assert_eq!(told.len(), usize::from(expected), "{statement}: {told:?}");
+        let boilerplate = "[plans.p.parameters.w]\n[plans.p.steps.x]\npostgres.sql = { url = \"postgresql://a\"";
+        let reported = diagnose_snippet(&format!(
+            "{boilerplate}, read_only = false, idempotent = true, statement = {statement} }}"
+        ));
+        assert_eq!(
+            reported.iter().any(|entry| entry.ends_with("value_in_statement")),
+            expected,
+            "{statement}: {reported:?}"
+        );
+        assert_eq!(reported.len(), usize::from(expected), "{statement}: {reported:?}");
     }
     for text in ["{ }", "{ schedule = \"a\", backup = \"b\" }"] {
-        let told = told_within(&format!("[plans.p.steps.x]\nvelero.restore = {text}"));
-        assert!(told.len() == 1 && told[0].ends_with("not_exactly_one"), "{text}: {told:?}");
+        let reported = diagnose_snippet(&format!("[plans.p.steps.x]\nvelero.restore = {text}"));
+        assert!(reported.len() == 1 && reported[0].ends_with("not_exactly_one"), "{text}: {reported:?}");
     }
-    let told = told_within("[plans.p.steps.x]\nvelero.restore = { schedule = \"A B\" }");
-    assert!(told.len() == 1 && told[0].ends_with("bad_name"), "{told:?}");
+    let reported = diagnose_snippet("[plans.p.steps.x]\nvelero.restore = { schedule = \"A B\" }");
+    assert!(reported.len() == 1 && reported[0].ends_with("bad_name"), "{reported:?}");
 }
 
 #[test]
-fn an_objective_that_cannot_be_met_is_told_term_by_term() {
+fn unreachable_rto_lists_each_term() {
     let text = "[probes.a]\ntcp = { address = \"a:1\" }\n[scenarios.s]\nseverity = \"P1\"\nwhen = \"a\"\nconfirm_for = \"30s\"\n\
         rto = \"5m\"\nplan = \"p\"\n[plans.p.steps.x]\nestimate = \"4m\"\nwait = \"4m\"\n[plans.p.steps.y]\nafter = [\"x\"]\nwait = \"10s\"";
-    let faults = Folder::new(text).faults();
-    let fault = faults.iter().find(|fault| fault.level == Level::Error).unwrap();
-    assert_eq!((fault.code, fault.line, fault.column), ("rto_out_of_reach", 7, 7));
+    let diagnostics = ConfigDir::new(text).errors();
+    let diagnostic = diagnostics.iter().find(|diagnostic| diagnostic.level == Level::Error).unwrap();
+    assert_eq!((diagnostic.code, diagnostic.line, diagnostic.column), ("rto_out_of_reach", 7, 7));
     assert_eq!(
-        fault.message,
+        diagnostic.message,
         "the RTO of 5m cannot be met: 5m 38s are needed, 38s too many: detection 7s + confirm_for 30s + last look 1s \
          + plan 4m 10s × 1.2 = 5m (x 4m → y 10s)"
     );
-    assert!(Folder::new(&text.replace("\"5m\"", "\"338s\"")).load().is_ok());
+    assert!(ConfigDir::new(&text.replace("\"5m\"", "\"338s\"")).load().is_ok());
 }
 
-/// Whatever stands in place of whatever value: no panic, no endless loop, and no fault without a
-/// place.
+/// Replacing any value with an invalid one must not panic, loop forever, or produce a diagnostic without a location.
 #[test]
-fn any_value_may_be_wrong() {
-    fn paths(value: &serde_json::Value, at: Path, all: &mut Vec<Path>) {
+fn any_invalid_value_is_handled() {
+    fn collect_paths(value: &serde_json::Value, at: Path, paths: &mut Vec<Path>) {
         match value {
-            serde_json::Value::Object(table) => table.iter().for_each(|(key, value)| paths(value, at.key(key), all)),
-            serde_json::Value::Array(of) => of.iter().enumerate().for_each(|(n, value)| paths(value, at.index(n), all)),
+            serde_json::Value::Object(table) => {
+                table.iter().for_each(|(key, value)| collect_paths(value, at.key(key), paths))
+            }
+            serde_json::Value::Array(items) => {
+                items.iter().enumerate().for_each(|(n, value)| collect_paths(value, at.index(n), paths))
+            }
             _ => {}
         }
-        all.push(at);
+        paths.push(at);
     }
     let text = std::fs::read_to_string(example("minimal.toml")).unwrap();
     let layers = Layers {
@@ -548,28 +569,31 @@ fn any_value_may_be_wrong() {
         ],
         variables: Vec::new(),
     };
-    let whole = layers.merge().unwrap();
-    let mut all = Vec::new();
-    paths(&whole, Path::default(), &mut all);
-    assert!(all.len() > 150);
-    for path in &all {
-        for wrong in
+    let merged = layers.merge().unwrap();
+    let mut paths = Vec::new();
+    collect_paths(&merged, Path::default(), &mut paths);
+    assert!(paths.len() > 150);
+    for path in &paths {
+        for invalid in
             [serde_json::json!(5), "zzz".into(), serde_json::json!([]), serde_json::json!({ "zzz": 1 }), true.into()]
         {
-            let mut tree = whole.clone();
-            *path.find_mut(&mut tree).unwrap() = wrong;
+            let mut tree = merged.clone();
+            *path.find_mut(&mut tree).unwrap() = invalid;
             let mut report = Report::new(&layers, false);
             let order = expand::expand(&mut tree, &mut report);
-            let references = references::take(&mut tree, &mut report);
+            let references = references::extract(&mut tree, &mut report);
             let file = read::read(&mut tree, &mut report);
             let readable = file.is_some();
             if let Some(file) = file {
-                check::all(&file, &order, &references, &mut report);
+                check::validate(&file, &order, &references, &mut report);
             }
-            let faults = report.finish();
-            assert!(readable, "{path}: {faults}");
-            assert!(faults.iter().all(|fault| fault.line > 0), "{path}: {faults}");
-            assert!(faults.iter().filter(|fault| fault.level == Level::Error).count() < 15, "{path}: {faults}");
+            let diagnostics = report.finish();
+            assert!(readable, "{path}: {diagnostics}");
+            assert!(diagnostics.iter().all(|diagnostic| diagnostic.line > 0), "{path}: {diagnostics}");
+            assert!(
+                diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error).count() < 15,
+                "{path}: {diagnostics}"
+            );
         }
     }
 }

@@ -1,22 +1,22 @@
-//! Wrong probes of clusters, clouds and Prometheus, and what is said of them.
+//! Tests of the validation of Kubernetes, AWS and Prometheus probes.
 
-use super::wrong::told_within;
+use super::wrong::diagnose_snippet;
 use super::*;
 use crate::services::ProbeKind;
 
-/// The codes of what is said of a probe that has this in it.
-fn told(probe: &str) -> Vec<String> {
+/// Returns the sorted diagnostic codes of a probe with this body.
+fn diagnose(probe: &str) -> Vec<String> {
     let text = format!("[probes.x]\ninterval = \"1m\"\ntimeout = \"5s\"\n{probe}\n");
-    let mut codes: Vec<String> = told_within(&text)
+    let mut codes: Vec<String> = diagnose_snippet(&text)
         .into_iter()
-        .map(|fault| fault.split_once(' ').map_or(fault.clone(), |(_, code)| code.into()))
+        .map(|diagnostic| diagnostic.split_once(' ').map_or(diagnostic.clone(), |(_, code)| code.into()))
         .collect();
     codes.sort();
     codes
 }
 
 #[test]
-fn what_is_well_is_let_through() {
+fn valid_probes_are_accepted() {
     for probe in [
         r#"kubernetes = { readyz = true, max_latency = "1s" }"#,
         r#"kubernetes = { context = "east", deployment = "shop/api" }"#,
@@ -32,16 +32,16 @@ fn what_is_well_is_let_through() {
         r#"aws_health = { region = "us-east-1", services = ["RDS", "EC2"] }"#,
         r#"aws_health = { region = "us-east-1" }"#,
     ] {
-        assert_eq!(told(probe), Vec::<String>::new(), "{probe}");
+        assert_eq!(diagnose(probe), Vec::<String>::new(), "{probe}");
     }
 }
 
 #[test]
-fn what_is_wrong_is_told_before_it_is_needed() {
-    let metric = |more: &str| format!("{{ namespace = \"n\", name = \"m\"{more} }}");
+fn invalid_probes_are_reported() {
+    let metric = |extra: &str| format!("{{ namespace = \"n\", name = \"m\"{extra} }}");
     let cloudwatch =
-        |metrics: &str, more: &str| format!("cloudwatch = {{ region = \"us-east-1\", metrics = [{metrics}]{more} }}");
-    let promql = |more: &str| format!("promql = {{ url = \"http://p.example\"{more} }}");
+        |metrics: &str, extra: &str| format!("cloudwatch = {{ region = \"us-east-1\", metrics = [{metrics}]{extra} }}");
+    let promql = |extra: &str| format!("promql = {{ url = \"http://p.example\"{extra} }}");
     for (probe, expected) in [
         ("kubernetes = { }".to_owned(), &["not_exactly_one"][..]),
         (r#"kubernetes = { readyz = true, deployment = "a/b" }"#.to_owned(), &["not_exactly_one"]),
@@ -103,44 +103,48 @@ fn what_is_wrong_is_told_before_it_is_needed() {
             &["never_seen"],
         ),
     ] {
-        assert_eq!(told(&probe), expected, "{probe}");
+        assert_eq!(diagnose(&probe), expected, "{probe}");
     }
 }
 
-/// A cloud limits how often it is asked, and a probe in doubt must not hasten it either.
+/// Cloud APIs are rate-limited, so the default `fast_interval` must not speed up their probes either.
 #[test]
-fn a_cloud_is_not_asked_every_few_seconds() {
-    let of = |timing: &str, kind: &str| {
-        Folder::new(&format!(
+fn warns_about_frequent_cloud_polling() {
+    let config_with = |timing: &str, kind: &str| {
+        ConfigDir::new(&format!(
             "[limits]\nrds = 7\n[defaults.probe]\nfast_interval = \"500ms\"\n[probes.x]\ntimeout = \"5s\"\n{timing}\n{kind}\n"
         ))
     };
     let rds = "rds = { region = \"us-east-1\", instance = \"a\" }";
-    let warned = |folder: Folder| {
-        let warnings = folder.loaded().warnings;
-        warnings.iter().filter(|fault| fault.code == "asks_too_often").map(|fault| fault.message.clone()).next()
+    let rate_warning = |config: ConfigDir| {
+        let warnings = config.load_ok().warnings;
+        warnings
+            .iter()
+            .filter(|diagnostic| diagnostic.code == "asks_too_often")
+            .map(|diagnostic| diagnostic.message.clone())
+            .next()
     };
-    let message = warned(of("interval = \"9s\"", rds)).expect("9 s is too often");
+    let message = rate_warning(config_with("interval = \"9s\"", rds)).expect("9 s is too often");
     assert!(message.contains("every 9s") && message.contains("7 calls a second (limits.rds)"), "{message}");
-    assert!(warned(of("", rds)).is_some(), "the default interval is for what is no cloud");
-    assert_eq!(warned(of("interval = \"10s\"", rds)), None);
-    assert!(warned(of("interval = \"10s\"\nfast_interval = \"1s\"", rds)).is_some());
-    assert_eq!(warned(of("interval = \"2s\"", "kubernetes = { readyz = true }")), None);
-    let loaded = of("interval = \"1m\"", rds).loaded();
+    assert!(rate_warning(config_with("", rds)).is_some(), "the default interval is for what is no cloud");
+    assert_eq!(rate_warning(config_with("interval = \"10s\"", rds)), None);
+    assert!(rate_warning(config_with("interval = \"10s\"\nfast_interval = \"1s\"", rds)).is_some());
+    assert_eq!(rate_warning(config_with("interval = \"2s\"", "kubernetes = { readyz = true }")), None);
+    let loaded = config_with("interval = \"1m\"", rds).load_ok();
     let settings = &loaded.settings.probes[0];
     assert_eq!(settings.fast_interval, HumanDuration::secs(60), "the default is meant for others");
 }
 
-/// What `failoverd probes KIND` and the checks read.
+/// Both `failoverd probes KIND` and validation read the list of causes.
 #[test]
-fn every_kind_tells_what_it_sees() {
+fn causes_depend_on_probe_parameters() {
     let deployment: ProbeKind =
         serde_json::from_value(serde_json::json!({ "kubernetes": { "deployment": "a/b" } })).unwrap();
     let readyz: ProbeKind = serde_json::from_value(serde_json::json!({ "kubernetes": { "readyz": true } })).unwrap();
-    let down = |kind: &ProbeKind, cause| {
+    let means_down = |kind: &ProbeKind, cause| {
         kind.causes().iter().any(|row| row.cause == cause && row.means == kernel::model::Meaning::Down)
     };
     use kernel::model::CauseKind::{ConnectionRefused, Timeout};
-    assert!(down(&readyz, ConnectionRefused) && down(&readyz, Timeout));
-    assert!(!down(&deployment, ConnectionRefused) && !down(&deployment, Timeout));
+    assert!(means_down(&readyz, ConnectionRefused) && means_down(&readyz, Timeout));
+    assert!(!means_down(&deployment, ConnectionRefused) && !means_down(&deployment, Timeout));
 }

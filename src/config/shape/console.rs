@@ -1,4 +1,4 @@
-//! The console, its signed links, and the API over the network.
+//! `[console]`: the web console, its signed links, and the network API.
 
 use std::path::PathBuf;
 
@@ -27,11 +27,11 @@ pub struct Console {
     #[serde(default)]
     pub oidc: Option<Oidc>,
     /// How long a sign-in lasts (default 8h).
-    #[serde(default = "session")]
+    #[serde(default = "default_session")]
     pub session: HumanDuration,
 }
 
-fn session() -> HumanDuration {
+fn default_session() -> HumanDuration {
     HumanDuration::secs(8 * 3600)
 }
 
@@ -60,27 +60,27 @@ pub struct Oidc {
     #[serde(default)]
     pub client_secret: Option<Secret>,
     /// Scopes to request besides `openid` (default `["profile", "email"]`). Some providers need `groups` too.
-    #[serde(default = "scopes")]
+    #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
     /// Claim that names the person (default `email`). Choose one that people cannot change themselves.
-    #[serde(default = "email")]
+    #[serde(default = "default_name_claim")]
     pub name_claim: String,
     /// Claim that lists the person's groups (default `groups`).
-    #[serde(default = "groups")]
+    #[serde(default = "default_groups_claim")]
     pub groups_claim: String,
     /// Certificate authorities of the provider, PEM (default: those of the system).
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
-fn scopes() -> Vec<String> {
+fn default_scopes() -> Vec<String> {
     vec!["profile".into(), "email".into()]
 }
 
-fn email() -> String {
+fn default_name_claim() -> String {
     "email".into()
 }
 
-fn groups() -> String {
+fn default_groups_claim() -> String {
     "groups".into()
 }

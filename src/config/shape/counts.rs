@@ -1,4 +1,4 @@
-//! `[counts]`: rows that are counted while all is well.
+//! `[counts]`: row counts taken during normal operation.
 
 use std::path::PathBuf;
 
@@ -20,20 +20,20 @@ pub struct CountsTable {
     /// Absolute path of the file, which a `postgres.compare_counts` step names too.
     pub file: PathBuf,
     /// How often the rows are counted. Each count reads whole tables.
-    #[serde(default = "hour")]
+    #[serde(default = "default_every")]
     pub every: HumanDuration,
     /// How long a count is kept. Damage is often noticed late.
-    #[serde(default = "week")]
+    #[serde(default = "default_keep")]
     pub keep: HumanDuration,
     /// PEM file of certificate authorities to trust instead of those of the system.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
-fn hour() -> HumanDuration {
+fn default_every() -> HumanDuration {
     HumanDuration::secs(3600)
 }
 
-fn week() -> HumanDuration {
+fn default_keep() -> HumanDuration {
     HumanDuration::secs(7 * 86_400)
 }

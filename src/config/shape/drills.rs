@@ -1,4 +1,4 @@
-//! `[plans.PLAN.drills.TARGET]`: a plan rehearsed with stand-ins.
+//! `[plans.PLAN.drills.TARGET]`: a rehearsal of a plan against substitute targets.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Several daemons on one state.
+//! `[etcd]` and the state address, which let several daemons share one state.
 
 use std::path::PathBuf;
 
@@ -77,22 +77,22 @@ impl Default for Etcd {
     }
 }
 
-/// What `daemon.state` names.
+/// The parsed value of `daemon.state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StateAddress {
-    /// A file: the daemon is alone.
+    /// A SQLite file, for a standalone daemon.
     Sqlite(PathBuf),
-    /// An etcd cluster: there are several.
+    /// An etcd cluster shared by several daemons.
     Etcd {
-        /// `host:port` of each of its members.
+        /// The `host:port` of each etcd member.
         endpoints: Vec<String>,
-        /// What the keys begin with.
+        /// The key prefix.
         prefix: String,
     },
 }
 
 impl StateAddress {
-    /// Reads `sqlite:PATH` or `etcd://HOST:PORT,…[/PREFIX]`.
+    /// Parses `sqlite:PATH` or `etcd://HOST:PORT,…[/PREFIX]`.
     pub fn parse(text: &str) -> Option<Self> {
         if let Some(path) = text.strip_prefix("sqlite:").filter(|path| !path.is_empty()) {
             return Some(Self::Sqlite(path.into()));
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_is_a_file_or_a_cluster() {
+    fn parses_sqlite_and_etcd_addresses() {
         assert_eq!(StateAddress::parse("sqlite:/a/b.db"), Some(StateAddress::Sqlite("/a/b.db".into())));
         let etcd = |hosts: &[&str], prefix: &str| {
             let endpoints = hosts.iter().map(|host| (*host).to_owned()).collect();
@@ -123,7 +123,7 @@ mod tests {
         };
         assert_eq!(StateAddress::parse("etcd://n1:2379"), etcd(&["n1:2379"], "/failoverd"));
         assert_eq!(StateAddress::parse("etcd://n1:2379,[::1]:2/a/b/"), etcd(&["n1:2379", "[::1]:2"], "/a/b"));
-        let wrong = [
+        let invalid = [
             "",
             "sqlite:",
             "etcd://",
@@ -135,8 +135,8 @@ mod tests {
             "consul://n1:1",
             "etcd://n1:1/",
         ];
-        for wrong in wrong {
-            assert_eq!(StateAddress::parse(wrong), None, "{wrong}");
+        for invalid in invalid {
+            assert_eq!(StateAddress::parse(invalid), None, "{invalid}");
         }
     }
 }

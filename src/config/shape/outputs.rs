@@ -1,5 +1,4 @@
-//! What leaves the daemon: routes to people, the control socket, metrics, health switches, logs; and how
-//! fast.
+//! The daemon's external interfaces: the control socket, metrics, health switches, history, recordings and logs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -52,14 +51,14 @@ pub struct HealthSwitches {
 }
 
 impl HealthSwitches {
-    /// The address to listen on, where anything is served.
+    /// Returns the address to listen on, or `None` if the endpoint is disabled.
     pub fn address(&self) -> Option<&str> {
         self.listen.as_deref().filter(|address| !address.is_empty())
     }
 
-    /// Where their settings are kept.
+    /// Returns the directory in which the switch states are stored.
     pub fn directory(&self) -> &Path {
-        self.directory.as_deref().unwrap_or(Path::new(crate::clients::health_switch::DIRECTORY))
+        self.directory.as_deref().unwrap_or(Path::new(crate::clients::health_switch::DEFAULT_DIRECTORY))
     }
 }
 
@@ -86,24 +85,24 @@ pub enum SwitchState {
 #[serde(deny_unknown_fields)]
 pub struct History {
     /// How long results are kept (default 30d). `0s` records nothing.
-    #[serde(default = "a_month")]
+    #[serde(default = "default_keep")]
     pub keep: HumanDuration,
     /// Size limit in MiB (default 64). When it is reached, the oldest results are deleted.
-    #[serde(default = "room")]
+    #[serde(default = "default_history_size_mib")]
     pub max_size_mib: u32,
 }
 
-fn a_month() -> HumanDuration {
+fn default_keep() -> HumanDuration {
     HumanDuration::secs(30 * 24 * 3600)
 }
 
-fn room() -> u32 {
+fn default_history_size_mib() -> u32 {
     64
 }
 
 impl Default for History {
     fn default() -> Self {
-        Self { keep: a_month(), max_size_mib: room() }
+        Self { keep: default_keep(), max_size_mib: default_history_size_mib() }
     }
 }
 
@@ -113,20 +112,20 @@ impl Default for History {
 pub struct Recording {
     /// How long the recording of an incident is kept (default 30d). `0s` records nothing. Parts without an incident are
     /// deleted after some minutes.
-    #[serde(default = "a_month")]
+    #[serde(default = "default_keep")]
     pub keep: HumanDuration,
     /// Size limit in MiB (default 512). When it is reached, the oldest recordings are deleted.
-    #[serde(default = "room_for_inputs")]
+    #[serde(default = "default_recording_size_mib")]
     pub max_size_mib: u32,
 }
 
-fn room_for_inputs() -> u32 {
+fn default_recording_size_mib() -> u32 {
     512
 }
 
 impl Default for Recording {
     fn default() -> Self {
-        Self { keep: a_month(), max_size_mib: room_for_inputs() }
+        Self { keep: default_keep(), max_size_mib: default_recording_size_mib() }
     }
 }
 

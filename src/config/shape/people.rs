@@ -1,4 +1,4 @@
-//! Severities, templates, and mail: what people are promised, and in which words they are told.
+//! `[severities]`: objectives, escalation levels and follow-ups.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

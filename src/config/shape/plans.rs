@@ -1,4 +1,4 @@
-//! `[plans]`: steps, their order, and when they are done.
+//! `[plans]`: steps, their order and their conditions.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ConditionConfig, DrillTable};
 use crate::services::{ActionConfig, Family, with_actions};
-use kernel::model::{Ended, HumanDuration, OnError, ParameterKind, Retry, RunKind};
+use kernel::model::{HumanDuration, OnError, ParameterKind, Retry, RunKind, StepEndKind};
 
 /// A plan: steps, and the order in which they run.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -56,7 +56,7 @@ pub struct ParameterTable {
     pub description: String,
 }
 
-/// Declares a step: what all have, and the actions of each service.
+/// Declares the `Step` struct: the common fields, plus one field for each action family.
 macro_rules! step {
     (
         { $(#[$about:meta])* pub struct Step { $($own:tt)* } }
@@ -66,7 +66,7 @@ macro_rules! step {
         pub struct Step {
             $($own)*
             $(
-                // In a box: all of them side by side take kilobytes, for each step of thousands of plans.
+                // Boxed because the families together take kilobytes, for each step of thousands of plans.
                 #[serde(default)]
                 #[schemars(extend("description" = <crate::services::$key::$actions as Family>::ABOUT))]
                 #[allow(missing_docs, reason = "the service says at its own place what it is")]
@@ -75,11 +75,11 @@ macro_rules! step {
         }
 
         impl Step {
-            /// The actions that it names, each with its key.
+            /// Returns the actions that are set, each with its key.
             pub fn actions(&self) -> Vec<(&'static str, ActionConfig)> {
-                let mut found = Vec::new();
-                $( found.extend(self.$key.clone().map(|action| (stringify!($key), ActionConfig::$family(*action)))); )+
-                found
+                let mut actions = Vec::new();
+                $( actions.extend(self.$key.clone().map(|action| (stringify!($key), ActionConfig::$family(*action)))); )+
+                actions
             }
         }
     };
@@ -144,11 +144,11 @@ pub struct Step {
     /// A task for a person.
     #[serde(default)]
     pub task: Option<Task>,
-    /// Made of `for_each` and `run_plan`.
+    /// Generated when `for_each` or `run_plan` is expanded.
     #[serde(default)]
     #[schemars(skip)]
     pub gather: Option<Gather>,
-    /// Made of `run_plan`.
+    /// Generated when `run_plan` is expanded.
     #[serde(default)]
     #[schemars(skip)]
     pub scope: Scope,
@@ -215,24 +215,24 @@ pub struct RunPlan {
     pub with: BTreeMap<String, serde_json::Value>,
 }
 
-/// What a step waits for that stands for several.
+/// The children that an expanded step waits for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Gather {
-    /// The steps.
+    /// The names of the child steps.
     pub of: Vec<String>,
-    /// So many of them.
+    /// The number of children that must succeed.
     pub minimum: usize,
 }
 
-/// Where the names of a child plan's step come from.
+/// The scope in which the names in a child plan's step are resolved.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scope {
-    /// What its steps' names begin with.
+    /// The prefix of the child plan's step names.
     #[serde(default)]
     pub prefix: String,
-    /// The values of its parameters.
+    /// The values of the child plan's parameters.
     #[serde(default)]
     pub values: BTreeMap<String, serde_json::Value>,
 }
@@ -283,7 +283,7 @@ pub struct WhenStep {
     /// Name of the earlier step.
     pub step: String,
     /// How the step ended.
-    pub ended: Ended,
+    pub ended: StepEndKind,
 }
 
 impl<'de> Deserialize<'de> for WhenConfig {
@@ -291,12 +291,12 @@ impl<'de> Deserialize<'de> for WhenConfig {
         use serde::de::Error;
         let value = serde_json::Value::deserialize(deserializer)?;
         let has = |key: &str| value.get(key).is_some();
-        let made = match &value {
-            serde_json::Value::Array(of) => serde_json::from_value::<Vec<Self>>(of.clone().into()).map(Self::All),
+        let parsed = match &value {
+            serde_json::Value::Array(items) => serde_json::from_value::<Vec<Self>>(items.clone().into()).map(Self::All),
             serde_json::Value::Object(_) if has("param") => serde_json::from_value(value).map(Self::Parameter),
             serde_json::Value::Object(_) if has("step") => serde_json::from_value(value).map(Self::Step),
             _ => serde_json::from_value(value).map(Self::Condition),
         };
-        made.map_err(D::Error::custom)
+        parsed.map_err(D::Error::custom)
     }
 }

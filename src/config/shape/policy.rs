@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::one;
+use super::default_one;
 use kernel::model::{HumanDuration, OnSilentWitnesses};
 
 /// How many vantages must agree that a target is down.
@@ -11,7 +11,7 @@ use kernel::model::{HumanDuration, OnSilentWitnesses};
 #[serde(deny_unknown_fields)]
 pub struct Quorum {
     /// Number of vantages that must agree, each in another failure domain (default 1: this daemon alone).
-    #[serde(default = "one")]
+    #[serde(default = "default_one")]
     pub vantages: u32,
     /// What happens if votes are missing only because the vantages in the failed region do not answer. `approve`
     /// (default): a person is asked, in every mode except `alert-only`, and without an answer nothing is done. `hold`:

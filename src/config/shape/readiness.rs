@@ -14,27 +14,27 @@ use kernel::model::HumanDuration;
 pub struct Readiness {
     /// Time between two checks (default 5m). Plans are also checked after the start and after a reload. `0s`: check
     /// only on request.
-    #[serde(default = "five_minutes")]
+    #[serde(default = "default_every")]
     pub every: HumanDuration,
     /// Time limit for the check of one step (default 30s). After that the result is unknown.
-    #[serde(default = "half_a_minute")]
+    #[serde(default = "default_step_timeout")]
     pub step_timeout: HumanDuration,
     /// A certificate that expires within this number of days is not ready (default 14).
-    #[serde(default = "two_weeks")]
+    #[serde(default = "default_certificate_days")]
     pub certificate_days: u32,
     /// Maximum age of a backup or snapshot, unless its step sets `max_age` (default 26h). An older one is not ready.
-    #[serde(default = "a_day_and_more")]
+    #[serde(default = "default_backup_age")]
     pub backup_age: HumanDuration,
     /// Ports on which the targets of DNS records must accept connections. One open port is enough (default
     /// `[443, 80]`). On port 443 the certificate is checked too.
-    #[serde(default = "web")]
+    #[serde(default = "default_ports")]
     pub ports: Vec<u16>,
     /// Whether to ask IAM if it would permit the steps (default true). This requires `iam:SimulatePrincipalPolicy` on
     /// the daemon's own role or user, and `iam:GetRole` if the role has a path.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub iam_simulation: bool,
     /// Importance of the notice that a plan is not ready, which is sent once: `info` (default) or `page`.
-    #[serde(default = "info")]
+    #[serde(default = "default_notify_level")]
     pub tell: NotifyFrom,
     /// Location of hosts whose name does not show it: a region of `[regions]`, or `anywhere` if no single region can
     /// take the host down. An entry also applies to all names below it.
@@ -46,47 +46,47 @@ pub struct Readiness {
     pub accepts: Vec<String>,
 }
 
-/// No single region takes it along.
+/// The location of a host that no single region's outage affects.
 pub const ANYWHERE: &str = "anywhere";
 
-fn five_minutes() -> HumanDuration {
+fn default_every() -> HumanDuration {
     HumanDuration::secs(300)
 }
 
-fn half_a_minute() -> HumanDuration {
+fn default_step_timeout() -> HumanDuration {
     HumanDuration::secs(30)
 }
 
-fn two_weeks() -> u32 {
+fn default_certificate_days() -> u32 {
     14
 }
 
-fn a_day_and_more() -> HumanDuration {
+fn default_backup_age() -> HumanDuration {
     HumanDuration::secs(26 * 3600)
 }
 
-fn web() -> Vec<u16> {
+fn default_ports() -> Vec<u16> {
     vec![443, 80]
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
-fn info() -> NotifyFrom {
+fn default_notify_level() -> NotifyFrom {
     NotifyFrom::Info
 }
 
 impl Default for Readiness {
     fn default() -> Self {
         Self {
-            every: five_minutes(),
-            step_timeout: half_a_minute(),
-            certificate_days: two_weeks(),
-            backup_age: a_day_and_more(),
-            ports: web(),
+            every: default_every(),
+            step_timeout: default_step_timeout(),
+            certificate_days: default_certificate_days(),
+            backup_age: default_backup_age(),
+            ports: default_ports(),
             iam_simulation: true,
-            tell: info(),
+            tell: default_notify_level(),
             places: BTreeMap::new(),
             accepts: Vec::new(),
         }

@@ -17,7 +17,7 @@ pub struct Service {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slo: Option<SloTarget>,
     /// Period for which the objective applies, ending now.
-    #[serde(default = "month")]
+    #[serde(default = "default_window")]
     pub window: HumanDuration,
     /// Services that this service needs. If they have failed too, they are recovered first. All other services fail
     /// over at the same time.
@@ -25,7 +25,7 @@ pub struct Service {
     pub after: Vec<String>,
 }
 
-fn month() -> HumanDuration {
+fn default_window() -> HumanDuration {
     HumanDuration::secs(30 * 86_400)
 }
 
@@ -36,7 +36,7 @@ fn month() -> HumanDuration {
 pub struct AuditTable {
     /// How often an anchor is sent, if the journal has grown since the last one. One is also sent after the start and
     /// at a clean stop.
-    #[serde(default = "hour")]
+    #[serde(default = "default_checkpoint_every")]
     pub checkpoint_every: HumanDuration,
     /// Routes of `[notify]` that get the anchors, whatever their `from` is.
     pub routes: Vec<String>,
@@ -58,6 +58,6 @@ pub struct JournalTable {
     pub s3: Option<NotifyS3>,
 }
 
-fn hour() -> HumanDuration {
+fn default_checkpoint_every() -> HumanDuration {
     HumanDuration::secs(3600)
 }

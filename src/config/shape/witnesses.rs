@@ -1,4 +1,4 @@
-//! The other vantages, and how vantages know each other.
+//! `[witnesses]`, `[members]` and `[vantage_tls]`: the other vantages and their mutual authentication.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -34,21 +34,21 @@ pub struct VantageTls {
     pub key_file: PathBuf,
 }
 
-/// All that the file says of the vantages. With thousands of plans the whole file is large, and this is what is needed of
-/// it once the daemon runs.
+/// The vantage-related sections of the file. The running daemon keeps only these, because a file with thousands of
+/// plans is large.
 #[derive(Clone, Debug)]
 pub struct Vantages {
-    /// How they know each other.
+    /// The mutual TLS settings.
     pub vantage_tls: Option<VantageTls>,
-    /// `[witnesses]`.
+    /// The entries of `[witnesses]`.
     pub witnesses: BTreeMap<String, Witness>,
-    /// `[members]`.
+    /// The entries of `[members]`.
     pub members: BTreeMap<String, Witness>,
 }
 
 impl Vantages {
-    /// Of a whole file.
-    pub fn of(file: &super::File) -> Self {
+    /// Copies the vantage-related sections out of `file`.
+    pub fn from_file(file: &super::File) -> Self {
         let (witnesses, members) = (file.witnesses.clone(), file.members.clone());
         Self { vantage_tls: file.vantage_tls.clone(), witnesses, members }
     }

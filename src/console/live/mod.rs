@@ -1,4 +1,4 @@
-//! What the live page says, and which buttons it has: from a snapshot, without I/O.
+//! Builds the content and buttons of the live page from a snapshot, without I/O.
 
 mod headline;
 mod people;
@@ -18,14 +18,14 @@ use super::links::Claim;
 use super::snapshot::Snapshot;
 use crate::control::caller::Identity;
 use kernel::Command;
-use kernel::event::rights::rule_of;
+use kernel::event::rights::rule_for;
 use kernel::model::{IncidentId, WallTime, said};
 use kernel::report::view::{ScenarioView, StatusView};
 
-/// The loop publishes every second; what is older than this is no longer news.
-const STALE: Duration = Duration::from_secs(10);
-/// So many rows of a list are shown.
-const ROWS: usize = 30;
+/// The event loop publishes its status every second. A status older than this is stale.
+const STALE_AFTER: Duration = Duration::from_secs(10);
+/// Maximum number of rows shown in a list.
+const MAX_ROWS: usize = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -39,21 +39,21 @@ pub(super) enum Tone {
 #[derive(Serialize)]
 pub(super) struct Button {
     label: &'static str,
-    /// Changes with whatever would make it another button.
+    /// Identifies the button. It changes whenever the button's meaning does.
     pub(super) key: String,
-    /// What it does, where that is to be read before it is pressed.
+    /// A description of the consequences, shown before the button is pressed.
     warning: Option<&'static str>,
     #[serde(skip)]
     pub(super) command: Command,
 }
 
 impl Button {
-    fn after(self, warning: &'static str) -> Self {
+    fn with_warning(self, warning: &'static str) -> Self {
         Self { warning: Some(warning), ..self }
     }
 }
 
-/// A sentence, and what can be done about it.
+/// A sentence with an optional button.
 #[derive(Serialize)]
 struct Line {
     text: String,
@@ -68,11 +68,11 @@ impl Line {
     }
 }
 
-/// The first rows, and a line on the rest.
-fn few(mut lines: Vec<Line>) -> Vec<Line> {
-    if let more @ 1.. = lines.len().saturating_sub(ROWS) {
-        lines.truncate(ROWS);
-        lines.push(Line::new(Tone::Plain, format!("And {more} more.")));
+/// Truncates a list and adds a line that counts the omitted rows.
+fn truncate_lines(mut lines: Vec<Line>) -> Vec<Line> {
+    if let omitted @ 1.. = lines.len().saturating_sub(MAX_ROWS) {
+        lines.truncate(MAX_ROWS);
+        lines.push(Line::new(Tone::Plain, format!("And {omitted} more.")));
     }
     lines
 }
@@ -82,12 +82,12 @@ pub(super) struct Live {
     pub(super) headline: String,
     tone: Tone,
     is_stale: bool,
-    /// The incident that was asked for does not exist.
+    /// True if the requested incident does not exist.
     pub(super) is_missing: bool,
     incident: Option<IncidentId>,
     warnings: Vec<String>,
-    pub(super) question: Option<question::Question>,
-    /// Why this visitor has none to answer.
+    pub(super) question: Option<question::ApprovalRequest>,
+    /// The reason that this visitor has no approval request to respond to.
     pub(super) no_question: String,
     runs: Vec<runs::Run>,
     more_runs: usize,
@@ -95,109 +95,123 @@ pub(super) struct Live {
     blocked: Vec<Line>,
     regions: Vec<regions::Region>,
     daemon: Vec<Line>,
-    /// When, exactly and in UTC, and what.
+    /// Each entry's timestamp, its UTC display form, and its text.
     timeline: Vec<(WallTime, String, String)>,
 }
 
 impl Live {
     pub(super) fn buttons(&self) -> impl Iterator<Item = &Button> {
-        let of_lines = self.people.iter().chain(&self.daemon).filter_map(|line| line.button.as_ref());
-        of_lines.chain(self.runs.iter().flat_map(runs::Run::buttons))
+        let line_buttons = self.people.iter().chain(&self.daemon).filter_map(|line| line.button.as_ref());
+        line_buttons.chain(self.runs.iter().flat_map(runs::Run::buttons))
     }
 }
 
-/// Who looks at what.
-pub(super) struct Scene<'a> {
+/// The inputs for building one visitor's live view.
+pub(super) struct ViewBuilder<'a> {
     snapshot: &'a Snapshot,
     status: &'a StatusView,
     now: WallTime,
-    who: &'a Identity,
-    /// The page is narrowed to this incident,
-    only: Option<&'a IncidentId>,
-    /// and to those that fell with it.
+    identity: &'a Identity,
+    /// The incident that the page is limited to.
+    incident_filter: Option<&'a IncidentId>,
+    /// That incident and the others of its regional event.
     event: BTreeSet<&'a IncidentId>,
     link: Option<&'a Claim>,
 }
 
-impl<'a> Scene<'a> {
+impl<'a> ViewBuilder<'a> {
     pub(super) fn new(
         snapshot: &'a Snapshot,
         now: WallTime,
-        who: &'a Identity,
-        only: Option<&'a IncidentId>,
+        identity: &'a Identity,
+        incident_filter: Option<&'a IncidentId>,
         link: Option<&'a Claim>,
     ) -> Self {
         let status = &*snapshot.status;
-        Self { snapshot, status, now, who, only, link, event: only.map(|id| event_of(status, id)).unwrap_or_default() }
+        Self {
+            snapshot,
+            status,
+            now,
+            identity,
+            incident_filter,
+            link,
+            event: incident_filter.map(|id| event_incidents(status, id)).unwrap_or_default(),
+        }
     }
 
-    pub(super) fn live(&self) -> Live {
+    pub(super) fn build(&self) -> Live {
         let ((tone, headline), (runs, more_runs)) = (self.headline(), self.runs());
         Live {
             headline,
             tone,
             is_stale: self.is_stale(),
-            is_missing: self.only.is_some_and(|id| self.snapshot.incident(id).is_none())
+            is_missing: self.incident_filter.is_some_and(|id| self.snapshot.incident(id).is_none())
                 && self.scenarios().next().is_none(),
-            incident: self.only.cloned(),
+            incident: self.incident_filter.cloned(),
             warnings: self.warnings(),
-            question: self.question(),
-            no_question: self.no_question(),
+            question: self.approval_request(),
+            no_question: self.no_request_reason(),
             runs,
             more_runs,
-            people: few(self.people()),
-            blocked: few(self.blocked()),
+            people: truncate_lines(self.operator_lines()),
+            blocked: truncate_lines(self.blocked()),
             regions: self.regions(),
-            daemon: if self.link.is_none() { few(self.daemon()) } else { Vec::new() },
+            daemon: if self.link.is_none() { truncate_lines(self.daemon_lines()) } else { Vec::new() },
             timeline: self.timeline(),
         }
     }
 
     fn is_stale(&self) -> bool {
-        self.now.since(self.status.at) > STALE
+        self.now.since(self.status.at) > STALE_AFTER
     }
 
     fn has_leader(&self) -> bool {
         self.status.members.as_ref().is_none_or(|members| members.leader.is_some())
     }
 
-    fn shows(&self, incident: Option<&IncidentId>) -> bool {
-        self.only.is_none() || incident.is_some_and(|id| self.event.contains(id))
+    fn is_shown(&self, incident: Option<&IncidentId>) -> bool {
+        self.incident_filter.is_none() || incident.is_some_and(|id| self.event.contains(id))
     }
 
     fn scenarios(&self) -> impl Iterator<Item = &'a ScenarioView> {
-        self.status.scenarios.iter().filter(|scenario| self.shows(scenario.incident.as_ref()))
+        self.status.scenarios.iter().filter(|scenario| self.is_shown(scenario.incident.as_ref()))
     }
 
-    fn may(&self, command: &Command) -> bool {
-        self.who.role >= rule_of(command).least && self.has_leader() && !self.is_stale()
+    fn is_allowed(&self, command: &Command) -> bool {
+        self.identity.role >= rule_for(command).least && self.has_leader() && !self.is_stale()
     }
 
-    /// `None` where it would be refused.
-    fn button(&self, label: &'static str, of: impl std::fmt::Display, command: Command) -> Option<Button> {
-        self.may(&command).then(|| Button { label, key: format!("{}:{of}", command.name()), warning: None, command })
+    /// Returns a button, or `None` if its command would be rejected.
+    fn button(&self, label: &'static str, subject: impl std::fmt::Display, command: Command) -> Option<Button> {
+        self.is_allowed(&command).then(|| Button {
+            label,
+            key: format!("{}:{subject}", command.name()),
+            warning: None,
+            command,
+        })
     }
 
-    fn clock(&self, at: WallTime) -> String {
-        said::clock(self.now, at)
+    fn format_clock(&self, at: WallTime) -> String {
+        said::format_clock(self.now, at)
     }
 
     fn timeline(&self) -> Vec<(WallTime, String, String)> {
         let incidents: Vec<_> =
-            self.snapshot.incidents.iter().filter(|incident| self.shows(Some(&incident.id))).collect();
+            self.snapshot.incidents.iter().filter(|incident| self.is_shown(Some(&incident.id))).collect();
         let mut lines: Vec<_> =
-            incidents.iter().flat_map(|of| of.timeline.iter().map(move |line| (of, line))).collect();
+            incidents.iter().flat_map(|incident| incident.timeline.iter().map(move |line| (incident, line))).collect();
         lines.sort_by_key(|(_, line)| line.at);
-        let newest = lines.into_iter().rev().take(ROWS).map(|(of, line)| {
-            let text = if incidents.len() > 1 { format!("{}: {}", of.scenario, line.text) } else { line.text.clone() };
-            (line.at, said::second(self.now, line.at), text)
+        let newest = lines.into_iter().rev().take(MAX_ROWS).map(|(incident, line)| {
+            let text =
+                if incidents.len() > 1 { format!("{}: {}", incident.scenario, line.text) } else { line.text.clone() };
+            (line.at, said::format_clock_seconds(self.now, line.at), text)
         });
         newest.collect()
     }
 }
 
-/// An incident and those that fell with it.
-fn event_of<'a>(status: &'a StatusView, id: &'a IncidentId) -> BTreeSet<&'a IncidentId> {
+/// Returns an incident and the others of its regional event.
+fn event_incidents<'a>(status: &'a StatusView, id: &'a IncidentId) -> BTreeSet<&'a IncidentId> {
     status
         .events
         .iter()
@@ -207,12 +221,12 @@ fn event_of<'a>(status: &'a StatusView, id: &'a IncidentId) -> BTreeSet<&'a Inci
         .collect()
 }
 
-fn service(scenario: &ScenarioView) -> &str {
+fn service_name(scenario: &ScenarioView) -> &str {
     scenario.service.as_ref().map_or(scenario.name.as_str(), |service| service.as_str())
 }
 
-/// `shop`, or `14 services`.
-fn services<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+/// Formats a set of services as `shop` or `14 services`.
+fn format_services<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: BTreeSet<&str> = names.into_iter().collect();
     match names.first() {
         Some(name) if names.len() == 1 => (*name).to_owned(),
@@ -220,13 +234,13 @@ fn services<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     }
 }
 
-/// The value that all have.
-fn common<T: PartialEq>(mut all: impl Iterator<Item = Option<T>>) -> Option<T> {
-    let first = all.next()?;
-    if all.all(|other| other == first) { first } else { None }
+/// Returns the value if all items have the same one.
+fn common_value<T: PartialEq>(mut values: impl Iterator<Item = Option<T>>) -> Option<T> {
+    let first = values.next()?;
+    if values.all(|other| other == first) { first } else { None }
 }
 
-/// In whole seconds: a counter must not flicker.
-fn whole(time: Duration) -> String {
-    said::span(Duration::from_secs(time.as_secs()))
+/// Formats a duration in whole seconds, so that counters do not flicker.
+fn format_seconds(time: Duration) -> String {
+    said::format_span(Duration::from_secs(time.as_secs()))
 }

@@ -1,19 +1,19 @@
-//! The runs: who needs a person first, then in the order in which they began.
+//! The list of runs: those that need an operator first, then in start order.
 
 use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{Button, ROWS, Scene, Tone, service, whole};
+use super::{Button, MAX_ROWS, Tone, ViewBuilder, format_seconds, service_name};
 use kernel::Command;
 use kernel::model::RunResult;
-use kernel::model::said::span;
+use kernel::model::said::format_span;
 use kernel::report::view::{RunView, StepStateView, StepView};
 
-/// So long a run stays on the page after its end.
-const RECENT: Duration = Duration::from_secs(3600);
-/// Up to so many runs are shown with their steps.
-const OPEN: usize = 2;
+/// The time for which a finished run stays on the page.
+const SHOW_FINISHED_FOR: Duration = Duration::from_secs(3600);
+/// Runs are shown expanded if there are at most this many.
+const MAX_EXPANDED_RUNS: usize = 2;
 
 #[derive(Serialize)]
 pub(super) struct Run {
@@ -39,69 +39,78 @@ struct Step {
     state: &'static str,
     tone: Tone,
     time: String,
-    /// Of a step that is under way or has failed.
+    /// Details of a step that is in progress or has failed.
     details: Vec<String>,
     is_point_of_no_return: bool,
     buttons: Vec<Button>,
 }
 
-/// Is it its turn? A member that follows knows only what the journal says, and that is enough for this.
+/// Returns true if the step's dependencies have finished and it has not. This needs only the journal, so it also works
+/// on a follower.
 fn is_due(run: &RunView, step: &StepView) -> bool {
-    let mut before = run.steps.iter().filter(|other| step.after.contains(&other.name));
-    run.ended.is_none() && !step.state.is_over() && before.all(|other| other.state.is_over())
+    let mut dependencies = run.steps.iter().filter(|other| step.after.contains(&other.name));
+    run.ended.is_none() && !step.state.is_terminal() && dependencies.all(|other| other.state.is_terminal())
 }
 
-/// As they were written, but none above what it comes after: the line of no return has to divide them.
-fn in_order(steps: &[StepView]) -> Vec<&StepView> {
-    let (mut left, mut ordered): (Vec<&StepView>, Vec<&StepView>) = (steps.iter().collect(), Vec::new());
+/// Orders steps as declared, but never before a dependency, so that the point of no return divides the list.
+fn display_order(steps: &[StepView]) -> Vec<&StepView> {
+    let (mut remaining, mut ordered): (Vec<&StepView>, Vec<&StepView>) = (steps.iter().collect(), Vec::new());
     let mut placed = std::collections::BTreeSet::new();
-    while !left.is_empty() {
-        let next =
-            left.remove(left.iter().position(|step| step.after.iter().all(|name| placed.contains(name))).unwrap_or(0));
+    while !remaining.is_empty() {
+        let next = remaining
+            .remove(remaining.iter().position(|step| step.after.iter().all(|name| placed.contains(name))).unwrap_or(0));
         placed.insert(&next.name);
         ordered.push(next);
     }
     ordered
 }
 
-fn needs_person(run: &RunView, step: &StepView) -> bool {
-    let waits =
+fn needs_operator(run: &RunView, step: &StepView) -> bool {
+    let is_waiting =
         step.state == StepStateView::Parked || (matches!(&*step.kind, "approval" | "task") && is_due(run, step));
-    waits && run.ended.is_none() && run.set_aside.is_none() && (run.aborting_by.is_none() || run.drill_on.is_some())
+    is_waiting
+        && run.ended.is_none()
+        && run.set_aside.is_none()
+        && (run.aborting_by.is_none() || run.drill_on.is_some())
 }
 
-impl Scene<'_> {
-    /// Those that are shown, and how many more there are.
+impl ViewBuilder<'_> {
+    /// Returns the runs to show, and the number omitted.
     pub(super) fn runs(&self) -> (Vec<Run>, usize) {
-        let is_recent = |run: &&RunView| run.ended.is_some_and(|at| self.only.is_some() || self.now.since(at) < RECENT);
+        let is_recent = |run: &&RunView| {
+            run.ended.is_some_and(|at| self.incident_filter.is_some() || self.now.since(at) < SHOW_FINISHED_FOR)
+        };
         let ended: Vec<&RunView> = self.snapshot.runs.iter().filter(is_recent).collect();
         let active = self.status.active_runs().iter().filter(|run| !ended.iter().any(|other| other.id == run.id));
-        let mut all: Vec<&RunView> =
-            active.chain(ended.iter().copied()).filter(|run| self.shows(run.incident.as_ref())).collect();
-        all.sort_by_cached_key(|run| {
-            (!run.steps.iter().any(|step| needs_person(run, step)), run.ended.is_some(), run.started)
+        let mut visible: Vec<&RunView> =
+            active.chain(ended.iter().copied()).filter(|run| self.is_shown(run.incident.as_ref())).collect();
+        visible.sort_by_cached_key(|run| {
+            (!run.steps.iter().any(|step| needs_operator(run, step)), run.ended.is_some(), run.started)
         });
-        (all.iter().take(ROWS).map(|run| self.run(run, all.len() <= OPEN)).collect(), all.len().saturating_sub(ROWS))
+        (
+            visible.iter().take(MAX_ROWS).map(|run| self.build_run(run, visible.len() <= MAX_EXPANDED_RUNS)).collect(),
+            visible.len().saturating_sub(MAX_ROWS),
+        )
     }
 
-    fn run(&self, run: &RunView, is_one_of_few: bool) -> Run {
-        let waits = run.steps.iter().any(|step| needs_person(run, step));
-        let over = run.steps.iter().filter(|step| step.state.is_over()).count();
+    fn build_run(&self, run: &RunView, is_expanded: bool) -> Run {
+        let is_waiting = run.steps.iter().any(|step| needs_operator(run, step));
+        let finished = run.steps.iter().filter(|step| step.state.is_terminal()).count();
         let (tone, state) = match (run.result, &run.verdict) {
             (Some(_), Some(verdict)) => (Tone::Plain, verdict.to_string()),
             (Some(RunResult::Done), _) => (Tone::Good, "done".into()),
             (Some(RunResult::Aborted), _) => (Tone::Warn, "aborted".into()),
-            _ if waits => (Tone::Bad, "stopped, needs you".into()),
+            _ if is_waiting => (Tone::Bad, "stopped, needs you".into()),
             _ if run.aborting_by.is_some() => (Tone::Warn, "aborting".into()),
             _ if run.paused_by.is_some() || self.status.paused_by.is_some() => (Tone::Warn, "paused".into()),
-            _ => (Tone::Plain, format!("running, {over} of {} steps done", run.steps.len())),
+            _ => (Tone::Plain, format!("running, {finished} of {} steps done", run.steps.len())),
         };
         let end = run.ended.unwrap_or(self.now);
         let objective = match run.result {
             Some(RunResult::Aborted) => "Not recovered by this run".into(),
-            _ if end > run.deadline => format!("RTO missed by {}", whole(end.since(run.deadline))),
-            Some(RunResult::Done) => format!("RTO met with {} to spare", whole(run.deadline.since(end))),
-            None => format!("{} left of the RTO", whole(run.deadline.since(end))),
+            _ if end > run.deadline => format!("RTO missed by {}", format_seconds(end.since(run.deadline))),
+            Some(RunResult::Done) => format!("RTO met with {} to spare", format_seconds(run.deadline.since(end))),
+            None => format!("{} left of the RTO", format_seconds(run.deadline.since(end))),
         };
         let scenario = self.status.scenarios.iter().find(|scenario| scenario.name == run.scenario);
         let after: Vec<&str> = scenario.iter().flat_map(|scenario| &scenario.after).map(|name| name.as_str()).collect();
@@ -109,10 +118,10 @@ impl Scene<'_> {
         let drill = if run.drill_on.is_some() { "Drill of " } else { "" };
         Run {
             id: run.id.to_string(),
-            name: format!("{drill}{}{after}", scenario.map_or(run.scenario.as_str(), service)),
+            name: format!("{drill}{}{after}", scenario.map_or(run.scenario.as_str(), service_name)),
             about: format!("{objective}. {}, plan {}, {}.", run.id, run.plan, run.trigger),
-            is_open: waits || is_one_of_few,
-            steps: in_order(&run.steps).into_iter().map(|step| self.step(run, step)).collect(),
+            is_open: is_waiting || is_expanded,
+            steps: display_order(&run.steps).into_iter().map(|step| self.build_step(run, step)).collect(),
             buttons: self.run_buttons(run),
             state,
             tone,
@@ -127,7 +136,7 @@ impl Scene<'_> {
         let pause = match &run.paused_by {
             None => self.button("Pause this run", id(), Command::PauseRun { run: id() }),
             Some(by) => {
-                self.button("Resume this run", id(), Command::ResumeRun { run: id() }).filter(|_| self.may_resume(by))
+                self.button("Resume this run", id(), Command::ResumeRun { run: id() }).filter(|_| self.can_resume(by))
             }
         };
         let abort = self.button("Abort", id(), Command::Abort { run: Some(id()), all: false });
@@ -137,13 +146,13 @@ impl Scene<'_> {
                 run.steps.iter().find_map(|step| step.stopped_by).map(|_| "The run ends. A promotion is not undone.")
             }
         };
-        pause.into_iter().chain(abort.zip(effect).map(|(abort, effect)| abort.after(effect))).collect()
+        pause.into_iter().chain(abort.zip(effect).map(|(abort, effect)| abort.with_warning(effect))).collect()
     }
 
-    fn step(&self, run: &RunView, step: &StepView) -> Step {
-        let waits = needs_person(run, step);
+    fn build_step(&self, run: &RunView, step: &StepView) -> Step {
+        let is_waiting = needs_operator(run, step);
         let (tone, state) = match step.state {
-            _ if waits => (Tone::Bad, "needs you"),
+            _ if is_waiting => (Tone::Bad, "needs you"),
             StepStateView::Pending if is_due(run, step) => (Tone::Warn, "due"),
             StepStateView::Pending => (Tone::Plain, "not begun"),
             StepStateView::Observing => (Tone::Warn, "checking"),
@@ -156,34 +165,41 @@ impl Scene<'_> {
             StepStateView::Skipped => (Tone::Plain, "skipped"),
             StepStateView::Compensated => (Tone::Plain, "undone"),
         };
-        let took = step.took.map(|took| span(took.get())).or(step.started.map(|at| whole(self.now.since(at))));
+        let elapsed = step
+            .took
+            .map(|elapsed| format_span(elapsed.get()))
+            .or(step.started.map(|at| format_seconds(self.now.since(at))));
         let details = [format!("{} {}", step.kind, step.target), step.detail.clone()];
         Step {
             name: step.name.to_string(),
-            time: format!("{}expected {}", took.map(|took| took + ", ").unwrap_or_default(), span(step.estimate.get())),
+            time: format!(
+                "{}expected {}",
+                elapsed.map(|elapsed| elapsed + ", ").unwrap_or_default(),
+                format_span(step.estimate.get())
+            ),
             details: details.into_iter().filter(|text| tone <= Tone::Warn && !text.is_empty()).collect(),
             is_point_of_no_return: run.point_of_no_return.as_ref() == Some(&step.name),
-            buttons: if waits { self.step_buttons(run, step) } else { Vec::new() },
+            buttons: if is_waiting { self.step_buttons(run, step) } else { Vec::new() },
             state,
             tone,
         }
     }
 
     fn step_buttons(&self, run: &RunView, view: &StepView) -> Vec<Button> {
-        let of = format!("{}:{}:{}", run.id, view.name, view.attempts);
+        let subject = format!("{}:{}:{}", run.id, view.name, view.attempts);
         let (run, step) = (Some(run.id.clone()), view.name.clone());
-        let skip = self.button("Skip", &of, Command::StepSkip { run: run.clone(), step: step.clone() });
+        let skip = self.button("Skip", &subject, Command::StepSkip { run: run.clone(), step: step.clone() });
         let skip = skip
             .filter(|_| view.state == StepStateView::Parked && view.stopped_by.is_none())
-            .map(|skip| skip.after("The run goes on without this step."));
-        let go_on = match view.kind.as_str() {
+            .map(|skip| skip.with_warning("The run goes on without this step."));
+        let proceed = match view.kind.as_str() {
             _ if view.stopped_by.is_some() => self
-                .button("Go on anyway", &of, Command::StepApprove { run, step })
-                .map(|go_on| go_on.after("You accept the cost that is shown above.")),
-            "approval" => self.button("Approve this step", &of, Command::StepApprove { run, step }),
-            "task" => self.button("Mark as done", &of, Command::StepDone { run, step, note: None }),
-            _ => self.button("Retry", &of, Command::StepRetry { run, all: false, step }),
+                .button("Go on anyway", &subject, Command::StepApprove { run, step })
+                .map(|proceed| proceed.with_warning("You accept the cost that is shown above.")),
+            "approval" => self.button("Approve this step", &subject, Command::StepApprove { run, step }),
+            "task" => self.button("Mark as done", &subject, Command::StepDone { run, step, note: None }),
+            _ => self.button("Retry", &subject, Command::StepRetry { run, all: false, step }),
         };
-        go_on.into_iter().chain(skip).collect()
+        proceed.into_iter().chain(skip).collect()
     }
 }

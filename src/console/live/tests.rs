@@ -2,16 +2,17 @@ use std::sync::Arc;
 
 use super::*;
 use crate::control::Role;
-use crate::control::sample::{self, NOW, ago, hence};
+use crate::control::sample::{self, NOW, ago, from_now};
 use kernel::model::{Decision, HoldReason, HumanDuration, Truth};
 use kernel::report::view::{EventView, MovedView};
 
-fn seen(status: StatusView, role: Role, link: Option<&Claim>) -> Live {
+fn view(status: StatusView, role: Role, link: Option<&Claim>) -> Live {
     let snapshot = Snapshot { status: Arc::new(status), incidents: vec![sample::incident()], runs: Vec::new() };
-    Scene::new(&snapshot, NOW, &Identity { by: "ann".into(), role }, link.map(|link| &link.incident), link).live()
+    ViewBuilder::new(&snapshot, NOW, &Identity { by: "ann".into(), role }, link.map(|link| &link.incident), link)
+        .build()
 }
 
-fn asked() -> StatusView {
+fn awaiting_approval() -> StatusView {
     let mut status = sample::outage();
     let scenario = &mut status.scenarios[0];
     (scenario.service, scenario.plan_hash) = (Some("shop".into()), Some("abc".into()));
@@ -28,8 +29,8 @@ fn labels(live: &Live) -> Vec<&str> {
 }
 
 #[test]
-fn the_words_of_each_situation() {
-    let (mut region, mut lossy, mut moved) = (asked(), asked(), asked());
+fn page_text_matches_snapshot() {
+    let (mut region, mut lossy, mut moved) = (awaiting_approval(), awaiting_approval(), awaiting_approval());
     let other =
         ScenarioView { service: Some("pay".into()), incident: Some("INC-2".into()), ..region.scenarios[0].clone() };
     region.scenarios.push(other);
@@ -51,9 +52,9 @@ fn the_words_of_each_situation() {
         failback: false,
     }];
     let tags = regex::Regex::new(r"(?s)<h2>Regions.*|<[^>]*>").unwrap();
-    let pages = [sample::quiet(), asked(), region, lossy, sample::failing_over(), moved].map(|status| {
-        let live = minijinja::value::Serde(seen(status, Role::Approver, None));
-        let html = crate::console::render::part("live", minijinja::context! { live, person => "ann" });
+    let pages = [sample::healthy(), awaiting_approval(), region, lossy, sample::failing_over(), moved].map(|status| {
+        let live = minijinja::value::Serde(view(status, Role::Approver, None));
+        let html = crate::console::render::fragment("live", minijinja::context! { live, person => "ann" });
         let text = tags.replace_all(&html, " ");
         let lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
         lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
@@ -62,40 +63,41 @@ fn the_words_of_each_situation() {
 }
 
 #[test]
-fn no_button_is_shown_that_would_be_refused() {
-    let of = |role| seen(sample::failing_over(), role, None);
-    assert!(labels(&of(Role::Viewer)).is_empty());
-    assert_eq!(labels(&of(Role::Operator)), ["Acknowledge", "Pause everything", "Pause this run", "Retry"]);
-    assert!(labels(&of(Role::Approver)).contains(&"Skip"));
+fn rejected_commands_have_no_button() {
+    let view_as = |role| view(sample::failing_over(), role, None);
+    assert!(labels(&view_as(Role::Viewer)).is_empty());
+    assert_eq!(labels(&view_as(Role::Operator)), ["Acknowledge", "Pause everything", "Pause this run", "Retry"]);
+    assert!(labels(&view_as(Role::Approver)).contains(&"Skip"));
     let mut status = sample::failing_over();
     status.run.as_mut().unwrap().past_no_return = false;
     status.paused_by = Some("bob".into());
-    assert_eq!(labels(&seen(status, Role::Operator, None)), ["Acknowledge", "Pause this run", "Abort", "Retry"]);
-    assert!(!seen(asked(), Role::Operator, None).question.unwrap().may_answer);
+    assert_eq!(labels(&view(status, Role::Operator, None)), ["Acknowledge", "Pause this run", "Abort", "Retry"]);
+    assert!(!view(awaiting_approval(), Role::Operator, None).question.unwrap().may_answer);
 }
 
 #[test]
-fn nothing_is_green_that_is_not_known() {
-    assert_eq!(seen(sample::quiet(), Role::Viewer, None).tone, Tone::Good);
-    let mut unknown = sample::quiet();
+fn unknown_state_is_never_green() {
+    assert_eq!(view(sample::healthy(), Role::Viewer, None).tone, Tone::Good);
+    let mut unknown = sample::healthy();
     unknown.scenarios[0].truth = Truth::Unknown;
     for status in [
         unknown,
-        StatusView { at: ago(12), ..sample::quiet() },
-        StatusView { scenarios: Vec::new(), ..sample::quiet() },
+        StatusView { at: ago(12), ..sample::healthy() },
+        StatusView { scenarios: Vec::new(), ..sample::healthy() },
     ] {
-        assert_eq!(seen(status, Role::Viewer, None).tone, Tone::Warn);
+        assert_eq!(view(status, Role::Viewer, None).tone, Tone::Warn);
     }
 }
 
 #[test]
-fn a_link_is_for_its_incident_its_plan_and_its_time() {
-    let answers =
-        |link: Claim| seen(asked(), Role::Approver, Some(&link)).question.is_some_and(|question| question.may_answer);
-    assert!(answers(link("INC-20260730-001", "abc", hence(1))));
-    assert!(!answers(link("INC-20260730-001", "abc", ago(1))));
-    assert!(!answers(link("INC-20260730-001", "old", hence(1))));
-    assert!(!answers(link("INC-20260729-001", "abc", hence(1))));
-    let foreign = seen(sample::failing_over(), Role::Approver, Some(&link("INC-20260729-001", "abc", hence(1))));
+fn link_is_bound_to_incident_plan_and_deadline() {
+    let can_respond = |link: Claim| {
+        view(awaiting_approval(), Role::Approver, Some(&link)).question.is_some_and(|request| request.may_answer)
+    };
+    assert!(can_respond(link("INC-20260730-001", "abc", from_now(1))));
+    assert!(!can_respond(link("INC-20260730-001", "abc", ago(1))));
+    assert!(!can_respond(link("INC-20260730-001", "old", from_now(1))));
+    assert!(!can_respond(link("INC-20260729-001", "abc", from_now(1))));
+    let foreign = view(sample::failing_over(), Role::Approver, Some(&link("INC-20260729-001", "abc", from_now(1))));
     assert!(labels(&foreign).is_empty() && foreign.runs.is_empty() && foreign.timeline.is_empty());
 }

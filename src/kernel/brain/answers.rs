@@ -1,25 +1,25 @@
-//! A person's yes or no to the question of an incident.
+//! Handles approvals and denials of an incident's approval request.
 
-use crate::brain::Brain;
-use crate::event::rights::Allowed;
+use crate::brain::Engine;
+use crate::event::rights::Authorized;
 use crate::event::{Answer, Refusal, refuse};
 use crate::model::{Entry, Epoch, HumanDuration, IncidentId, Now, PlanHash, ScenarioSettings};
 
-impl Brain {
-    pub(super) fn answer(
+impl Engine {
+    pub(super) fn respond(
         &mut self,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         id: &IncidentId,
         approved: bool,
         shown: (Option<PlanHash>, Option<Epoch>),
         allow_data_loss: Option<HumanDuration>,
     ) -> Result<Answer, Refusal> {
-        let scenario = self.note_answer(now, by, id, approved, shown, allow_data_loss)?;
-        // What follows from the answer is decided now, so that the person is told the truth.
+        let scenario = self.record_response(now, by, id, approved, shown, allow_data_loss)?;
+        // Evaluate now, so that the reply reports the actual result.
         self.evaluate(now);
         let incident = self.decider.journal.ledger.incidents[id].clone();
-        let missing = self.decider.still_missing(now, &scenario, &incident);
+        let missing = self.decider.describe_missing_approvals(now, &scenario, &incident);
         let run = incident.run.filter(|_| approved);
         let text = match (&run, approved, incident.decision) {
             (Some(run), ..) => format!("approved: run {run} started"),
@@ -31,29 +31,29 @@ impl Brain {
         Ok(Answer { text, run })
     }
 
-    /// One that is refused keeps no other from being answered.
-    pub(super) fn answer_many(
+    /// Responds to several requests. A refused response does not affect the others.
+    pub(super) fn respond_to_many(
         &mut self,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         approved: bool,
-        questions: Vec<(IncidentId, PlanHash, Epoch)>,
+        requests: Vec<(IncidentId, PlanHash, Epoch)>,
     ) -> Result<Answer, Refusal> {
-        let (mut taken, mut refused) = (Vec::new(), Vec::new());
-        for (id, plan_hash, epoch) in questions {
+        let (mut accepted, mut refused) = (Vec::new(), Vec::new());
+        for (id, plan_hash, epoch) in requests {
             let shown = approved.then_some((plan_hash, epoch)).unzip();
-            match self.note_answer(now, by, &id, approved, shown, None) {
-                Ok(_) => taken.push(id),
+            match self.record_response(now, by, &id, approved, shown, None) {
+                Ok(_) => accepted.push(id),
                 Err(refusal) => refused.push(format!("{id}: {refusal}")),
             }
         }
         self.evaluate(now);
         let ledger = &self.decider.journal.ledger;
-        let started = taken.iter().filter(|id| ledger.runs_of(id).any(|run| run.ended.is_none())).count();
+        let started = accepted.iter().filter(|id| ledger.runs_of(id).any(|run| run.ended.is_none())).count();
         let text = if approved {
-            format!("{} approved, {started} runs started", taken.len())
+            format!("{} approved, {started} runs started", accepted.len())
         } else {
-            format!("{} denied", taken.len())
+            format!("{} denied", accepted.len())
         };
         match refused.first() {
             None => Ok(Answer { text, run: None }),
@@ -61,23 +61,23 @@ impl Brain {
         }
     }
 
-    /// Writes it down, if it is to what would be done now.
-    fn note_answer(
+    /// Records a response if it applies to the run that would start now.
+    fn record_response(
         &mut self,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         id: &IncidentId,
         approved: bool,
         (shown, epoch): (Option<PlanHash>, Option<Epoch>),
         allow_data_loss: Option<HumanDuration>,
     ) -> Result<ScenarioSettings, Refusal> {
-        let incident = self.decider.journal.open(id)?;
+        let incident = self.decider.journal.require_open(id)?;
         if incident.declared.is_some() {
-            let what =
+            let message =
                 format!("{id} was declared: nothing waits for an answer; `failoverd execute PLAN --incident {id}`");
-            return Err(refuse("not_now", what));
+            return Err(refuse("not_now", message));
         }
-        let scenario = self.decider.monitor.scenario(&incident.scenario)?;
+        let scenario = self.decider.monitor.require_scenario(&incident.scenario)?;
         let plan_hash = self.decider.plan_hash(&scenario).cloned();
         let plan_hash =
             plan_hash.ok_or_else(|| refuse("guard", format!("scenario {} names no plan", scenario.name)))?;
@@ -87,10 +87,12 @@ impl Brain {
                 format!("the plan is {} now, not {}: look at it again", plan_hash.short(), shown.short()),
             ));
         }
-        if let Some(epoch) = epoch.filter(|epoch| !self.decider.journal.ledger.is_next_of(&scenario.service, *epoch)) {
-            let since =
+        if let Some(epoch) =
+            epoch.filter(|epoch| !self.decider.journal.ledger.is_epoch_current(&scenario.service, *epoch))
+        {
+            let message =
                 format!("it was asked under epoch {epoch}, and a run of {} was started since", scenario.service);
-            return Err(refuse("guard", since));
+            return Err(refuse("guard", message));
         }
         if let Some(run) = self.decider.journal.ledger.runs_of(id).find(|run| run.counts()) {
             let hint = if run.ended.is_none() { "; `failoverd abort` stops it" } else { "" };
@@ -107,7 +109,7 @@ impl Brain {
                 epoch: self.decider.journal.ledger.epoch.next(),
                 allow_data_loss,
                 loss_shown,
-                predicted: self.decider.monitor.loss_now(&scenario, now.mono),
+                predicted: self.decider.monitor.current_loss(&scenario, now.mono),
             },
         );
         Ok(scenario)

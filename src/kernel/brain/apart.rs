@@ -1,46 +1,46 @@
-//! Leading without the cluster: who may want it, and how it begins.
+//! Standalone mode: authorizes and starts leading without the cluster.
 
-use crate::brain::Brain;
-use crate::brain::second::Matter;
-use crate::event::rights::Allowed;
+use crate::brain::Engine;
+use crate::brain::second::ChangeRequest;
+use crate::event::rights::Authorized;
 use crate::event::{Answer, Command, Refusal, refuse};
 use crate::journal::adopt::next_term;
 use crate::journal::incident::Incident;
 use crate::model::access::Role;
 use crate::model::{Entry, Importance, Membership, NoticeKind, Now, ScenarioSettings, Truth};
 
-impl Brain {
-    /// Changes nothing yet: the shell has to prepare a place for the records first.
-    pub(crate) fn may_lead_apart(&mut self, now: Now, who: (&str, Role)) -> Result<Answer, Refusal> {
-        let who = Allowed::of(who, &Command::LeadWithoutCluster, None)?;
+impl Engine {
+    /// Authorizes standalone mode without entering it: the daemon must first prepare storage for the records.
+    pub(crate) fn authorize_standalone(&mut self, now: Now, caller: (&str, Role)) -> Result<Answer, Refusal> {
+        let caller = Authorized::check(caller, &Command::LeadWithoutCluster, None)?;
         let journal = &self.decider.journal;
-        if journal.store_trouble.is_none() {
+        if journal.store_error.is_none() {
             return Err(refuse("not_now", "etcd answered a moment ago: repeat the command after `etcd.ttl`"));
         }
-        // A new run counts its persons itself.
-        let active = journal
-            .ledger
-            .active_runs()
-            .filter_map(|run| Some(self.matter(journal.settings.scenario(&run.scenario)?, &run.plan).persons));
+        // A new run checks its own approvers.
+        let active = journal.ledger.active_runs().filter_map(|run| {
+            Some(self.plan_change(journal.settings.scenario(&run.scenario)?, &run.plan).required_approvers)
+        });
         let name = journal.settings.name.clone();
-        let matter = Matter {
-            persons: active.max().unwrap_or(1),
-            what: format!("that {name} continues runs without the cluster"),
-            of: None,
+        let change = ChangeRequest {
+            required_approvers: active.max().unwrap_or(1),
+            description: format!("that {name} continues runs without the cluster"),
+            plan: None,
         };
-        match self.second(now, who, &matter, &Command::LeadWithoutCluster)? {
-            Ok(agreed) => {
-                Ok(Answer { text: format!("{name} leads without the cluster, for {}", agreed.names()), run: None })
-            }
-            Err(waits) => Err(refuse("not_now", waits.text)),
+        match self.collect_approval(now, caller, &change, &Command::LeadWithoutCluster)? {
+            Ok(approvers) => Ok(Answer {
+                text: format!("{name} leads without the cluster, for {}", approvers.into_names()),
+                run: None,
+            }),
+            Err(pending) => Err(refuse("not_now", pending.text)),
         }
     }
 
-    pub(crate) fn lead_apart(&mut self, now: Now, by: String) {
-        if !self.decider.journal.follows() {
+    pub(crate) fn lead_standalone(&mut self, now: Now, by: String) {
+        if !self.decider.journal.is_follower() {
             return;
         }
-        self.lead(now, next_term(self.ledger()));
+        self.become_leader(now, next_term(self.ledger()));
         let journal = &mut self.decider.journal;
         journal.membership = Membership::Apart;
         let result = format!("{} leads without the cluster", journal.settings.name);
@@ -51,9 +51,10 @@ impl Brain {
         journal.notify(now, NoticeKind::Daemon, Importance::Page, None, subject);
     }
 
-    /// Without a quorum no incident was opened. The cluster would open one later, and take it for an outage without a run.
-    pub(crate) fn incident_apart(&mut self, now: Now, scenario: &ScenarioSettings) -> Option<Incident> {
-        let index = self.settings().place_of(&scenario.name).filter(|_| self.decider.journal.is_apart())?;
+    /// Opens the scenario's incident in standalone mode, where no quorum has opened one. Otherwise the cluster would
+    /// open one later and treat it as an outage without a run.
+    pub(crate) fn standalone_incident(&mut self, now: Now, scenario: &ScenarioSettings) -> Option<Incident> {
+        let index = self.settings().scenario_index(&scenario.name).filter(|_| self.decider.journal.is_standalone())?;
         if self.decider.scenarios[index].truth != Truth::False {
             self.decider.track_incident(now, index, scenario, Truth::True);
         }

@@ -1,5 +1,4 @@
-//! All that a brain knows and the journal does not, as of one moment: what a recording of its inputs
-//! begins with.
+//! A snapshot of the engine state that is not in the journal. A recording of the engine's inputs starts with one.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
@@ -7,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::brain::Brain;
+use crate::brain::Engine;
 use crate::brain::member::Visibility;
 use crate::decide::decider::Decider;
 use crate::decide::state::ScenarioState;
@@ -20,78 +19,89 @@ use crate::model::{IncidentId, Membership, MonoTime, Now, ProbeName, Record, Set
 use crate::run::budgets::Budgets;
 use crate::run::driver::Driver;
 
-/// One moment of a brain. The durable part is not in it: it is in the journal, up to `seq`.
+/// A snapshot of the engine. It excludes the durable state, which is in the journal up to `seq`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// The version that made it. Another one may decide otherwise, and is not wrong for it.
+    /// The daemon version that made it. Another version may legitimately decide differently.
     pub version: String,
-    /// The last record of the journal that the brain knew.
+    /// The last journal record that the engine had applied.
     pub seq: u64,
-    /// When.
+    /// The time of the snapshot.
     pub now: Now,
-    /// So many inputs before it were not recorded.
+    /// The number of inputs before it that were not recorded.
     pub lost: u64,
-    /// When the brain was made.
-    made: Now,
-    /// The settings that held.
+    /// The time at which the engine was created.
+    #[serde(rename = "made")]
+    created_at: Now,
+    /// The settings in effect.
     pub settings: Arc<Settings>,
-    /// What it was among several daemons.
+    /// The daemon's role in the cluster.
     #[serde(default)]
     membership: Membership,
-    /// The rest; `None` at the beginning of a life.
-    volatile: Option<Volatile>,
+    /// The in-memory state. `None` at process start.
+    volatile: Option<VolatileState>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Volatile {
+struct VolatileState {
     detectors: Vec<Detector>,
     peers: Vec<Vec<PeerVote>>,
     #[serde(rename = "watches")]
-    scenarios: Vec<Scenario>,
+    scenarios: Vec<ScenarioSnapshot>,
     times: MonotonicTimes,
-    heard: HashMap<VantageId, MonoTime>,
+    #[serde(rename = "heard")]
+    last_ballots: HashMap<VantageId, MonoTime>,
     orphans: Vec<IncidentId>,
-    /// The first run that is under way; the others are beside it, since the first recordings know of one.
+    /// The first active run. The others have their own field, because the first recording format had only one.
     driver: Option<Driver>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     more_drivers: Vec<Driver>,
     started: Now,
-    #[serde(default)]
-    store_trouble: Option<String>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    one_at_a_time: bool,
+    #[serde(rename = "store_trouble", default)]
+    store_error: Option<String>,
+    #[serde(rename = "one_at_a_time", default, skip_serializing_if = "std::ops::Not::not")]
+    serial_runs_only: bool,
     #[serde(default, rename = "sight")]
     visibility: Visibility,
     tilt_until: Option<MonoTime>,
     doubt: Option<String>,
-    ending: bool,
+    #[serde(rename = "ending")]
+    shutting_down: bool,
     #[serde(with = "crate::journal::ledger::pairs")]
     reminders: Reminders,
-    wanted: Option<crate::brain::second::Wanted>,
-    telling: crate::journal::telling::Telling,
-    drill_clock: crate::run::drill_clock::DrillClock,
-    evidence: Budgets,
+    #[serde(rename = "wanted")]
+    pending_approval: Option<crate::brain::second::PendingCommand>,
+    #[serde(rename = "telling")]
+    notification_schedule: crate::journal::telling::NotificationSchedule,
+    drill_clock: crate::run::drill_clock::DrillScheduler,
+    #[serde(rename = "evidence")]
+    budgets: Budgets,
     #[serde(rename = "attentive")]
     needs_every_observation: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_pending: bool,
-    #[serde(default)]
-    is_news: bool,
+    #[serde(rename = "is_news", default)]
+    dirty: bool,
     next_call: u64,
     wake: Option<MonoTime>,
 }
 
-/// A scenario's state and what people were told of it, under the names of the first recordings.
+/// A scenario's state and notices, serialized under the names of the first recording format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Scenario {
+struct ScenarioSnapshot {
     truth: Truth,
-    is_alone: bool,
+    #[serde(rename = "is_alone")]
+    lacks_quorum: bool,
     is_flapping: bool,
-    held_since: Option<MonoTime>,
+    #[serde(rename = "held_since")]
+    met_since: Option<MonoTime>,
     unknown_since: Option<MonoTime>,
-    blind: bool,
-    noticed: BTreeSet<Cow<'static, str>>,
-    vain: u32,
+    #[serde(rename = "blind")]
+    is_unevaluable: bool,
+    #[serde(rename = "noticed")]
+    reasons: BTreeSet<Cow<'static, str>>,
+    #[serde(rename = "vain")]
+    failed_prechecks: u32,
     #[serde(default)]
     has_two_primaries: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -102,27 +112,27 @@ struct Scenario {
     wake: Option<MonoTime>,
 }
 
-impl Scenario {
-    fn of((state, notices): (&ScenarioState, &ScenarioNotices)) -> Self {
-        let ScenarioState { truth, is_alone, held_since, unknown_since, not_before, wake, .. } = *state;
+impl ScenarioSnapshot {
+    fn from_parts((state, notices): (&ScenarioState, &ScenarioNotices)) -> Self {
+        let ScenarioState { truth, lacks_quorum, met_since, unknown_since, not_before, wake, .. } = *state;
         let ScenarioNotices {
             is_flapping,
-            is_blind: blind,
+            is_unevaluable,
             has_two_primaries,
             second_primaries,
             is_fence_started,
-            reasons: noticed,
-            failed_prechecks: vain,
+            reasons,
+            failed_prechecks,
         } = notices.clone();
         Self {
             truth,
-            is_alone,
+            lacks_quorum,
             is_flapping,
-            held_since,
+            met_since,
             unknown_since,
-            blind,
-            noticed,
-            vain,
+            is_unevaluable,
+            reasons,
+            failed_prechecks,
             has_two_primaries,
             second_primaries,
             is_fence_started,
@@ -131,123 +141,123 @@ impl Scenario {
         }
     }
 
-    fn parts(self) -> (ScenarioState, ScenarioNotices) {
+    fn into_parts(self) -> (ScenarioState, ScenarioNotices) {
         let notices = ScenarioNotices {
             is_flapping: self.is_flapping,
-            is_blind: self.blind,
+            is_unevaluable: self.is_unevaluable,
             has_two_primaries: self.has_two_primaries,
             second_primaries: self.second_primaries,
             is_fence_started: self.is_fence_started,
-            reasons: self.noticed,
-            failed_prechecks: self.vain,
+            reasons: self.reasons,
+            failed_prechecks: self.failed_prechecks,
         };
-        let Self { truth, is_alone, held_since, unknown_since, not_before, wake, .. } = self;
-        (ScenarioState { truth, is_alone, held_since, unknown_since, not_before, wake, is_settled: false }, notices)
+        let Self { truth, lacks_quorum, met_since, unknown_since, not_before, wake, .. } = self;
+        (ScenarioState { truth, lacks_quorum, met_since, unknown_since, not_before, wake, is_settled: false }, notices)
     }
 }
 
 impl Checkpoint {
-    /// Is it the beginning of a life: does [`Brain::begin`] come next?
-    pub fn is_beginning(&self) -> bool {
+    /// True if the checkpoint was taken at process start, so that [`Engine::begin`] comes next.
+    pub fn is_initial(&self) -> bool {
         self.volatile.is_none()
     }
 }
 
-impl Brain {
-    /// This moment, without what the journal has.
+impl Engine {
+    /// Returns a snapshot of the state that is not in the journal.
     pub fn checkpoint(&self, now: Now, version: &str) -> Checkpoint {
         let Decider { monitor, journal, scenarios, orphans, .. } = &self.decider;
-        let volatile = Volatile {
+        let volatile = VolatileState {
             detectors: monitor.detectors.clone(),
             peers: monitor.peers.clone(),
-            scenarios: scenarios.iter().zip(&journal.notices).map(Scenario::of).collect(),
+            scenarios: scenarios.iter().zip(&journal.notices).map(ScenarioSnapshot::from_parts).collect(),
             times: journal.times.clone(),
-            heard: monitor.heard.clone(),
+            last_ballots: monitor.last_ballot_at.clone(),
             orphans: orphans.clone(),
             driver: self.runs.drivers.first().cloned(),
             more_drivers: self.runs.drivers.iter().skip(1).cloned().collect(),
             started: monitor.started,
-            store_trouble: journal.store_trouble.clone(),
-            one_at_a_time: journal.one_at_a_time,
-            visibility: self.visibility,
+            store_error: journal.store_error.clone(),
+            serial_runs_only: journal.serial_runs_only,
+            visibility: self.leader_visibility,
             tilt_until: monitor.tilt_until,
             doubt: journal.doubt.clone(),
-            ending: journal.ending,
+            shutting_down: journal.shutting_down,
             reminders: journal.reminders.clone(),
-            wanted: self.wanted.clone(),
-            telling: journal.telling.clone(),
+            pending_approval: self.pending_approval.clone(),
+            notification_schedule: journal.notification_schedule.clone(),
             drill_clock: self.runs.drill_clock.clone(),
-            evidence: self.runs.evidence.clone(),
+            budgets: self.runs.budgets.clone(),
             needs_every_observation: self.needs_every_observation,
             is_pending: self.is_pending,
-            is_news: self.is_news,
+            dirty: self.dirty,
             next_call: self.runs.next_call,
             wake: self.wake,
         };
-        Checkpoint { volatile: Some(volatile), ..self.beginning(now, version) }
+        Checkpoint { volatile: Some(volatile), ..self.initial_checkpoint(now, version) }
     }
 
-    /// The moment before [`Brain::begin`], of a brain that was made just now.
-    pub fn beginning(&self, now: Now, version: &str) -> Checkpoint {
+    /// Returns the checkpoint of a newly created engine, before [`Engine::begin`].
+    pub fn initial_checkpoint(&self, now: Now, version: &str) -> Checkpoint {
         Checkpoint {
             version: version.to_owned(),
             seq: self.decider.journal.ledger.seq,
             now,
             lost: 0,
-            made: self.decider.monitor.started,
+            created_at: self.decider.monitor.started,
             settings: Arc::clone(&self.decider.monitor.settings),
             membership: self.decider.journal.membership.clone(),
             volatile: None,
         }
     }
 
-    /// The brain of that moment. `records` is the journal up to [`Checkpoint::seq`].
+    /// Restores the engine from a checkpoint. `records` is the journal up to [`Checkpoint::seq`].
     ///
     /// # Errors
-    /// [`IllegalRecord`] for the first record that does not follow from those before it.
+    /// Returns [`IllegalRecord`] for the first record that is invalid after those before it.
     pub fn restore(checkpoint: Checkpoint, records: &[Record]) -> Result<Self, IllegalRecord> {
-        let mut brain = Self::new(Settings::clone(&checkpoint.settings), records, checkpoint.made)?;
-        brain.decider.journal.membership = checkpoint.membership;
-        let Some(known) = checkpoint.volatile else { return Ok(brain) };
-        let Decider { monitor, journal, scenarios, orphans, .. } = &mut brain.decider;
-        (*scenarios, journal.notices) = known.scenarios.into_iter().map(Scenario::parts).unzip();
-        *orphans = known.orphans;
-        monitor.detectors = known.detectors;
-        monitor.peers = known.peers;
-        monitor.heard = known.heard;
-        monitor.started = known.started;
-        monitor.tilt_until = known.tilt_until;
-        journal.times = known.times;
-        journal.times.sort(&journal.ledger);
-        journal.store_trouble = known.store_trouble;
-        journal.one_at_a_time = known.one_at_a_time;
-        journal.doubt = known.doubt;
-        journal.ending = known.ending;
-        journal.reminders = known.reminders;
-        journal.telling = known.telling;
-        // It was told of them already.
+        let mut engine = Self::new(Settings::clone(&checkpoint.settings), records, checkpoint.created_at)?;
+        engine.decider.journal.membership = checkpoint.membership;
+        let Some(saved) = checkpoint.volatile else { return Ok(engine) };
+        let Decider { monitor, journal, scenarios, orphans, .. } = &mut engine.decider;
+        (*scenarios, journal.notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();
+        *orphans = saved.orphans;
+        monitor.detectors = saved.detectors;
+        monitor.peers = saved.peers;
+        monitor.last_ballot_at = saved.last_ballots;
+        monitor.started = saved.started;
+        monitor.tilt_until = saved.tilt_until;
+        journal.times = saved.times;
+        journal.times.rebuild_indexes(&journal.ledger);
+        journal.store_error = saved.store_error;
+        journal.serial_runs_only = saved.serial_runs_only;
+        journal.doubt = saved.doubt;
+        journal.shutting_down = saved.shutting_down;
+        journal.reminders = saved.reminders;
+        journal.notification_schedule = saved.notification_schedule;
+        // These effects were emitted before the checkpoint.
         journal.effects.clear();
-        let runs = &mut brain.runs;
-        runs.drivers = known.driver.into_iter().chain(known.more_drivers).collect();
-        runs.drill_clock = known.drill_clock;
-        runs.evidence = known.evidence;
-        runs.next_call = known.next_call;
-        brain.visibility = known.visibility;
-        brain.wanted = known.wanted;
-        brain.needs_every_observation = known.needs_every_observation;
-        brain.is_pending = known.is_pending;
-        brain.is_news = known.is_news;
-        brain.wake = known.wake;
-        Ok(brain)
+        let runs = &mut engine.runs;
+        runs.drivers = saved.driver.into_iter().chain(saved.more_drivers).collect();
+        runs.drill_clock = saved.drill_clock;
+        runs.budgets = saved.budgets;
+        runs.next_call = saved.next_call;
+        engine.leader_visibility = saved.visibility;
+        engine.pending_approval = saved.pending_approval;
+        engine.needs_every_observation = saved.needs_every_observation;
+        engine.is_pending = saved.is_pending;
+        engine.dirty = saved.dirty;
+        engine.wake = saved.wake;
+        Ok(engine)
     }
 
-    /// The place of a probe in the settings.
-    pub fn place(&self, probe: &ProbeName) -> Option<usize> {
+    /// Returns the index of a probe in the settings.
+    pub fn probe_index(&self, probe: &ProbeName) -> Option<usize> {
         self.decider.monitor.index.get(probe).copied()
     }
 
-    /// Is an incident open, or a run active?
-    pub fn is_occupied(&self) -> bool {
+    /// True if an incident is open or a run is active.
+    pub fn is_busy(&self) -> bool {
         !self.runs.drivers.is_empty() || self.decider.journal.ledger.open_incidents().next().is_some()
     }
 }

@@ -1,52 +1,57 @@
-//! What operators ask for: checked, written down, done or refused with the reason.
+//! Validates, records and executes operator commands, or refuses them with a reason.
 
-use crate::brain::Brain;
+use crate::brain::Engine;
 use crate::decide::decider::Decider;
 use crate::decide::way_back::Direction;
 use crate::detect::monitor::Monitor;
-use crate::event::rights::Allowed;
+use crate::event::rights::Authorized;
 use crate::event::{Answer, Command, Refusal, refuse};
 use crate::journal::book::Journal;
 use crate::journal::run::{RunLedger, StepState};
 use crate::model::access::Role;
 use crate::model::{
-    Entry, Given, HumanDuration, Importance, IncidentId, Mode, NoticeKind, Now, Phase, Plan, RunId, RunKind,
+    Arguments, Entry, HumanDuration, Importance, IncidentId, Mode, NoticeKind, Now, Phase, Plan, RunId, RunKind,
     ScenarioName, ScenarioSettings, ServiceName, StepEnd, StepName, Trigger, Work,
 };
 use crate::run::Runs;
-use crate::run::activity::Doing;
-use crate::run::driver::{Driver, NewRun, done, find};
-use crate::run::given::given;
+use crate::run::activity::ActivityState;
+use crate::run::driver::{Driver, NewRun, done, find_step};
+use crate::run::given::bind_parameters;
 
-fn say(text: impl Into<String>) -> Answer {
+fn text_answer(text: impl Into<String>) -> Answer {
     Answer { text: text.into(), run: None }
 }
 
-impl Brain {
-    /// Carries out a command; in any case it is in the journal (S13).
-    pub(crate) fn command(&mut self, now: Now, who: (&str, Role), command: Command) -> Result<Answer, Refusal> {
+impl Engine {
+    /// Executes a command. It is recorded in the journal whatever the result (S13).
+    pub(crate) fn handle_command(
+        &mut self,
+        now: Now,
+        caller: (&str, Role),
+        command: Command,
+    ) -> Result<Answer, Refusal> {
         let text = match &command {
-            // Each answer has a record of its own.
-            Command::AnswerMany { approve, questions } => {
-                serde_json::json!({ "command": command.name(), "approve": approve, "questions": questions.len() })
+            // Each response has its own record.
+            Command::AnswerMany { approve, questions: requests } => {
+                serde_json::json!({ "command": command.name(), "approve": approve, "questions": requests.len() })
                     .to_string()
             }
             _ => serde_json::to_string(&command).unwrap_or_default(),
         };
-        let reply = match self.permit(now, who, &command) {
-            Ok(Ok(who)) => self.obey(now, who, command),
-            Ok(Err(waits)) => Ok(waits),
+        let reply = match self.authorize(now, caller, &command) {
+            Ok(Ok(allowed)) => self.dispatch_command(now, allowed, command),
+            Ok(Err(pending)) => Ok(pending),
             Err(refusal) => Err(refusal),
         };
         let result = match &reply {
             Ok(answer) => answer.text.clone(),
             Err(refusal) => format!("refused: {}", refusal.message),
         };
-        self.decider.journal.commit(now, Entry::Command { by: who.0.to_owned(), command: text, result });
+        self.decider.journal.commit(now, Entry::Command { by: caller.0.to_owned(), command: text, result });
         reply
     }
 
-    fn obey(&mut self, now: Now, by: Allowed<'_>, command: Command) -> Result<Answer, Refusal> {
+    fn dispatch_command(&mut self, now: Now, by: Authorized<'_>, command: Command) -> Result<Answer, Refusal> {
         match command.clone() {
             Command::Pause => self.decider.journal.pause(now, by),
             Command::Resume => self.runs.resume(&mut self.decider, now, by),
@@ -59,18 +64,18 @@ impl Brain {
                 self.decider.journal.close_declared(now, by, &incident, note.as_deref())
             }
             Command::Approve { incident, plan_hash, epoch, allow_data_loss } => {
-                self.answer(now, by, &incident, true, (plan_hash, epoch), allow_data_loss)
+                self.respond(now, by, &incident, true, (plan_hash, epoch), allow_data_loss)
             }
-            Command::AnswerMany { approve, questions } => self.answer_many(now, by, approve, questions),
-            Command::Deny { incident } => self.answer(now, by, &incident, false, (None, None), None),
+            Command::AnswerMany { approve, questions: requests } => self.respond_to_many(now, by, approve, requests),
+            Command::Deny { incident } => self.respond(now, by, &incident, false, (None, None), None),
             Command::Failover { .. } => self.failover(now, by, &command),
             Command::Failback { scenario, .. } => {
-                let scenario = self.decider.monitor.scenario(&scenario)?;
+                let scenario = self.decider.monitor.require_scenario(&scenario)?;
                 self.failback(now, by, &scenario, &command)
             }
             Command::Execute { .. } => self.execute(now, by, &command),
             Command::Drill { plan, target } => {
-                self.runs.drill_by_hand(&mut self.decider, now, by, &plan, target.as_ref())
+                self.runs.start_manual_drill(&mut self.decider, now, by, &plan, target.as_ref())
             }
             Command::Abort { all: true, .. } => self.runs.abort_all(&mut self.decider, now, by),
             Command::Abort { run, .. } => self.runs.abort(&mut self.decider, now, by, run),
@@ -78,20 +83,20 @@ impl Brain {
             Command::StepRetry { run, step, .. } => self.runs.step_retry(&mut self.decider, now, by, run, &step),
             Command::StepSkip { run, step } => self.runs.step_skip(&mut self.decider, now, by, run, &step),
             Command::StepApprove { run, step } => {
-                let (run, index) = self.decider.journal.step(run, &step)?;
-                match self.decider.journal.ledger.runs[&run].stop_of(index) {
+                let (run, index) = self.decider.journal.require_step(run, &step)?;
+                match self.decider.journal.ledger.runs[&run].guard_stop(index) {
                     Some(_) => self.overrule_guard(now, by, &run, index),
                     None => self.runs.step_approve(&mut self.decider, now, by, Some(run), &step),
                 }
             }
             Command::DutyDone { incident, duty, note } => {
-                self.decider.journal.duty_done(now, by, &incident, &duty, note)
+                self.decider.journal.complete_duty(now, by, &incident, &duty, note)
             }
             Command::TokenCreate { name, role, expires, hash } => {
                 self.decider.journal.create_token(now, by, name, (role, expires), hash)
             }
             Command::TokenRevoke { name } => self.decider.journal.revoke_token(now, by, name),
-            Command::LeadWithoutCluster => Ok(say(format!("{} leads already", self.settings().name))),
+            Command::LeadWithoutCluster => Ok(text_answer(format!("{} leads already", self.settings().name))),
             Command::HandOver { to } => self.runs.hand_over(&mut self.decider, to),
             Command::Grade { incident, grade, note } => self.decider.journal.grade(now, by, &incident, grade, note),
             Command::StepDone { run, step, note } => {
@@ -100,64 +105,67 @@ impl Brain {
         }
     }
 
-    /// By hand: neither the condition nor its confirmation, the start-up grace, the cool-down and
-    /// the limit are asked. What protects the data is.
-    fn failover(&mut self, now: Now, by: Allowed<'_>, command: &Command) -> Result<Answer, Refusal> {
+    /// Starts a manual failover. It bypasses the condition, its confirmation, the startup grace, the cool-down and the
+    /// limit, but not the guards that protect data.
+    fn failover(&mut self, now: Now, by: Authorized<'_>, command: &Command) -> Result<Answer, Refusal> {
         let Command::Failover { scenario: name, .. } = command else { return Err(refuse("internal", "no failover")) };
-        let scenario = self.decider.monitor.scenario(name)?;
+        let scenario = self.decider.monitor.require_scenario(name)?;
         let plan = scenario.plan.as_ref().and_then(|plan| self.decider.monitor.settings.plan(plan));
         let plan = plan.ok_or_else(|| refuse("guard", format!("scenario {name} names no plan")))?;
-        let plan = plan.with(&Given::new()).map_err(|why| refuse("guard", why))?;
-        self.by_hand(now, by, &scenario, plan, command)
+        let plan = plan.bind(&Arguments::new()).map_err(|reason| refuse("guard", reason))?;
+        self.start_manual_run(now, by, &scenario, plan, command)
     }
 
-    /// Carries out a plan, with its parameters. If it moves a scenario's service, it passes the guards of
-    /// `failover` or of `failback`.
-    fn execute(&mut self, now: Now, by: Allowed<'_>, command: &Command) -> Result<Answer, Refusal> {
+    /// Runs a plan with parameters. If it moves a scenario's service, it must pass the guards of `failover` or
+    /// `failback`.
+    fn execute(&mut self, now: Now, by: Authorized<'_>, command: &Command) -> Result<Answer, Refusal> {
         let Command::Execute { plan: name, parameters, allow_data_loss, .. } = command else {
             return Err(refuse("internal", "no plan to carry out"));
         };
         let Some(plan) = self.decider.monitor.settings.plan(name) else {
-            let known: Vec<&str> = self.decider.monitor.settings.plans.iter().map(|plan| plan.name.as_str()).collect();
-            return Err(refuse("not_found", format!("there is no plan {name}; there are: {}", known.join(", "))));
+            let plan_names: Vec<&str> =
+                self.decider.monitor.settings.plans.iter().map(|plan| plan.name.as_str()).collect();
+            return Err(refuse("not_found", format!("there is no plan {name}; there are: {}", plan_names.join(", "))));
         };
-        let plan = given(plan, parameters, &self.runs.facts).map_err(|why| refuse("bad_parameters", why))?;
-        let scenario = match self.decider.move_of(&plan) {
-            Some((scenario, Direction::Back)) => return self.move_back(now, by, &scenario, plan, command),
+        let plan =
+            bind_parameters(plan, parameters, &self.runs.facts).map_err(|reason| refuse("bad_parameters", reason))?;
+        let scenario = match self.decider.scenario_moved_by(&plan) {
+            Some((scenario, Direction::Back)) => return self.start_failback(now, by, &scenario, plan, command),
             Some((scenario, Direction::Away)) => Some(scenario),
             None => None,
         };
         let promotes = |step: &crate::model::Step| step.work.action().is_some_and(|spec| spec.service.is_some());
-        // S5: of a plan that belongs to no scenario, nothing tells how far the replica is behind.
+        // S5: for a plan without a scenario, the replica's lag is unknown.
         if scenario.is_none() && allow_data_loss.is_none() && plan.steps.iter().any(promotes) {
-            let why = "no scenario names it, so that nobody knows what would be lost";
-            let what = format!("plan {name} promotes a replica, and {why} (--allow-data-loss DURATION accepts it)");
-            return Err(refuse("guard", what));
+            let reason = "no scenario names it, so that nobody knows what would be lost";
+            let message =
+                format!("plan {name} promotes a replica, and {reason} (--allow-data-loss DURATION accepts it)");
+            return Err(refuse("guard", message));
         }
         let scenario = scenario.unwrap_or_else(|| ScenarioSettings {
-            service: self.owner_of(&plan),
-            ..self.decider.monitor.scenario_of(&plan)
+            service: self.owning_service(&plan),
+            ..self.decider.monitor.synthetic_scenario(&plan)
         });
-        self.by_hand(now, by, &scenario, plan, command)
+        self.start_manual_run(now, by, &scenario, plan, command)
     }
 
-    /// A plan that no scenario names belongs to the service whose things it changes: two runs of one service would be
-    /// in each other's way. Where it changes nobody's, it is by itself.
-    fn owner_of(&self, plan: &Plan) -> ServiceName {
+    /// Returns the service whose resources a plan without a scenario changes, so that its run excludes other runs of
+    /// that service. A plan that changes no service's resources is its own service.
+    fn owning_service(&self, plan: &Plan) -> ServiceName {
         let settings = &self.decider.monitor.settings;
-        let own = self.runs.facts.touched_by(plan);
+        let touches = self.runs.facts.touched_by(plan);
         let owner = settings.scenarios.iter().find(|scenario| {
-            let theirs = scenario.plan.as_ref().and_then(|plan| settings.plan(plan));
-            let theirs = theirs.map(|plan| self.runs.facts.touched_by(plan)).unwrap_or_default();
-            own.iter().any(|(_, one)| theirs.iter().any(|(_, other)| one.overlaps(other)))
+            let other_touches = scenario.plan.as_ref().and_then(|plan| settings.plan(plan));
+            let other_touches = other_touches.map(|plan| self.runs.facts.touched_by(plan)).unwrap_or_default();
+            touches.iter().any(|(_, touch)| other_touches.iter().any(|(_, other)| touch.overlaps(other)))
         });
         owner.map_or_else(|| plan.name.as_str().into(), |scenario| scenario.service.clone())
     }
 
-    fn by_hand(
+    fn start_manual_run(
         &mut self,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         scenario: &ScenarioSettings,
         plan: Plan,
         command: &Command,
@@ -167,20 +175,22 @@ impl Brain {
             Command::Failover { allow_data_loss, .. } => (RunKind::Ungraceful, *allow_data_loss),
             _ => (RunKind::Ungraceful, None),
         };
-        if self.decider.journal.mode_of(scenario) == Mode::AlertOnly {
-            let what = "alert-only: `failoverd mode approve` first, or change the mode in the configuration";
-            return Err(refuse("guard", what));
+        if self.decider.journal.effective_mode(scenario) == Mode::AlertOnly {
+            let message = "alert-only: `failoverd mode approve` first, or change the mode in the configuration";
+            return Err(refuse("guard", message));
         }
         let incident = match command {
-            Command::Execute { incident: Some(id), .. } => Some(self.decider.journal.open_for(id, &scenario.name)?),
+            Command::Execute { incident: Some(id), .. } => {
+                Some(self.decider.journal.require_open_for_scenario(id, &scenario.name)?)
+            }
             _ => self.decider.journal.ledger.open_incident(&scenario.name).cloned(),
         };
-        let mut guards = self.decider.standing_guards(now, scenario);
+        let mut guards = self.decider.base_guards(now, scenario);
         guards.extend(self.decider.target_guards(now, scenario, incident.as_ref(), true));
         let allowed = allow_data_loss.map(|loss| (loss, self.decider.monitor.loss_shown(scenario, now.mono)));
-        let loss = self.decider.monitor.data_loss(scenario, now.mono, allowed);
+        let loss = self.decider.monitor.data_loss_hold(scenario, now.mono, allowed);
         let reason =
-            guards.into_iter().filter(|guard| guard.name != "data_loss").find_map(|guard| guard.holds).or(loss);
+            guards.into_iter().filter(|guard| guard.name != "data_loss").find_map(|guard| guard.hold_reason).or(loss);
         if let Some(reason) = reason {
             let hint = match reason {
                 crate::model::HoldReason::LagAboveRpo { .. } | crate::model::HoldReason::LagUnknown { .. } => {
@@ -190,11 +200,11 @@ impl Brain {
             };
             return Err(refuse("guard", format!("{reason}{hint}")));
         }
-        let by = match self.second(now, by, &self.matter(scenario, &plan), command)? {
-            Ok(agreed) => agreed.names(),
-            Err(waits) => return Ok(waits),
+        let by = match self.collect_approval(now, by, &self.plan_change(scenario, &plan), command)? {
+            Ok(approvers) => approvers.into_names(),
+            Err(pending) => return Ok(pending),
         };
-        let incident = incident.or_else(|| self.incident_apart(now, scenario));
+        let incident = incident.or_else(|| self.standalone_incident(now, scenario));
         let trigger = Trigger::Manual { by, allow_data_loss: allow_data_loss.map(HumanDuration::get) };
         let new = NewRun { scenario, incident: incident.as_ref(), trigger, plan, kind };
         match self.runs.start_plan(&mut self.decider, now, new) {
@@ -205,32 +215,35 @@ impl Brain {
 }
 
 impl Journal {
-    fn pause(&mut self, now: Now, by: Allowed<'_>) -> Result<Answer, Refusal> {
-        if let Some(who) = &self.ledger.paused {
-            return Ok(say(format!("already paused by {who}")));
+    fn pause(&mut self, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
+        if let Some(operator) = &self.ledger.paused {
+            return Ok(text_answer(format!("already paused by {operator}")));
         }
         self.commit(now, Entry::Paused { by: by.to_string() });
-        Ok(say("paused: no run and no step is started until `failoverd resume`; a step that is under way finishes"))
+        Ok(text_answer(
+            "paused: no run and no step is started until `failoverd resume`; a step that is under way finishes",
+        ))
     }
 
-    fn pause_run(&mut self, now: Now, by: Allowed<'_>, run: RunId) -> Result<Answer, Refusal> {
-        let run = self.active(Some(run))?;
-        if self.one_at_a_time {
-            let what = "a member of an older version could not read it: upgrade it, or `failoverd pause` without --run";
-            return Err(refuse("not_now", what));
+    fn pause_run(&mut self, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
+        let run = self.require_active_run(Some(run))?;
+        if self.serial_runs_only {
+            let message =
+                "a member of an older version could not read it: upgrade it, or `failoverd pause` without --run";
+            return Err(refuse("not_now", message));
         }
-        if let Some(who) = &self.ledger.runs[&run].paused {
-            return Ok(Answer { text: format!("run {run} is already paused by {who}"), run: Some(run) });
+        if let Some(operator) = &self.ledger.runs[&run].paused {
+            return Ok(Answer { text: format!("run {run} is already paused by {operator}"), run: Some(run) });
         }
         self.commit(now, Entry::RunPaused { run: run.clone(), by: by.to_string() });
         let text = format!("run {run} is paused: a step that is under way finishes, and no other is started");
         Ok(Answer { text, run: Some(run) })
     }
 
-    fn ack(&mut self, now: Now, by: Allowed<'_>, id: IncidentId) -> Result<Answer, Refusal> {
-        let incident = self.open(&id)?;
-        if let Some(who) = incident.acknowledged_by {
-            return Ok(say(format!("already acknowledged by {who}")));
+    fn ack(&mut self, now: Now, by: Authorized<'_>, id: IncidentId) -> Result<Answer, Refusal> {
+        let incident = self.require_open(&id)?;
+        if let Some(operator) = incident.acknowledged_by {
+            return Ok(text_answer(format!("already acknowledged by {operator}")));
         }
         let acknowledged = Entry::IncidentAcknowledged { incident: id.clone(), by: by.to_string() };
         if self.commit(now, acknowledged) {
@@ -238,24 +251,24 @@ impl Journal {
             let subject = format!("{id} acknowledged by {by}");
             self.notify(now, NoticeKind::IncidentAcknowledged, Importance::Info, incident.as_ref(), subject);
         }
-        Ok(say(format!("{id} acknowledged")))
+        Ok(text_answer(format!("{id} acknowledged")))
     }
 
-    fn active(&self, run: Option<RunId>) -> Result<RunId, Refusal> {
+    fn require_active_run(&self, run: Option<RunId>) -> Result<RunId, Refusal> {
         let Some(run) = run else {
             let mut active = self.ledger.active_runs();
             let first = active.next().ok_or_else(|| refuse("not_now", "no run is active"))?;
             if active.next().is_none() {
                 return Ok(first.id.clone());
             }
-            let all: Vec<String> =
+            let labels: Vec<String> =
                 self.ledger.active_runs().map(|run| format!("{} ({})", run.id, run.scenario)).collect();
-            let what = format!("{} runs are active: name one, or say --all: {}", all.len(), all.join(", "));
-            return Err(refuse("several_runs", what));
+            let message = format!("{} runs are active: name one, or say --all: {}", labels.len(), labels.join(", "));
+            return Err(refuse("several_runs", message));
         };
         match self.ledger.runs.get(&run) {
             Some(_) if self.ledger.is_active(&run) => Ok(run),
-            Some(known) if known.ended.is_none() => {
+            Some(existing) if existing.ended.is_none() => {
                 Err(refuse("not_now", format!("drill {run} gave way; it cleans up once the other run is over")))
             }
             Some(_) => Err(refuse("not_now", format!("run {run} has ended"))),
@@ -263,28 +276,30 @@ impl Journal {
         }
     }
 
-    fn step(&self, run: Option<RunId>, name: &StepName) -> Result<(RunId, usize), Refusal> {
-        let id = self.active(run)?;
+    fn require_step(&self, run: Option<RunId>, name: &StepName) -> Result<(RunId, usize), Refusal> {
+        let id = self.require_active_run(run)?;
         let run = &self.ledger.runs[&id];
         if run.aborting.is_some() && !run.is_drill() {
             return Err(refuse("not_now", format!("run {id} is aborting")));
         }
-        let (index, _) = find(run, name).ok_or_else(|| refuse("not_found", format!("run {id} has no step {name}")))?;
+        let (index, _) =
+            find_step(run, name).ok_or_else(|| refuse("not_found", format!("run {id} has no step {name}")))?;
         Ok((id, index))
     }
 
-    /// The run that is meant: the one named, else the active one, else the one that left such a task open.
-    fn run_of_task(&self, run: Option<RunId>, name: &StepName) -> Result<RunId, Refusal> {
+    /// Returns the run that a task command refers to: the named one, else the active one, else the one that left the
+    /// task open.
+    fn find_task_run(&self, run: Option<RunId>, name: &StepName) -> Result<RunId, Refusal> {
         if let Some(run) = run {
-            let known = self.ledger.runs.contains_key(&run);
-            return if known { Ok(run) } else { Err(refuse("not_found", format!("there is no run {run}"))) };
+            let exists = self.ledger.runs.contains_key(&run);
+            return if exists { Ok(run) } else { Err(refuse("not_found", format!("there is no run {run}"))) };
         }
         let active = self.ledger.active_runs().filter(|run| run.index(name).is_some()).map(|run| run.id.clone());
-        let mut of_active: Vec<RunId> = active.collect();
+        let mut active_ids: Vec<RunId> = active.collect();
         let mut open: Vec<RunId> =
             self.tasks().into_iter().filter(|task| task.step == *name).map(|task| task.run).collect();
-        match (of_active.len(), open.len()) {
-            (1, _) => Ok(of_active.remove(0)),
+        match (active_ids.len(), open.len()) {
+            (1, _) => Ok(active_ids.remove(0)),
             (0, 1) => Ok(open.remove(0)),
             (0, 0) => Err(refuse("not_found", format!("no task {name} is open"))),
             _ => Err(refuse("not_found", format!("several runs left a task {name} open: name one with --run"))),
@@ -293,57 +308,63 @@ impl Journal {
 }
 
 impl Runs {
-    fn resume(&mut self, decider: &mut Decider, now: Now, by: Allowed<'_>) -> Result<Answer, Refusal> {
+    fn resume(&mut self, decider: &mut Decider, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
         if decider.journal.ledger.paused.is_none() {
-            return Ok(say("not paused"));
+            return Ok(text_answer("not paused"));
         }
         decider.journal.commit(now, Entry::Resumed { by: by.to_string() });
-        self.drivers.iter_mut().for_each(|driver| give_time_back(now, driver));
-        Ok(say("resumed"))
+        self.drivers.iter_mut().for_each(|driver| restart_timeouts(now, driver));
+        Ok(text_answer("resumed"))
     }
 
-    fn resume_run(&mut self, decider: &mut Decider, now: Now, by: Allowed<'_>, run: RunId) -> Result<Answer, Refusal> {
-        let run = decider.journal.active(Some(run))?;
+    fn resume_run(
+        &mut self,
+        decider: &mut Decider,
+        now: Now,
+        by: Authorized<'_>,
+        run: RunId,
+    ) -> Result<Answer, Refusal> {
+        let run = decider.journal.require_active_run(Some(run))?;
         if decider.journal.ledger.runs[&run].paused.is_none() {
             return Ok(Answer { text: format!("run {run} is not paused"), run: Some(run) });
         }
         decider.journal.commit(now, Entry::RunResumed { run: run.clone(), by: by.to_string() });
         if let Some(driver) = self.driver_mut(&run) {
-            give_time_back(now, driver);
+            restart_timeouts(now, driver);
         }
         Ok(Answer { text: format!("run {run} goes on"), run: Some(run) })
     }
 
-    /// Each run by itself: one that is past its point of no return keeps no other from being aborted.
-    fn abort_all(&mut self, decider: &mut Decider, now: Now, by: Allowed<'_>) -> Result<Answer, Refusal> {
-        let all: Vec<RunId> = decider.journal.ledger.active_runs().map(|run| run.id.clone()).collect();
-        each(all, "no run is active", |run| self.abort(decider, now, by, Some(run)))
+    /// Aborts each run independently, so that one past its point of no return does not block the others.
+    fn abort_all(&mut self, decider: &mut Decider, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
+        let run_ids: Vec<RunId> = decider.journal.ledger.active_runs().map(|run| run.id.clone()).collect();
+        for_each_run(run_ids, "no run is active", |run| self.abort(decider, now, by, Some(run)))
     }
 
     fn step_retry_all(
         &mut self,
         decider: &mut Decider,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         step: &StepName,
     ) -> Result<Answer, Refusal> {
-        let is_parked = |run: &&RunLedger| {
+        let is_stopped = |run: &&RunLedger| {
             run.index(step).is_some_and(|index| matches!(run.steps[index].state, StepState::Parked { .. }))
         };
-        let all: Vec<RunId> =
-            decider.journal.ledger.active_runs().filter(is_parked).map(|run| run.id.clone()).collect();
-        let none = format!("no step {step} is parked");
-        each(all, &none, |run| self.step_retry(decider, now, by, Some(run), step))
+        let run_ids: Vec<RunId> =
+            decider.journal.ledger.active_runs().filter(is_stopped).map(|run| run.id.clone()).collect();
+        let empty_message = format!("no step {step} is parked");
+        for_each_run(run_ids, &empty_message, |run| self.step_retry(decider, now, by, Some(run), step))
     }
 
     fn abort(
         &mut self,
         decider: &mut Decider,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         run: Option<RunId>,
     ) -> Result<Answer, Refusal> {
-        let id = decider.journal.active(run)?;
+        let id = decider.journal.require_active_run(run)?;
         let run = &decider.journal.ledger.runs[&id];
         if run.aborting.is_some() {
             return Ok(Answer { text: format!("run {id} is aborting already"), run: Some(id) });
@@ -352,11 +373,12 @@ impl Runs {
             return Ok(decider.journal.abort_drill(now, by, id));
         }
         if !run.stops.is_empty() && run.past_no_return() {
-            return Ok(decider.journal.give_up(now, by, id));
+            return Ok(decider.journal.abandon_run(now, by, id));
         }
-        // Also where it was only seen to stand so far: somebody has promoted by hand.
-        let is_found_past = run.stops.is_empty() && self.driver(&id).is_some_and(|driver| driver.found_past(run));
-        if run.past_no_return() || is_found_past {
+        // This includes a point of no return that was only observed, as after a manual promotion.
+        let observed_past =
+            run.stops.is_empty() && self.driver(&id).is_some_and(|driver| driver.observed_past_no_return(run));
+        if run.past_no_return() || observed_past {
             let step = run.plan.point_of_no_return.as_ref().map_or("", StepName::as_str);
             return Err(refuse(
                 "point_of_no_return",
@@ -370,36 +392,37 @@ impl Runs {
         Ok(Answer { text: format!("aborting run {id}: what was done is undone, in the reverse order"), run: Some(id) })
     }
 
-    /// Parks a step that only waits, so that a person can retry or skip it. A change that is being sent is left to end.
+    /// Stops a step that is only waiting, so that an operator can retry or skip it. A change in flight is left to
+    /// finish.
     fn interrupt(
         &mut self,
         decider: &mut Decider,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         (id, index): (&RunId, usize),
     ) -> Result<(), Refusal> {
         let run = &decider.journal.ledger.runs[id];
-        let (step, is_parked) =
+        let (step, is_stopped) =
             (run.plan.steps[index].name.clone(), matches!(run.steps[index].state, StepState::Parked { .. }));
         let activity = self.driver_mut(id).map(|driver| &mut driver.steps[index]);
-        let why_not = match activity.as_ref().map(|activity| &activity.doing) {
-            _ if is_parked => None,
-            _ if run.is_drill() || run.steps[index].is_over() => Some("is not parked"),
-            Some(Doing::Calling { phase: Phase::Apply, .. }) => {
+        let objection = match activity.as_ref().map(|activity| &activity.state) {
+            _ if is_stopped => None,
+            _ if run.is_drill() || run.steps[index].is_finished() => Some("is not parked"),
+            Some(ActivityState::Calling { phase: Phase::Apply, .. }) => {
                 Some("is not parked, and is sending its change: wait for the outcome")
             }
-            Some(Doing::Calling { .. } | Doing::Backoff { .. } | Doing::Holding { .. }) => None,
+            Some(ActivityState::Calling { .. } | ActivityState::Backoff { .. } | ActivityState::Holding { .. }) => None,
             _ => Some("is not parked, and does not wait for its target"),
         };
-        if let Some(why_not) = why_not {
-            return Err(refuse("not_now", format!("step {step} {why_not}")));
+        if let Some(objection) = objection {
+            return Err(refuse("not_now", format!("step {step} {objection}")));
         }
-        if let Some(Doing::Calling { call, .. }) =
-            activity.map(|activity| std::mem::replace(&mut activity.doing, Doing::Idle))
+        if let Some(ActivityState::Calling { call, .. }) =
+            activity.map(|activity| std::mem::replace(&mut activity.state, ActivityState::Idle))
         {
             decider.journal.effects.push(crate::Effect::Cancel(call));
         }
-        if !is_parked {
+        if !is_stopped {
             let reason = format!("interrupted by {by}");
             decider
                 .journal
@@ -412,11 +435,11 @@ impl Runs {
         &mut self,
         decider: &mut Decider,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         run: Option<RunId>,
         name: &StepName,
     ) -> Result<Answer, Refusal> {
-        let (id, index) = decider.journal.step(run, name)?;
+        let (id, index) = decider.journal.require_step(run, name)?;
         self.interrupt(decider, now, by, (&id, index))?;
         decider.journal.commit(
             now,
@@ -432,14 +455,14 @@ impl Runs {
         &mut self,
         decider: &mut Decider,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         run: Option<RunId>,
         name: &StepName,
     ) -> Result<Answer, Refusal> {
-        let (id, index) = decider.journal.step(run, name)?;
+        let (id, index) = decider.journal.require_step(run, name)?;
         self.interrupt(decider, now, by, (&id, index))?;
         let end = StepEnd::Skipped { by: by.to_string() };
-        self.end_by_hand(decider, now, &id, index, name, end);
+        self.end_step_manually(decider, now, &id, index, name, end);
         Ok(Answer { text: format!("step {name} skipped; the run goes on without it"), run: Some(id) })
     }
 
@@ -447,47 +470,47 @@ impl Runs {
         &mut self,
         decider: &mut Decider,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         run: Option<RunId>,
         name: &StepName,
     ) -> Result<Answer, Refusal> {
-        let (id, index) = decider.journal.step(run, name)?;
+        let (id, index) = decider.journal.require_step(run, name)?;
         let run = &decider.journal.ledger.runs[&id];
-        let asks = matches!(run.plan.steps[index].work, Work::Approval { .. });
-        let waits = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
-        if !asks || !waits || !run.is_ready(index) {
+        let is_approval = matches!(run.plan.steps[index].work, Work::Approval { .. });
+        let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
+        if !is_approval || !is_waiting || !run.is_ready(index) {
             return Err(refuse("not_now", format!("step {name} does not wait for an approval")));
         }
-        self.end_by_hand(decider, now, &id, index, name, done(format!("approved by {by}"), false));
+        self.end_step_manually(decider, now, &id, index, name, done(format!("approved by {by}"), false));
         Ok(Answer { text: format!("step {name} approved"), run: Some(id) })
     }
 
-    /// A task was done; also one of a run that has ended.
+    /// Marks a task as done, also if its run has finished.
     fn step_done(
         &mut self,
         decider: &mut Decider,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         run: Option<RunId>,
         name: &StepName,
         note: Option<&str>,
     ) -> Result<Answer, Refusal> {
-        let id = decider.journal.run_of_task(run, name)?;
+        let id = decider.journal.find_task_run(run, name)?;
         let run = &decider.journal.ledger.runs[&id];
-        let Some((index, _)) = find(run, name) else {
+        let Some((index, _)) = find_step(run, name) else {
             return Err(refuse("not_found", format!("run {id} has no step {name}")));
         };
-        let waits = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
-        if !matches!(run.plan.steps[index].work, Work::Task { .. }) || !waits || !run.is_ready(index) {
+        let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
+        if !matches!(run.plan.steps[index].work, Work::Task { .. }) || !is_waiting || !run.is_ready(index) {
             return Err(refuse("not_now", format!("step {name} is no task that waits for somebody")));
         }
-        crate::model::text::note(note).map_err(|why| refuse("bad_note", why))?;
+        crate::model::text::validate_note(note).map_err(|reason| refuse("bad_note", reason))?;
         let note = note.map(|note| format!(": {note}")).unwrap_or_default();
-        self.end_by_hand(decider, now, &id, index, name, done(format!("done by {by}{note}"), false));
+        self.end_step_manually(decider, now, &id, index, name, done(format!("done by {by}{note}"), false));
         Ok(Answer { text: format!("task {name} of run {id} is done"), run: Some(id) })
     }
 
-    fn end_by_hand(
+    fn end_step_manually(
         &mut self,
         decider: &mut Decider,
         now: Now,
@@ -498,61 +521,62 @@ impl Runs {
     ) {
         let started = self.driver(run).and_then(|driver| driver.steps[index].started);
         let took = now.mono.since(started.unwrap_or(now.mono));
-        let was = decider.journal.ledger.runs[run].is_recovered();
+        let was_recovered = decider.journal.ledger.runs[run].is_recovered();
         decider.journal.commit(now, Entry::StepEnded { run: run.clone(), step: step.clone(), end, took });
-        decider.journal.tell_recovery(now, run, was);
+        decider.journal.notify_recovery(now, run, was_recovered);
     }
 }
 
-/// The time that a step waited for a person is not its own.
-fn give_time_back(now: Now, driver: &mut Driver) {
-    let waited = |doing: &Doing| {
+/// Restarts the timeouts of waiting steps, because a pause does not count against them.
+fn restart_timeouts(now: Now, driver: &mut Driver) {
+    let is_waiting = |doing: &ActivityState| {
         matches!(
             doing,
-            Doing::Unclear { .. }
-                | Doing::Ready { .. }
-                | Doing::Backoff { .. }
-                | Doing::Asking { .. }
-                | Doing::Holding { .. }
+            ActivityState::Unclear { .. }
+                | ActivityState::Ready { .. }
+                | ActivityState::Backoff { .. }
+                | ActivityState::Asking { .. }
+                | ActivityState::Holding { .. }
         )
     };
-    for activity in driver.steps.iter_mut().filter(|activity| waited(&activity.doing)) {
+    for activity in driver.steps.iter_mut().filter(|activity| is_waiting(&activity.state)) {
         let timeout = activity.deadline.zip(activity.started).map(|(end, start)| end.since(start));
         activity.deadline = timeout.map(|timeout| now.mono + timeout);
     }
 }
 
-/// Does it for each of these runs; refused only where it was for all.
-fn each(
+/// Applies `action` to each run. The command is refused only if it is refused for every run.
+fn for_each_run(
     runs: Vec<RunId>,
-    none: &str,
-    mut one: impl FnMut(RunId) -> Result<Answer, Refusal>,
+    empty_message: &str,
+    mut action: impl FnMut(RunId) -> Result<Answer, Refusal>,
 ) -> Result<Answer, Refusal> {
-    let (mut told, mut refused) = (Vec::new(), Vec::new());
+    let (mut messages, mut refused) = (Vec::new(), Vec::new());
     for run in runs {
-        match one(run) {
-            Ok(answer) => told.push(answer.text),
+        match action(run) {
+            Ok(answer) => messages.push(answer.text),
             Err(refusal) => refused.push(refusal),
         }
     }
-    match (told.is_empty(), refused.first()) {
-        (true, None) => Err(refuse("not_now", none)),
+    match (messages.is_empty(), refused.first()) {
+        (true, None) => Err(refuse("not_now", empty_message)),
         (true, Some(first)) if refused.len() == 1 => Err(first.clone()),
-        (true, Some(first)) => Err(Refusal { code: first.code.clone(), message: joined(&refused) }),
-        (false, None) => Ok(say(told.join("\n"))),
-        (false, Some(_)) => Ok(say(format!("{}\nrefused: {}", told.join("\n"), joined(&refused)))),
+        (true, Some(first)) => Err(Refusal { code: first.code.clone(), message: join_messages(&refused) }),
+        (false, None) => Ok(text_answer(messages.join("\n"))),
+        (false, Some(_)) => Ok(text_answer(format!("{}\nrefused: {}", messages.join("\n"), join_messages(&refused)))),
     }
 }
 
-fn joined(refused: &[Refusal]) -> String {
+fn join_messages(refused: &[Refusal]) -> String {
     refused.iter().map(|refusal| refusal.message.as_str()).collect::<Vec<_>>().join("; ")
 }
 
 impl Monitor {
-    pub(super) fn scenario(&self, name: &ScenarioName) -> Result<ScenarioSettings, Refusal> {
+    pub(super) fn require_scenario(&self, name: &ScenarioName) -> Result<ScenarioSettings, Refusal> {
         self.settings.scenario(name).cloned().ok_or_else(|| {
-            let known: Vec<&str> = self.settings.scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
-            refuse("not_found", format!("there is no scenario {name}; there are: {}", known.join(", ")))
+            let scenario_names: Vec<&str> =
+                self.settings.scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
+            refuse("not_found", format!("there is no scenario {name}; there are: {}", scenario_names.join(", ")))
         })
     }
 }

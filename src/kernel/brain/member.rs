@@ -1,13 +1,13 @@
-//! What a brain is among several: all see, one decides.
+//! The engine as a cluster member: every member observes, and only the leader decides.
 //!
-//! One that follows takes in everything that is seen, so that it can decide at once when its turn comes;
-//! it writes nothing, begins nothing and tells nobody. What the leader writes comes to it as records.
+//! A follower processes all observations, so that it can decide as soon as it leads. It writes no records, starts no
+//! runs and sends no notices. It receives the leader's writes as records.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::brain::Brain;
+use crate::brain::Engine;
 use crate::decide::decider::Decider;
 use crate::decide::state::ScenarioState;
 use crate::detect::monitor::Monitor;
@@ -18,149 +18,157 @@ use crate::journal::telling::ScenarioNotices;
 use crate::journal::times::MonotonicTimes;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    Entry, Health, Importance, Membership, MonoTime, NoticeKind, Now, Phase, Record, Resigned, RunId, Term, VantageId,
+    Entry, Health, Importance, Membership, MonoTime, NoticeKind, Now, Phase, Record, RunId, StepDownReason, Term,
+    VantageId,
 };
 use crate::run::Runs;
-use crate::run::activity::{Activity, Doing};
-use crate::run::drill_clock::DrillClock;
+use crate::run::activity::{Activity, ActivityState};
+use crate::run::drill_clock::DrillScheduler;
 
-/// A leader that has seen nothing for so long gives the lead back: a detector has waited for its own failures
-/// already, and the next leader needs no more than the lease's time.
-const BLIND_FOR: Duration = Duration::from_secs(5);
+/// A leader that has observed nothing for this long gives up leadership. The detectors have already waited for their
+/// own failures, and the next leader needs no more than the lease's TTL.
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a leader has seen in its term. One that never saw anything keeps the lead: whoever comes next may see
-/// no more, and the lead must not go round for ever.
+/// The leader's ability to observe its targets in the current term. A leader that never observed anything keeps
+/// leadership: its successor may do no better, and leadership must not rotate forever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Visibility {
-    /// Nothing yet.
+    /// Nothing has been observed yet.
     #[default]
     Never,
-    /// Something answers it.
-    Sees,
-    /// Nothing does, and that something is down is no fault of ours as long as an anchor or another member answers:
-    /// looked at again after a while.
-    SeesDown(MonoTime),
-    /// It saw, and sees nothing since.
+    /// At least one probe is up.
+    #[serde(rename = "sees")]
+    Healthy,
+    /// No probe is up, but an anchor or another member responds, so the failures are not local. Checked again after a
+    /// while.
+    #[serde(rename = "sees_down")]
+    AllDown(MonoTime),
+    /// The leader could observe before, and has observed nothing since this time.
     Lost(MonoTime),
 }
 
 impl Visibility {
-    /// When it is to be looked at again, or has been lost for long enough.
-    pub(crate) fn wakes(self) -> Option<MonoTime> {
+    /// Returns the time of the next check, or the time at which visibility has been lost for too long.
+    pub(crate) fn next_wakeup(self) -> Option<MonoTime> {
         match self {
-            Self::SeesDown(since) | Self::Lost(since) => Some(since + BLIND_FOR),
-            Self::Never | Self::Sees => None,
+            Self::AllDown(since) | Self::Lost(since) => Some(since + VISIBILITY_TIMEOUT),
+            Self::Never | Self::Healthy => None,
         }
     }
 }
 
-impl Brain {
-    /// Makes it one of several: it follows until it is told that it leads.
+impl Engine {
+    /// Makes the engine a cluster member. It follows until it receives leadership.
     pub fn join(&mut self) {
         self.decider.journal.membership =
             Membership::Follows { leader: self.decider.journal.ledger.leader.as_ref().map(|(name, _)| name.clone()) };
         self.decider.journal.effects.clear();
-        // Until it is known who is there.
-        self.decider.journal.one_at_a_time = true;
+        // Assume an older member until the members' versions are known.
+        self.decider.journal.serial_runs_only = true;
     }
 
-    /// What it is among several.
+    /// Returns this daemon's role in the cluster.
     pub fn membership(&self) -> &Membership {
         &self.decider.journal.membership
     }
 
-    /// Takes over: what the former leader left is taken up from what is there, under an epoch of its own.
-    pub(crate) fn lead(&mut self, now: Now, term: Term) {
-        if !self.decider.journal.follows() {
+    /// Takes over leadership, and resumes the former leader's runs from the observed state under new epochs.
+    pub(crate) fn become_leader(&mut self, now: Now, term: Term) {
+        if !self.decider.journal.is_follower() {
             return;
         }
         self.decider.journal.membership = Membership::Leads { term };
-        self.visibility = Visibility::Never;
+        self.leader_visibility = Visibility::Never;
         let active = self.decider.journal.ledger.active_runs().count();
-        let keeps = is_broken(Sabotage::OldEpochAtTakeOver);
-        let epoch = (active > 0).then(|| self.decider.journal.ledger.epoch.next()).filter(|_| !keeps);
+        let keeps_epoch = is_broken(Sabotage::OldEpochAtTakeOver);
+        let epoch = (active > 0).then(|| self.decider.journal.ledger.epoch.next()).filter(|_| !keeps_epoch);
         let former = self.decider.journal.ledger.leader.as_ref().map(|(name, _)| name.clone());
         let member = self.decider.monitor.settings.name.clone();
-        let more = active.saturating_sub(1) as u64;
-        if !self.decider.journal.commit(now, Entry::LeaderChanged { member: member.clone(), term, epoch, more }) {
+        let extra_epochs = active.saturating_sub(1) as u64;
+        if !self
+            .decider
+            .journal
+            .commit(now, Entry::LeaderChanged { member: member.clone(), term, epoch, more: extra_epochs })
+        {
             return;
         }
         self.decider.find_orphans();
-        self.decider.recall(now);
-        self.runs.take_up_runs(&mut self.decider, now, "the leader changed while the call was out");
-        self.runs.tell_missed(&mut self.decider, now);
+        self.decider.restore_replication(now);
+        self.runs.recover_runs(&mut self.decider, now, "the leader changed while the call was out");
+        self.runs.report_missed_drills(&mut self.decider, now);
         let open = self.decider.journal.ledger.open_incidents().count();
-        // In peace nobody has to get up for it; in an incident somebody wonders who answers.
+        // Page only during an incident, when operators need to know which member is in charge.
         if let Some(former) = former.filter(|former| *former != member) {
             let importance = if open > 0 { Importance::Page } else { Importance::Info };
-            let with = if open > 0 { format!(", with {open} open incidents") } else { String::new() };
-            let subject = format!("{member} leads now in place of {former} (term {term}){with}");
+            let incidents_note = if open > 0 { format!(", with {open} open incidents") } else { String::new() };
+            let subject = format!("{member} leads now in place of {former} (term {term}){incidents_note}");
             self.decider.journal.notify(now, NoticeKind::Daemon, importance, None, subject);
         }
     }
 
-    /// A leader whose own probes all fail to look (no descriptors left, no resolver, cut off from all but the
-    /// store) could neither judge nor act: another one may.
-    pub(crate) fn mind_visibility(&mut self, now: Now) {
+    /// Hands over leadership if none of the leader's probes can run (no descriptors, no resolver, isolated from
+    /// everything but the store). It could neither decide nor act, and another member may.
+    pub(crate) fn check_visibility(&mut self, now: Now) {
         let Membership::Leads { .. } = self.decider.journal.membership else { return };
-        self.visibility = match (self.decider.monitor.best_seen(now.mono), self.visibility) {
-            (Some(Health::Up), _) => Visibility::Sees,
-            (Some(_), _) => Visibility::SeesDown(now.mono),
-            (None, Visibility::Sees | Visibility::SeesDown(_)) => Visibility::Lost(now.mono),
-            (None, known) => known,
+        self.leader_visibility = match (self.decider.monitor.best_local_health(now.mono), self.leader_visibility) {
+            (Some(Health::Up), _) => Visibility::Healthy,
+            (Some(_), _) => Visibility::AllDown(now.mono),
+            (None, Visibility::Healthy | Visibility::AllDown(_)) => Visibility::Lost(now.mono),
+            (None, current) => current,
         };
-        let is_blind = matches!(self.visibility, Visibility::Lost(since) if since + BLIND_FOR <= now.mono);
-        if is_blind && self.runs.changing(&self.decider).is_none() {
-            self.visibility = Visibility::Never;
-            self.decider.journal.effects.push(Effect::HandOver { to: None, why: Resigned::Blind });
+        let is_blind =
+            matches!(self.leader_visibility, Visibility::Lost(since) if since + VISIBILITY_TIMEOUT <= now.mono);
+        if is_blind && self.runs.run_with_change_in_flight(&self.decider).is_none() {
+            self.leader_visibility = Visibility::Never;
+            self.decider.journal.effects.push(Effect::HandOver { to: None, why: StepDownReason::Blind });
         }
     }
 
-    /// It leads no more: what was decided and is not in the journal was not decided. What was seen stays.
-    /// `journal` is what is known to be durable.
+    /// Gives up leadership. Decisions that are not in the journal are discarded, and observations are retained.
+    /// `journal` is the state known to be durable.
     #[must_use]
-    pub fn step_down(&mut self, now: Now, journal: Ledger, why: &Resigned) -> Vec<Effect> {
+    pub fn step_down(&mut self, now: Now, journal: Ledger, reason: &StepDownReason) -> Vec<Effect> {
         self.decider.journal.effects.clear();
         self.decider.journal.membership = Membership::Follows { leader: None };
-        // The wall times may be those of another member's clock.
+        // The wall times may come from another member's clock.
         if self.decider.journal.ledger != journal {
-            self.decider.journal.times = MonotonicTimes::of(&journal, now);
+            self.decider.journal.times = MonotonicTimes::from_ledger(&journal, now);
         }
         self.decider.journal.ledger = journal;
         self.decider.monitor.roles.seq = None;
         self.runs.drivers.clear();
-        self.wanted = None;
+        self.pending_approval = None;
         self.decider.journal.doubt = None;
         self.decider.journal.reminders.clear();
-        self.runs.drill_clock = DrillClock::since(Some(now.wall));
-        self.decider.journal.telling = crate::journal::telling::Telling::default();
+        self.runs.drill_clock = DrillScheduler::new(Some(now.wall));
+        self.decider.journal.notification_schedule = crate::journal::telling::NotificationSchedule::default();
         self.decider.scenarios.iter_mut().for_each(ScenarioState::forget_decisions);
         self.decider.journal.notices.fill(ScenarioNotices::default());
-        self.runs.note_evidence();
-        let importance = match why {
-            Resigned::ByHand | Resigned::Rejoins => Importance::Info,
-            Resigned::Blind | Resigned::Lost { .. } => Importance::Page,
+        self.runs.invalidate_budgets();
+        let importance = match reason {
+            StepDownReason::ByHand | StepDownReason::Rejoins => Importance::Info,
+            StepDownReason::Blind | StepDownReason::Lost { .. } => Importance::Page,
         };
         let name = &self.decider.monitor.settings.name;
         let subject =
-            format!("{name} leads no more: {why}; it goes on probing and starts nothing until a member leads");
+            format!("{name} leads no more: {reason}; it goes on probing and starts nothing until a member leads");
         self.decider.journal.notify(now, NoticeKind::Daemon, importance, None, subject);
-        self.follow(now);
+        self.evaluate_as_follower(now);
         std::mem::take(&mut self.decider.journal.effects)
     }
 
-    /// What one that follows thinks: how things stand, so that its turn finds it ready.
-    pub(crate) fn follow(&mut self, now: Now) {
+    /// A follower's evaluation: tracks the conditions, so that it is ready to lead.
+    pub(crate) fn evaluate_as_follower(&mut self, now: Now) {
         self.decider.monitor.tilt_until = self.decider.monitor.tilt_until.filter(|until| now.mono < *until);
-        self.decider.monitor.note_flaps(now.mono);
+        self.decider.monitor.record_flaps(now.mono);
         self.decider.sync_roles();
         let settings = std::sync::Arc::clone(&self.decider.monitor.settings);
         for (index, scenario) in settings.scenarios.iter().enumerate() {
             let outage = self.decider.monitor.outage(&scenario.when, now.mono);
             self.decider.scenarios[index].confirm(now.mono, outage);
-            // What a primary's last writes were is known only now.
-            self.decider.monitor.keep_replication(now, scenario);
+            // The state at a primary's last writes can only be captured now.
+            self.decider.monitor.retain_lag(now, scenario);
         }
         self.runs.set_paces(&mut self.decider);
         self.needs_every_observation = self.decider.scenarios.iter().any(ScenarioState::needs_every_observation);
@@ -170,92 +178,96 @@ impl Brain {
 
 impl Journal {
     pub(crate) fn set_leader(&mut self, leader: Option<VantageId>) {
-        if let Membership::Follows { leader: known } = &mut self.membership {
-            *known = leader;
+        if let Membership::Follows { leader: current } = &mut self.membership {
+            *current = leader;
         }
     }
 
-    /// The store cannot be reached from here, or can be again. Said once: this member cannot take over then.
-    pub(crate) fn note_store(&mut self, now: Now, trouble: Option<String>) {
-        let was = std::mem::replace(&mut self.store_trouble, trouble);
-        if !self.follows() || was.is_some() == self.store_trouble.is_some() {
+    /// Records that the store has become unreachable or reachable again. A follower reports each change once, because
+    /// it cannot take over without the store.
+    pub(crate) fn on_store_status(&mut self, now: Now, error: Option<String>) {
+        let previous = std::mem::replace(&mut self.store_error, error);
+        if !self.is_follower() || previous.is_some() == self.store_error.is_some() {
             return;
         }
         let name = &self.settings.name;
-        let (importance, subject) = match &self.store_trouble {
-            Some(why) => (
+        let (importance, subject) = match &self.store_error {
+            Some(reason) => (
                 Importance::Page,
-                format!("{name} cannot use the state store: {why}; it goes on probing and cannot take over"),
+                format!("{name} cannot use the state store: {reason}; it goes on probing and cannot take over"),
             ),
             None => (Importance::Info, format!("{name} can use the state store again")),
         };
         self.notify(now, NoticeKind::Daemon, importance, None, subject);
     }
 
-    /// The refusal of one that follows.
+    /// Returns a follower's refusal of a command.
     pub(crate) fn not_leading(&self) -> Refusal {
-        let who = match &self.membership {
+        let hint = match &self.membership {
             Membership::Follows { leader: Some(leader) } => format!("{leader} leads: ask it"),
-            _ if self.store_trouble.is_some() => "nobody leads now, since etcd cannot be used: `failoverd failover SCENARIO --without-cluster` works without it".to_owned(),
+            _ if self.store_error.is_some() => "nobody leads now, since etcd cannot be used: `failoverd failover SCENARIO --without-cluster` works without it".to_owned(),
 _ => "nobody leads now: wait until a member does, or see `failoverd members`".to_owned(),
         };
-        refuse("not_leading", format!("{} does not lead; {who}", self.settings.name))
+        refuse("not_leading", format!("{} does not lead; {hint}", self.settings.name))
     }
 }
 
 impl Runs {
-    /// Somebody wants another member to lead. Not while a change is out: its outcome would be lost.
+    /// Hands leadership to another member. Refused while a change is in flight, because its outcome would be lost.
     pub(crate) fn hand_over(&mut self, decider: &mut Decider, to: Option<VantageId>) -> Result<Answer, Refusal> {
         if decider.journal.membership == Membership::Alone {
             return Err(refuse("not_now", "this daemon is alone: there is nobody to hand over to"));
         }
-        if decider.journal.is_apart() {
+        if decider.journal.is_standalone() {
             return Err(refuse("not_now", "the lead cannot be handed over until etcd is back"));
         }
-        let known = |name: &VantageId| decider.monitor.settings.witnesses.iter().any(|other| other.name == *name);
+        let is_member = |name: &VantageId| decider.monitor.settings.witnesses.iter().any(|other| other.name == *name);
         match &to {
             Some(to) if *to == decider.monitor.settings.name => {
                 return Ok(Answer { text: format!("{to} leads already"), run: None });
             }
-            Some(to) if !known(to) => {
+            Some(to) if !is_member(to) => {
                 return Err(refuse("not_found", format!("there is no member {to}; see `failoverd members`")));
             }
             _ => {}
         }
-        if let Some(run) = self.changing(decider) {
+        if let Some(run) = self.run_with_change_in_flight(decider) {
             let text = format!("a step of run {run} is being applied: try again when it is done");
             return Err(refuse("not_now", text));
         }
-        let who = to.as_ref().map_or("another member".to_owned(), ToString::to_string);
-        decider.journal.effects.push(Effect::HandOver { to, why: Resigned::ByHand });
-        Ok(Answer { text: format!("{} gives the lead back; {who} takes it", decider.monitor.settings.name), run: None })
+        let successor = to.as_ref().map_or("another member".to_owned(), ToString::to_string);
+        decider.journal.effects.push(Effect::HandOver { to, why: StepDownReason::ByHand });
+        Ok(Answer {
+            text: format!("{} gives the lead back; {successor} takes it", decider.monitor.settings.name),
+            run: None,
+        })
     }
 
-    /// The run of which a change is out.
-    fn changing(&self, _decider: &Decider) -> Option<&RunId> {
+    /// Returns a run with a change in flight.
+    fn run_with_change_in_flight(&self, _decider: &Decider) -> Option<&RunId> {
         let is_change = |activity: &Activity| {
-            matches!(activity.doing, Doing::Calling { phase: Phase::Apply | Phase::Compensate, .. })
+            matches!(activity.state, ActivityState::Calling { phase: Phase::Apply | Phase::Compensate, .. })
         };
         self.drivers.iter().find(|driver| driver.steps.iter().any(is_change)).map(|driver| &driver.run)
     }
 
-    /// Takes what the leader wrote.
+    /// Applies the records that the leader wrote.
     pub(crate) fn replicate(&mut self, decider: &mut Decider, now: Now, records: &[Record], within: Option<Duration>) {
         for record in records {
-            // What it knows already: the end of its own term was read again.
+            // Skip records that are already applied: the end of this member's own term was read again.
             if record.seq <= decider.journal.ledger.seq {
                 continue;
             }
             if let Err(illegal) = decider.journal.ledger.apply(record) {
                 return decider.journal.set_doubt(now, illegal.to_string());
             }
-            // What the writer's clock shows now: the times in a record are by that clock.
+            // Estimate the writer's current wall time, because a record's times come from its clock.
             let wall = within.map_or(now.wall, |within| record.at + now.wall.since(record.at).min(within));
-            decider.journal.times.note(Now { wall, ..now }, &record.entry, &decider.journal.ledger);
-            // So much the leader was alive for.
-            self.drill_clock = DrillClock::since(Some(record.at));
+            decider.journal.times.record(Now { wall, ..now }, &record.entry, &decider.journal.ledger);
+            // The leader was alive up to this record.
+            self.drill_clock = DrillScheduler::new(Some(record.at));
             if matches!(record.entry, Entry::RunEnded { .. }) {
-                self.note_evidence();
+                self.invalidate_budgets();
             }
         }
         if let (Membership::Follows { leader }, Some((name, _))) =
@@ -267,14 +279,14 @@ impl Runs {
 }
 
 impl Monitor {
-    /// The best that its own probes say now, of what does not speak of its own isolation.
-    fn best_seen(&self, now: MonoTime) -> Option<Health> {
-        let fresh = self.detectors.iter().filter(|own| own.is_fresh(now));
-        let counted = fresh.filter_map(|own| match own.health()? {
+    /// Returns the best current health among the local probes, ignoring failures that may be due to isolation.
+    fn best_local_health(&self, now: MonoTime) -> Option<Health> {
+        let fresh = self.detectors.iter().filter(|detector| detector.is_fresh(now));
+        let counted = fresh.filter_map(|detector| match detector.health()? {
             Health::Up => Some(Health::Up),
             Health::Down => {
-                // What was down before we were cut off has not been seen down since.
-                let since = now.minus(own.settings.max_age.get()).max(own.first_bad().unwrap_or_default());
+                // A probe that was down before this daemon was isolated has not been observed down since.
+                let since = now.minus(detector.settings.max_age.get()).max(detector.first_bad().unwrap_or_default());
                 (!self.is_isolated_since(since)).then_some(Health::Down)
             }
             Health::Unknown => None,

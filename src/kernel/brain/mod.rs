@@ -1,7 +1,7 @@
-//! The whole: events and `now` in, effects out.
+//! The engine: events and `now` go in, effects come out.
 //!
-//! Lives here: the order in which the parts are asked (`evaluate`), what people command (`commands`), what
-//! is shown (`views`), one among several daemons (`member`), and recordings (`checkpoint`, `replay`).
+//! This module holds the order of evaluation (`evaluate`), operator commands (`commands`), status views (`views`),
+//! cluster membership (`cluster`), and recordings (`recording`).
 
 mod answers;
 mod apart;
@@ -31,110 +31,110 @@ use crate::detect::quorum::PeerVote;
 use crate::event::{Effect, Event};
 use crate::journal::book::Journal;
 use crate::journal::ledger::{IllegalRecord, Ledger};
-use crate::journal::telling::Telling;
+use crate::journal::telling::NotificationSchedule;
 use crate::model::{Entry, MonoTime, Now, Record, Settings, WallTime};
 use crate::run::Runs;
 use crate::run::given::ActionFacts;
-use crate::run::persons::Guarded;
+use crate::run::persons::ApprovalRequirements;
 
-/// Everything that decides, as one synchronous value.
+/// All decision logic, as one synchronous value.
 #[derive(Debug)]
-pub struct Brain {
+pub struct Engine {
     pub(crate) decider: Decider,
     pub(crate) runs: Runs,
-    /// What waits for a second person.
-    pub(crate) wanted: Option<second::Wanted>,
-    /// Of one that leads.
-    pub(crate) visibility: Visibility,
-    /// Somebody waits for each observation: an incident is open or a run is active.
+    /// The command that waits for a second approver.
+    pub(crate) pending_approval: Option<second::PendingCommand>,
+    /// The leader's ability to observe its targets.
+    pub(crate) leader_visibility: Visibility,
+    /// True while an incident or a run needs every probe result.
     pub(crate) needs_every_observation: bool,
-    /// Something was taken in that has to be thought about.
+    /// True if an ingested event still needs an evaluation.
     pub(crate) is_pending: bool,
-    /// And it is more than that votes were renewed, or that a call of a run came back.
-    pub(crate) is_news: bool,
+    /// True if more has changed than renewed votes or the outcome of a run's call.
+    pub(crate) dirty: bool,
     pub(crate) wake: Option<MonoTime>,
 }
 
-impl Brain {
-    /// A brain that knows what the journal's records say.
+impl Engine {
+    /// Creates an engine by replaying the journal's records.
     ///
     /// # Errors
-    /// [`IllegalRecord`] for the first record that does not follow from those before it.
+    /// Returns [`IllegalRecord`] for the first record that is invalid after those before it.
     pub fn new(settings: Settings, records: &[Record], now: Now) -> Result<Self, IllegalRecord> {
-        Ok(Self::of(settings, Ledger::replay(records)?, records.last().map(|record| record.at), now))
+        Ok(Self::from_ledger(settings, Ledger::replay(records)?, records.last().map(|record| record.at), now))
     }
 
-    /// A brain that knows what the journal has come to. `last`: when its last record was written.
-    pub fn of(settings: Settings, ledger: Ledger, last: Option<WallTime>, now: Now) -> Self {
+    /// Creates an engine from a replayed ledger. `last` is the time of the journal's last record.
+    pub fn from_ledger(settings: Settings, ledger: Ledger, last: Option<WallTime>, now: Now) -> Self {
         let settings = Arc::new(settings);
         let journal = Journal::new(Arc::clone(&settings), ledger, now);
         let mut decider = Decider::new(Monitor::new(settings, now), journal);
-        decider.recall(now);
-        let mut brain = Self {
+        decider.restore_replication(now);
+        let mut engine = Self {
             decider,
             runs: Runs::new(last),
-            wanted: None,
-            visibility: Visibility::Never,
+            pending_approval: None,
+            leader_visibility: Visibility::Never,
             needs_every_observation: true,
             is_pending: false,
-            is_news: true,
+            dirty: true,
             wake: Some(now.mono),
         };
-        brain.count_persons();
-        brain
+        engine.update_approval_requirements();
+        engine
     }
 
-    /// What is known of actions: without it no value that a person gives to a plan is refused.
+    /// Sets the facts about actions. Without them, no parameter value that an operator supplies is rejected.
     pub fn set_action_facts(&mut self, facts: ActionFacts) {
         self.runs.facts = facts;
-        self.count_persons();
+        self.update_approval_requirements();
     }
 
-    /// What takes more than one person, by the settings and by what actions change.
-    fn count_persons(&mut self) {
+    /// Recomputes which changes require several approvers, from the settings and the resources that actions change.
+    fn update_approval_requirements(&mut self) {
         let (settings, facts) = (&self.decider.monitor.settings, &self.runs.facts);
-        self.runs.guarded = Guarded::of(settings, facts);
-        self.decider.raised = self.runs.guarded.raised(settings, facts);
+        self.runs.guarded = ApprovalRequirements::new(settings, facts);
+        self.decider.raised_approvals = self.runs.guarded.raised_scenarios(settings, facts);
     }
 
-    /// The first effects of a life: says that it began, and takes up the run that a crash left.
+    /// Returns the first effects of a process: records its start and resumes the runs that a crash left.
     #[must_use]
     pub fn begin(&mut self, now: Now, version: &str) -> Vec<Effect> {
-        if self.decider.journal.follows() {
-            self.follow(now);
-            return self.decider.told();
+        if self.decider.journal.is_follower() {
+            self.evaluate_as_follower(now);
+            return self.decider.take_effects();
         }
         self.decider.journal.commit(now, Entry::DaemonStarted { version: version.to_owned() });
-        self.runs.take_up_runs(&mut self.decider, now, "the daemon ended while the call was out");
-        self.runs.tell_missed(&mut self.decider, now);
-        self.think(now);
-        self.decider.told()
+        self.runs.recover_runs(&mut self.decider, now, "the daemon ended while the call was out");
+        self.runs.report_missed_drills(&mut self.decider, now);
+        self.reconcile(now);
+        self.decider.take_effects()
     }
 
-    /// Takes in what a probe saw, another vantage votes, or a call came to, and leaves what follows from it to the
-    /// next event: a thousand probes that fail in one moment are thought about once.
-    pub fn take_in(&mut self, now: Now, event: Event) {
-        let think = self.take(now, event);
-        self.is_pending |= think || !self.decider.journal.effects.is_empty();
+    /// Applies an observation, a vote or a call outcome, and defers the evaluation to the next event. A thousand probes
+    /// that fail at once are thus evaluated once.
+    pub fn ingest(&mut self, now: Now, event: Event) {
+        let needs_evaluation = self.apply_event(now, event);
+        self.is_pending |= needs_evaluation || !self.decider.journal.effects.is_empty();
     }
 
-    /// Does something that was taken in wait for the next event?
+    /// True if an ingested event awaits evaluation by the next handled event.
     pub fn is_pending(&self) -> bool {
         self.is_pending
     }
 
-    /// Takes an event; gives what has to be done, in this order.
+    /// Handles an event and returns the effects to execute, in order.
     #[must_use]
     pub fn handle(&mut self, now: Now, event: Event) -> Vec<Effect> {
-        if self.take(now, event) | std::mem::take(&mut self.is_pending) {
-            self.think(now);
+        if self.apply_event(now, event) | std::mem::take(&mut self.is_pending) {
+            self.reconcile(now);
         }
-        self.decider.told()
+        self.decider.take_effects()
     }
 
-    /// `true` where it has to be thought about what follows.
-    fn take(&mut self, now: Now, event: Event) -> bool {
-        let says_itself = matches!(
+    /// Applies an event. Returns true if an evaluation is needed.
+    fn apply_event(&mut self, now: Now, event: Event) -> bool {
+        let sets_dirty_itself = matches!(
             event,
             Event::Observed { .. }
                 | Event::PeerVote { .. }
@@ -142,43 +142,43 @@ impl Brain {
                 | Event::Tick
                 | Event::Outcome { .. }
         );
-        self.is_news |= !says_itself;
+        self.dirty |= !sets_dirty_itself;
         self.decider.sync_roles();
         match event {
-            Event::Observed { probe, started, observation } => self.observed(now, &probe, started, observation),
+            Event::Observed { probe, started, observation } => self.on_observation(now, &probe, started, observation),
             Event::PeerVote { vantage, domain, probe, health, seen, first_bad, degraded, cause } => {
-                // A clock that runs ahead of ours must not make a vote that never expires.
+                // A fast clock on the peer must not produce a vote that never expires.
                 let seen = seen.min(now.mono);
-                self.peer_vote(&probe, PeerVote { vantage, domain, health, seen, first_bad, degraded, cause })
+                self.on_peer_vote(&probe, PeerVote { vantage, domain, health, seen, first_bad, degraded, cause })
             }
-            Event::Ballot { vantage, domain, votes } => self.ballot(now, vantage, &domain, votes),
+            Event::Ballot { vantage, domain, votes } => self.on_ballot(now, vantage, &domain, votes),
             Event::Tick => {
-                self.is_news |= self.wake.is_some_and(|wake| wake <= now.mono);
+                self.dirty |= self.wake.is_some_and(|wake| wake <= now.mono);
                 true
             }
             Event::Outcome { call, outcome } => {
-                self.runs.outcome(&mut self.decider, now, call, outcome);
+                self.runs.on_outcome(&mut self.decider, now, call, outcome);
                 true
             }
             Event::Command { by, role, command: crate::Command::LeadWithoutCluster }
-                if self.decider.journal.follows() =>
+                if self.decider.journal.is_follower() =>
             {
-                let reply = self.may_lead_apart(now, (&by, role));
+                let reply = self.authorize_standalone(now, (&by, role));
                 self.decider.journal.effects.push(Effect::Reply(reply));
                 false
             }
             Event::LeadsApart { by } => {
-                self.lead_apart(now, by);
+                self.lead_standalone(now, by);
                 true
             }
-            Event::Command { .. } if self.decider.journal.follows() => {
+            Event::Command { .. } if self.decider.journal.is_follower() => {
                 let refusal = self.decider.journal.not_leading();
                 self.decider.journal.effects.push(Effect::Reply(Err(refusal)));
                 false
             }
             Event::Command { by, role, command } => {
-                let reply = self.command(now, (&by, role), command);
-                self.think(now);
+                let reply = self.handle_command(now, (&by, role), command);
+                self.reconcile(now);
                 self.decider.journal.effects.push(Effect::Reply(reply));
                 false
             }
@@ -196,11 +196,11 @@ impl Brain {
                 false
             }
             Event::Ending => {
-                self.decider.journal.ending = true;
+                self.decider.journal.shutting_down = true;
                 true
             }
             Event::Leads { term } => {
-                self.lead(now, term);
+                self.become_leader(now, term);
                 true
             }
             Event::Follows { leader } => {
@@ -211,12 +211,12 @@ impl Brain {
                 self.runs.replicate(&mut self.decider, now, &records, within);
                 true
             }
-            Event::StoreReached { trouble } => {
-                self.decider.journal.note_store(now, trouble);
+            Event::StoreReached { trouble: error } => {
+                self.decider.journal.on_store_status(now, error);
                 false
             }
             Event::JournalReadable { format } => {
-                self.decider.journal.one_at_a_time = format < 2;
+                self.decider.journal.serial_runs_only = format < 2;
                 true
             }
             Event::StateInDoubt { what } => {
@@ -226,33 +226,33 @@ impl Brain {
         }
     }
 
-    /// When [`Event::Tick`] is wanted, at the latest.
+    /// Returns the latest time at which [`Event::Tick`] is needed.
     pub fn next_wake(&self) -> Option<MonoTime> {
         self.wake
     }
 
-    /// The durable state.
+    /// Returns the durable state.
     pub fn ledger(&self) -> &Ledger {
         &self.decider.journal.ledger
     }
 
-    /// The settings that hold now.
+    /// Returns the current settings.
     pub fn settings(&self) -> &Settings {
         &self.decider.monitor.settings
     }
 
     pub(crate) fn earliest_wake(&self, now: MonoTime) -> Option<MonoTime> {
-        let seen = self.decider.monitor.wakes(now).chain(self.visibility.wakes());
+        let monitor_wakeups = self.decider.monitor.wake_times(now).chain(self.leader_visibility.next_wakeup());
         let scenarios = self.decider.scenarios.iter().filter_map(|state| state.wake);
-        let all = seen.chain(scenarios).chain(self.decider.journal.wakes()).chain(self.runs.wakes());
-        all.filter(|at| *at > now).min()
+        let wakeups = monitor_wakeups.chain(scenarios).chain(self.decider.journal.wakeups()).chain(self.runs.wakeups());
+        wakeups.filter(|at| *at > now).min()
     }
 
     fn reload(&mut self, settings: Settings) {
-        self.decider.fit(&Arc::new(settings));
-        self.count_persons();
-        self.runs.drill_clock.forget();
-        self.runs.note_evidence();
-        self.decider.journal.telling = Telling::default();
+        self.decider.reconfigure(&Arc::new(settings));
+        self.update_approval_requirements();
+        self.runs.drill_clock.invalidate();
+        self.runs.invalidate_budgets();
+        self.decider.journal.notification_schedule = NotificationSchedule::default();
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::decide::decider::Decider;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Mode, Role, ScenarioSettings, ServiceName, Truth};
-use crate::plan::new_region;
+use crate::plan::target_region;
 use crate::report::protection::{Protection, Reason, Unprotected};
 use crate::report::view::ScenarioView;
 
@@ -31,13 +31,13 @@ impl Decider {
         }
         let protection = |(service, mut scenarios): (&ServiceName, Vec<(&ScenarioSettings, &ScenarioView)>)| {
             scenarios.retain(|(scenario, _)| scenario.plan.is_some());
-            // A scenario that only alerts takes nothing away from those that act.
+            // An alert-only scenario does not reduce the protection of those that act.
             if scenarios.iter().any(|(_, view)| view.mode != Mode::AlertOnly) {
                 scenarios.retain(|(_, view)| view.mode != Mode::AlertOnly);
             }
             let mut protection = Protection { service: service.clone(), unprotected: None };
             if scenarios.is_empty() {
-                protection.weaken(Reason::NoPlan, || "none of its scenarios has a plan".to_owned());
+                protection.mark_unprotected(Reason::NoPlan, || "none of its scenarios has a plan".to_owned());
             }
             scenarios.iter().for_each(|(scenario, view)| self.weaken(&mut protection, scenario, view));
             protection
@@ -50,43 +50,46 @@ impl Decider {
             let is_stopped =
                 run.steps.iter().any(|step| matches!(step.state, crate::journal::run::StepState::Parked { .. }));
             match is_stopped {
-                true => protection.weaken(Reason::RunStopped, || format!("run {} is stopped and needs you", run.id)),
-                false => protection.weaken(Reason::RunActive, || format!("run {} is under way", run.id)),
+                true => protection
+                    .mark_unprotected(Reason::RunStopped, || format!("run {} is stopped and needs you", run.id)),
+                false => protection.mark_unprotected(Reason::RunActive, || format!("run {} is under way", run.id)),
             }
         }
         if let Some(Unprotected { reason, detail }) = self.moved_away(scenario, view) {
-            protection.weaken(reason, || detail);
+            protection.mark_unprotected(reason, || detail);
         }
         for (name, reason) in GUARDS {
             let is_ignored = reason == Reason::BackupDown && is_broken(Sabotage::DeadBackupProtects);
             if let Some(guard) = view.guards.iter().find(|guard| guard.name == name && !guard.passes && !is_ignored) {
-                protection.weaken(reason, || guard.detail.clone());
+                protection.mark_unprotected(reason, || guard.detail.clone());
             }
         }
         if view.truth == Truth::Unknown {
-            protection.weaken(Reason::Blind, || format!("the condition of {} cannot be evaluated", view.name));
+            protection
+                .mark_unprotected(Reason::Blind, || format!("the condition of {} cannot be evaluated", view.name));
         }
         if view.mode == Mode::AlertOnly {
-            protection.weaken(Reason::AlertOnly, || "the mode is alert-only".to_owned());
+            protection.mark_unprotected(Reason::AlertOnly, || "the mode is alert-only".to_owned());
         }
     }
 
-    /// No plan fails a service over from the side that it was moved to. Without a failback plan the way back is not
-    /// recorded, so the service counts as moved only while its home is down or its standby is a primary.
+    /// Reports a service that has moved, because no plan fails it over from its new side. Without a failback plan, a
+    /// failback is not recorded, so the service counts as moved only while its home region is down or its standby is a
+    /// primary.
     fn moved_away(&self, scenario: &ScenarioSettings, view: &ScenarioView) -> Option<Unprotected> {
         let run = self.journal.ledger.last_failover(&scenario.name)?;
         let mut standbys = scenario.replication.iter().filter_map(|pair| self.monitor.detector(&pair.standby));
         let is_promoted = standbys.any(|standby| standby.role() == Some(Role::Primary));
         let region =
-            new_region(&self.monitor.settings, scenario).map_or("its backup".to_owned(), |name| name.to_string());
-        let way_back = match scenario.failback {
+            target_region(&self.monitor.settings, scenario).map_or("its backup".to_owned(), |name| name.to_string());
+        let failback_hint = match scenario.failback {
             Some(_) => format!("only `failoverd failback {}` moves it from there", scenario.name),
             None if view.incident.is_some() || is_promoted => "no plan moves it from there".to_owned(),
             None => return None,
         };
         Some(Unprotected {
             reason: Reason::Moved,
-            detail: format!("it runs in {region} since {}, and {way_back}", run.id),
+            detail: format!("it runs in {region} since {}, and {failback_hint}", run.id),
         })
     }
 }

@@ -1,9 +1,8 @@
-//! A recorded stretch of a brain's life, lived again: the same inputs have to give the same decisions, byte
-//! for byte.
+//! Replays a recording of the engine: the same inputs must produce the same decisions, byte for byte.
 
 use serde::Serialize;
 
-use crate::brain::Brain;
+use crate::brain::Engine;
 use crate::brain::checkpoint::Checkpoint;
 use crate::brain::tape::Frame;
 use crate::event::Effect;
@@ -11,53 +10,53 @@ use crate::journal::ledger::IllegalRecord;
 use crate::model::{Entry, Record, WallTime};
 use crate::run::given::ActionFacts;
 
-/// What a replay came to.
+/// The result of a replay.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Played {
-    /// So many inputs were played.
+pub struct ReplayReport {
+    /// The number of inputs replayed.
     pub inputs: u64,
-    /// So many of them led to anything.
+    /// The number of inputs that produced effects.
     pub outputs: u64,
-    /// So many records of the journal came out as they are there.
+    /// The number of records that matched the journal.
     pub records: u64,
-    /// So many decisions are among them.
+    /// The number of decisions among those records.
     pub decisions: u64,
-    /// The last of these records.
+    /// The sequence number of the last matching record.
     pub last: Option<u64>,
-    /// Where it first came out otherwise. Nothing was played behind it.
+    /// The first difference. The replay stops there.
     pub difference: Option<Difference>,
 }
 
-/// Where a replay came out otherwise.
+/// A difference between the replay and the recording.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Difference {
-    /// After this input, from 1.
+    /// The number of the input that produced it, starting at 1.
     pub input: u64,
-    /// When that was.
+    /// The time of that input.
     pub at: WallTime,
-    /// Which record of the journal; `None` where it is none that differs.
+    /// The journal record that differs, or `None` if the difference is not in a record.
     pub record: Option<u64>,
-    /// What was recorded.
+    /// The recorded value.
     pub expected: String,
-    /// What came out now.
+    /// The replayed value.
     pub got: String,
 }
 
-/// Plays frames from a checkpoint on. `journal` is all of the journal.
+/// Replays frames from a checkpoint. `journal` is the whole journal.
 ///
 /// # Errors
-/// [`IllegalRecord`] where the journal up to the checkpoint does not replay.
+/// Returns [`IllegalRecord`] if the journal up to the checkpoint does not replay.
 pub fn play(
     checkpoint: Checkpoint,
     frames: &[Frame],
     journal: &[Record],
-    check: ActionFacts,
-) -> Result<Played, IllegalRecord> {
-    let known = journal.iter().take_while(|record| record.seq <= checkpoint.seq).count();
-    let (begins, now, version) = (checkpoint.is_beginning(), checkpoint.now, checkpoint.version.clone());
-    let mut brain = Brain::restore(checkpoint, &journal[..known])?;
-    brain.set_action_facts(check);
-    let mut played = Played::default();
+    facts: ActionFacts,
+) -> Result<ReplayReport, IllegalRecord> {
+    let applied = journal.iter().take_while(|record| record.seq <= checkpoint.seq).count();
+    let (is_initial, now, version) = (checkpoint.is_initial(), checkpoint.now, checkpoint.version.clone());
+    let mut engine = Engine::restore(checkpoint, &journal[..applied])?;
+    engine.set_action_facts(facts);
+    let mut report = ReplayReport::default();
     let mut frames = frames.iter().peekable();
     let recorded = |frames: &mut std::iter::Peekable<std::slice::Iter<'_, Frame>>| match frames.peek() {
         Some(Frame::Output(json)) => {
@@ -66,32 +65,37 @@ pub fn play(
         }
         _ => Vec::new(),
     };
-    if begins && frames.peek().is_some() {
-        let effects = brain.begin(now, &version);
-        played.compare(now.wall, &recorded(&mut frames), &effects, journal);
+    if is_initial && frames.peek().is_some() {
+        let effects = engine.begin(now, &version);
+        report.compare(now.wall, &recorded(&mut frames), &effects, journal);
     }
-    while let (None, Some(frame)) = (&played.difference, frames.next()) {
+    while let (None, Some(frame)) = (&report.difference, frames.next()) {
         match frame {
             Frame::Input(now, event) => {
-                played.inputs += 1;
-                let effects = brain.handle(*now, event.clone());
-                played.compare(now.wall, &recorded(&mut frames), &effects, journal);
+                report.inputs += 1;
+                let effects = engine.handle(*now, event.clone());
+                report.compare(now.wall, &recorded(&mut frames), &effects, journal);
             }
             Frame::TakenIn(now, event) => {
-                played.inputs += 1;
-                brain.take_in(*now, event.clone());
+                report.inputs += 1;
+                engine.ingest(*now, event.clone());
             }
             Frame::Output(json) => {
                 let expected = String::from_utf8_lossy(json).into_owned();
-                played.differ(now.wall, None, expected, "an input; the recording has an output twice".into());
+                report.record_difference(
+                    now.wall,
+                    None,
+                    expected,
+                    "an input; the recording has an output twice".into(),
+                );
             }
         }
     }
-    Ok(played)
+    Ok(report)
 }
 
-impl Played {
-    fn differ(&mut self, at: WallTime, record: Option<u64>, expected: String, got: String) {
+impl ReplayReport {
+    fn record_difference(&mut self, at: WallTime, record: Option<u64>, expected: String, got: String) {
         self.difference.get_or_insert(Difference { input: self.inputs, at, record, expected, got });
     }
 
@@ -99,50 +103,65 @@ impl Played {
         let got = if effects.is_empty() { Vec::new() } else { serde_json::to_vec(effects).unwrap_or_default() };
         if got != recorded {
             let expected: Vec<Effect> = serde_json::from_slice(recorded).unwrap_or_default();
-            self.locate(at, &expected, effects);
-            // Different bytes and equal effects: written by a version that wrote them otherwise.
+            self.locate_difference(at, &expected, effects);
+            // Equal effects with different bytes come from a version that serialized them differently.
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-            self.differ(at, None, text(recorded), text(&got));
+            self.record_difference(at, None, text(recorded), text(&got));
             return;
         }
         self.outputs += u64::from(!effects.is_empty());
         for record in records(effects) {
-            let place = usize::try_from(record.seq).ok().and_then(|seq| seq.checked_sub(1));
-            match place.and_then(|place| journal.get(place)) {
-                Some(written) if written == record => {
+            let index = usize::try_from(record.seq).ok().and_then(|seq| seq.checked_sub(1));
+            match index.and_then(|index| journal.get(index)) {
+                Some(stored) if stored == record => {
                     self.records += 1;
                     self.decisions += u64::from(matches!(record.entry, Entry::Decided { .. }));
                     self.last = Some(record.seq);
                 }
-                Some(written) => {
-                    self.differ(at, Some(record.seq), format!("in the journal: {}", json(written)), json(record));
+                Some(stored) => {
+                    self.record_difference(
+                        at,
+                        Some(record.seq),
+                        format!("in the journal: {}", json(stored)),
+                        json(record),
+                    );
                 }
                 None => {
                     let expected = "nothing: the journal ends before it".to_owned();
-                    self.differ(at, Some(record.seq), expected, json(record));
+                    self.record_difference(at, Some(record.seq), expected, json(record));
                 }
             }
         }
     }
 
-    /// The first record that differs, else the first effect.
-    fn locate(&mut self, at: WallTime, expected: &[Effect], got: &[Effect]) {
+    /// Records the first differing record, or else the first differing effect.
+    fn locate_difference(&mut self, at: WallTime, expected: &[Effect], got: &[Effect]) {
         let nothing = || "nothing".to_owned();
-        let (mut was, mut is) = (records(expected), records(got));
+        let (mut recorded, mut replayed) = (records(expected), records(got));
         loop {
-            match (was.next(), is.next()) {
+            match (recorded.next(), replayed.next()) {
                 (None, None) => break,
-                (was, is) if was == is => {}
-                (was, is) => {
-                    let seq = was.or(is).map(|record| record.seq);
-                    return self.differ(at, seq, was.map_or_else(nothing, json), is.map_or_else(nothing, json));
+                (recorded, replayed) if recorded == replayed => {}
+                (recorded, replayed) => {
+                    let seq = recorded.or(replayed).map(|record| record.seq);
+                    return self.record_difference(
+                        at,
+                        seq,
+                        recorded.map_or_else(nothing, json),
+                        replayed.map_or_else(nothing, json),
+                    );
                 }
             }
         }
-        for place in 0..expected.len().max(got.len()) {
-            let (was, is) = (expected.get(place), got.get(place));
-            if was != is {
-                return self.differ(at, None, was.map_or_else(nothing, json), is.map_or_else(nothing, json));
+        for index in 0..expected.len().max(got.len()) {
+            let (recorded, replayed) = (expected.get(index), got.get(index));
+            if recorded != replayed {
+                return self.record_difference(
+                    at,
+                    None,
+                    recorded.map_or_else(nothing, json),
+                    replayed.map_or_else(nothing, json),
+                );
             }
         }
     }

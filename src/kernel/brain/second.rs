@@ -1,115 +1,121 @@
-//! What takes more than one person, where it is done by hand.
+//! The two-person rule for manual commands.
 
-use crate::brain::Brain;
-use crate::decide::consent::{VALID_FOR, others};
-use crate::event::rights::{Agreed, Allowed, joined};
+use crate::brain::Engine;
+use crate::decide::consent::{APPROVAL_TTL, format_missing_approvers};
+use crate::event::rights::{ApprovalQuorum, Authorized, join_names};
 use crate::event::{Answer, Command, Refusal};
 use crate::model::access::{is_listed, is_same_person};
 use crate::model::{Epoch, Importance, MonoTime, NoticeKind, Now, Plan, PlanHash, ScenarioSettings};
 
-/// What a person wants done by hand, where a second one has to want the same.
+/// A manual command that waits for further approvers to repeat it.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Wanted {
-    /// Word for word.
+pub(crate) struct PendingCommand {
+    /// The command, which each approver must repeat exactly.
     command: Command,
-    /// What it would carry out, under which epoch.
+    /// The plan that it would run, and the epoch of that run.
     plan_hash: PlanHash,
     epoch: Epoch,
-    /// Who, and when.
+    /// The approvers so far, each with the time of the command.
     by: Vec<(String, MonoTime)>,
 }
 
-/// What is to be done, and how many persons it takes.
-pub(crate) struct Matter<'a> {
-    pub(crate) persons: u32,
-    /// For people: `plan sw`.
-    pub(crate) what: String,
-    /// Where a plan is carried out: for which scenario, and which.
-    pub(crate) of: Option<(&'a ScenarioSettings, PlanHash)>,
+/// A requested change and the number of approvers that it requires.
+pub(crate) struct ChangeRequest<'a> {
+    pub(crate) required_approvers: u32,
+    /// A description for messages, such as `plan sw`.
+    pub(crate) description: String,
+    /// The scenario and plan hash, if the change runs a plan.
+    pub(crate) plan: Option<(&'a ScenarioSettings, PlanHash)>,
 }
 
-impl Brain {
-    /// Has this incident been escalated, and would it be further?
+impl Engine {
+    /// True if the incident has been escalated and escalation continues.
     pub fn is_escalated(&self, incident: &crate::journal::incident::Incident) -> bool {
-        let told = &incident.told;
-        (told.unanswered || !told.rungs.is_empty())
-            && (told.answered.is_none() || self.decider.journal.climbs(incident))
+        let notifications = &incident.told;
+        (notifications.unanswered || !notifications.rungs.is_empty())
+            && (notifications.answered.is_none() || self.decider.journal.is_escalating(incident))
     }
 
-    /// Does a question about it stand, also while the decision is on hold?
+    /// True if the incident has an unanswered approval request, even while the decision is on hold.
     pub fn is_unanswered(&self, incident: &crate::journal::incident::Incident) -> bool {
-        self.decider.journal.is_asked(incident) && incident.answered.is_none()
+        self.decider.journal.has_approval_request(incident) && incident.answered.is_none()
     }
 
-    /// Does a command wait for one more person?
-    pub fn waits_for_second(&self, now: Now) -> bool {
-        self.wanted.iter().flat_map(|wanted| &wanted.by).any(|(_, at)| now.mono.since(*at) <= VALID_FOR)
+    /// True if a command waits for another approver.
+    pub fn awaits_second_approver(&self, now: Now) -> bool {
+        self.pending_approval.iter().flat_map(|pending| &pending.by).any(|(_, at)| now.mono.since(*at) <= APPROVAL_TTL)
     }
 
-    /// That a plan is carried out for a scenario.
-    pub(crate) fn matter<'a>(&self, scenario: &'a ScenarioSettings, plan: &Plan) -> Matter<'a> {
-        let persons = self.decider.approvals(scenario).max(self.runs.guarded.persons(plan, &self.runs.facts));
-        Matter { persons, what: format!("plan {}", plan.name), of: Some((scenario, plan.hash())) }
+    /// Describes the change of running a plan for a scenario.
+    pub(crate) fn plan_change<'a>(&self, scenario: &'a ScenarioSettings, plan: &Plan) -> ChangeRequest<'a> {
+        let required =
+            self.decider.required_approvals(scenario).max(self.runs.guarded.required_approvers(plan, &self.runs.facts));
+        ChangeRequest {
+            required_approvers: required,
+            description: format!("plan {}", plan.name),
+            plan: Some((scenario, plan.hash())),
+        }
     }
 
-    /// What a person wants done by hand, where that takes more than one. `Ok(Ok)`: enough want it.
+    /// Counts the caller as an approver of a manual command. Returns `Ok(Ok)` once there are enough approvers.
     ///
     /// # Errors
-    /// Where this caller cannot be one of several persons.
-    pub(crate) fn second(
+    /// Fails if the caller cannot count as one of several approvers.
+    pub(crate) fn collect_approval(
         &mut self,
         now: Now,
-        who: Allowed<'_>,
-        matter: &Matter<'_>,
+        caller: Authorized<'_>,
+        change: &ChangeRequest<'_>,
         command: &Command,
-    ) -> Result<Result<Agreed, Answer>, Refusal> {
-        let (persons, by) = (matter.persons, who.name());
-        if let Some(agreed) = Agreed::of(who, &[], persons) {
-            return Ok(Ok(agreed));
+    ) -> Result<Result<ApprovalQuorum, Answer>, Refusal> {
+        let (required, by) = (change.required_approvers, caller.name());
+        if let Some(quorum) = ApprovalQuorum::try_new(caller, &[], required) {
+            return Ok(Ok(quorum));
         }
         if by.starts_with("signal ") {
             let message = format!(
-                "{} takes {persons} persons, and a signal has no name: each of them types `{}`",
-                matter.what,
-                command.typed()
+                "{} takes {required} persons, and a signal has no name: each of them types `{}`",
+                change.description,
+                command.to_command_line()
             );
             return Err(Refusal { code: "guard".to_owned(), message });
         }
         let ledger = &self.decider.journal.ledger;
         let epoch = ledger.epoch.next();
-        let scenario = matter.of.as_ref().map(|(scenario, _)| *scenario);
-        let plan_hash = matter.of.as_ref().map_or_else(|| PlanHash::from(""), |(_, hash)| hash.clone());
-        let mut wanted = self
-            .wanted
+        let scenario = change.plan.as_ref().map(|(scenario, _)| *scenario);
+        let plan_hash = change.plan.as_ref().map_or_else(|| PlanHash::from(""), |(_, hash)| hash.clone());
+        let mut pending = self
+            .pending_approval
             .take()
-            .filter(|known| {
-                let is_next = scenario.is_none_or(|scenario| ledger.is_next_of(&scenario.service, known.epoch));
-                known.command == *command && known.plan_hash == plan_hash && is_next
+            .filter(|existing| {
+                let is_next =
+                    scenario.is_none_or(|scenario| ledger.is_epoch_current(&scenario.service, existing.epoch));
+                existing.command == *command && existing.plan_hash == plan_hash && is_next
             })
-            .unwrap_or_else(|| Wanted { command: command.clone(), plan_hash, epoch, by: Vec::new() });
+            .unwrap_or_else(|| PendingCommand { command: command.clone(), plan_hash, epoch, by: Vec::new() });
         let approvers = self.decider.monitor.settings.approvers.as_ref();
-        wanted.by.retain(|(who, at)| {
-            let has_say = approvers.is_none_or(|list| is_listed(who, list));
-            has_say && now.mono.since(*at) <= VALID_FOR && !is_same_person(who, by)
+        pending.by.retain(|(approver, at)| {
+            let is_approver = approvers.is_none_or(|list| is_listed(approver, list));
+            is_approver && now.mono.since(*at) <= APPROVAL_TTL && !is_same_person(approver, by)
         });
-        let before: Vec<&str> = wanted.by.iter().map(|(who, _)| who.as_str()).collect();
-        if let Some(agreed) = Agreed::of(who, &before, persons) {
-            return Ok(Ok(agreed));
+        let earlier: Vec<&str> = pending.by.iter().map(|(approver, _)| approver.as_str()).collect();
+        if let Some(quorum) = ApprovalQuorum::try_new(caller, &earlier, required) {
+            return Ok(Ok(quorum));
         }
-        wanted.by.push((by.to_owned(), now.mono));
-        let names: Vec<&str> = wanted.by.iter().map(|(who, _)| who.as_str()).collect();
-        let all = joined(&names);
-        let missing = (persons as usize).saturating_sub(names.len());
+        pending.by.push((by.to_owned(), now.mono));
+        let names: Vec<&str> = pending.by.iter().map(|(approver, _)| approver.as_str()).collect();
+        let approver_list = join_names(&names);
+        let missing = (required as usize).saturating_sub(names.len());
         let text = format!(
-            "not done yet: {} of {persons} persons want it ({all}): {} to type `{}` within 10 minutes",
+            "not done yet: {} of {required} persons want it ({approver_list}): {} to type `{}` within 10 minutes",
             names.len(),
-            others(missing),
-            command.typed()
+            format_missing_approvers(missing),
+            command.to_command_line()
         );
-        self.wanted = Some(wanted);
+        self.pending_approval = Some(pending);
         let incident = scenario.and_then(|scenario| self.decider.journal.ledger.open_incident(&scenario.name)).cloned();
-        let about = scenario.map_or_else(String::new, |scenario| format!("{} {}: ", scenario.severity, scenario.name));
-        let subject = format!("{about}{}, by hand: {text}", matter.what);
+        let prefix = scenario.map_or_else(String::new, |scenario| format!("{} {}: ", scenario.severity, scenario.name));
+        let subject = format!("{prefix}{}, by hand: {text}", change.description);
         self.decider.journal.notify(now, NoticeKind::ApprovalAsked, Importance::Page, incident.as_ref(), subject);
         Ok(Err(Answer { text, run: None }))
     }

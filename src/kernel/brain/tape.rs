@@ -1,27 +1,27 @@
-//! The inputs and the outputs of a brain as bytes, and back. What is usual is short: a look that found its
-//! target well, which is nearly all that there is, takes about a dozen bytes.
+//! Encodes and decodes the engine's inputs and outputs. The common case is compact: a successful probe attempt, which
+//! is nearly every input, takes about a dozen bytes.
 //!
-//! Times are written as what they differ from the time before. All else is JSON, as in the journal.
+//! Times are encoded as deltas from the previous time. Everything else is JSON, as in the journal.
 
 use std::time::Duration;
 
 use crate::event::{Effect, Event};
 use crate::model::{MonoTime, Now, Observation, ProbeName, WallTime};
 
-const WELL: u8 = 1;
-const EVENT: u8 = 2;
-const EFFECTS: u8 = 3;
-/// Before an input that was taken in, and from which nothing followed yet.
-const TAKEN_IN: u8 = 4;
+const TAG_PROBE_UP: u8 = 1;
+const TAG_EVENT: u8 = 2;
+const TAG_EFFECTS: u8 = 3;
+/// Prefixes an input that was ingested without an evaluation.
+const TAG_INGESTED: u8 = 4;
 
-/// What is on a tape.
+/// One entry of a recording.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Frame {
-    /// What the brain was told.
+    /// An event that the engine handled.
     Input(Now, Event),
-    /// What it was told together with the next one ([`crate::Brain::take_in`]).
+    /// An event whose evaluation was deferred to the next one ([`crate::Engine::ingest`]).
     TakenIn(Now, Event),
-    /// What it wanted, where it wanted anything: a list of effects as JSON.
+    /// The engine's effects as a JSON list. Omitted if there were none.
     Output(Vec<u8>),
 }
 
@@ -33,109 +33,109 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// From the checkpoint's time on.
+    /// Creates a writer whose time deltas start at the checkpoint's time.
     pub fn new(from: Now) -> Self {
         Self { last: from, bytes: Vec::new() }
     }
 
-    /// So many bytes wait to be taken.
-    pub fn waiting(&self) -> usize {
+    /// Returns the number of buffered bytes.
+    pub fn buffered_len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Takes what was written. The frames after it follow from those in it.
+    /// Drains the buffer. Later frames are encoded relative to the drained ones.
     pub fn take(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.bytes)
     }
 
-    /// An input; `place` is that of a probe in the settings.
-    pub fn input(&mut self, now: Now, event: &Event, place: impl Fn(&ProbeName) -> Option<usize>) {
+    /// Writes an input. `probe_index` returns a probe's index in the settings.
+    pub fn input(&mut self, now: Now, event: &Event, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
         if let Event::Observed { probe, started, observation: Observation::Up { latency, facts: None, degraded: None } } =
             event
-            && let Some(place) = place(probe)
+            && let Some(probe_index) = probe_index(probe)
             && let Ok(latency) = u64::try_from(latency.as_nanos())
         {
-            self.bytes.push(WELL);
-            self.times(now);
-            number(&mut self.bytes, place as u64);
-            signed(&mut self.bytes, difference(now.mono.0, started.0));
-            number(&mut self.bytes, latency);
+            self.bytes.push(TAG_PROBE_UP);
+            self.write_time(now);
+            write_varint(&mut self.bytes, probe_index as u64);
+            write_zigzag(&mut self.bytes, difference(now.mono.0, started.0));
+            write_varint(&mut self.bytes, latency);
             return;
         }
-        self.bytes.push(EVENT);
-        self.times(now);
-        self.json(event);
+        self.bytes.push(TAG_EVENT);
+        self.write_time(now);
+        self.write_json(event);
     }
 
-    /// An input of which the next one is the rest.
-    pub fn taken_in(&mut self, now: Now, event: &Event, place: impl Fn(&ProbeName) -> Option<usize>) {
-        self.bytes.push(TAKEN_IN);
-        self.input(now, event, place);
+    /// Writes an input whose evaluation is deferred to the next one.
+    pub fn ingested_input(&mut self, now: Now, event: &Event, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
+        self.bytes.push(TAG_INGESTED);
+        self.input(now, event, probe_index);
     }
 
-    /// What the brain wanted.
+    /// Writes the engine's effects.
     pub fn output(&mut self, effects: &[Effect]) {
         if !effects.is_empty() {
-            self.bytes.push(EFFECTS);
-            self.json(&effects);
+            self.bytes.push(TAG_EFFECTS);
+            self.write_json(&effects);
         }
     }
 
-    fn times(&mut self, now: Now) {
-        signed(&mut self.bytes, difference(now.mono.0, self.last.mono.0));
-        signed(&mut self.bytes, now.wall.0.wrapping_sub(self.last.wall.0));
+    fn write_time(&mut self, now: Now) {
+        write_zigzag(&mut self.bytes, difference(now.mono.0, self.last.mono.0));
+        write_zigzag(&mut self.bytes, now.wall.0.wrapping_sub(self.last.wall.0));
         self.last = now;
     }
 
-    fn json(&mut self, value: &impl serde::Serialize) {
-        // What has no JSON reads as nothing, which a replay tells.
+    fn write_json(&mut self, value: &impl serde::Serialize) {
+        // A value that fails to serialize is written as empty, which a replay reports.
         let json = serde_json::to_vec(value).unwrap_or_default();
-        number(&mut self.bytes, json.len() as u64);
+        write_varint(&mut self.bytes, json.len() as u64);
         self.bytes.extend_from_slice(&json);
     }
 }
 
-/// Reads frames.
+/// Decodes frames.
 ///
 /// # Errors
-/// What is wrong, and at which byte.
+/// Returns a message with the problem and its byte offset.
 pub fn read(from: Now, bytes: &[u8], name: impl Fn(usize) -> Option<ProbeName>) -> Result<Vec<Frame>, String> {
-    let mut reader = Reader { bytes, at: 0, last: from };
+    let mut reader = Reader { bytes, offset: 0, last: from };
     let mut frames = Vec::new();
-    while reader.at < bytes.len() {
-        let began = reader.at;
-        let frame = reader.frame(&name);
-        frames.push(frame.map_err(|what| format!("what is at byte {began} is no frame: {what}"))?);
+    while reader.offset < bytes.len() {
+        let start = reader.offset;
+        let frame = reader.read_frame(&name);
+        frames.push(frame.map_err(|error| format!("what is at byte {start} is no frame: {error}"))?);
     }
     Ok(frames)
 }
 
 struct Reader<'a> {
     bytes: &'a [u8],
-    at: usize,
+    offset: usize,
     last: Now,
 }
 
 impl Reader<'_> {
-    fn frame(&mut self, name: &impl Fn(usize) -> Option<ProbeName>) -> Result<Frame, String> {
-        match self.byte()? {
-            WELL => {
-                let now = self.times()?;
-                let place = usize::try_from(self.number()?).map_err(|error| error.to_string())?;
-                let probe = name(place).ok_or_else(|| format!("there is no probe {place}"))?;
-                let started = MonoTime(now.mono.0.wrapping_sub(self.signed()?.cast_unsigned()));
-                let latency = Duration::from_nanos(self.number()?);
+    fn read_frame(&mut self, name: &impl Fn(usize) -> Option<ProbeName>) -> Result<Frame, String> {
+        match self.read_byte()? {
+            TAG_PROBE_UP => {
+                let now = self.read_time()?;
+                let index = usize::try_from(self.read_varint()?).map_err(|error| error.to_string())?;
+                let probe = name(index).ok_or_else(|| format!("there is no probe {index}"))?;
+                let started = MonoTime(now.mono.0.wrapping_sub(self.read_zigzag()?.cast_unsigned()));
+                let latency = Duration::from_nanos(self.read_varint()?);
                 Ok(Frame::Input(now, Event::Observed { probe, started, observation: Observation::up(latency) }))
             }
-            EVENT => {
-                let now = self.times()?;
-                let json = self.json()?;
+            TAG_EVENT => {
+                let now = self.read_time()?;
+                let json = self.read_json()?;
                 let event = serde_json::from_slice(json).map_err(|error| error.to_string())?;
                 Ok(Frame::Input(now, event))
             }
-            EFFECTS => Ok(Frame::Output(self.json()?.to_vec())),
-            // Only one of them: what comes from outside must not make this call itself for ever.
-            TAKEN_IN if self.bytes.get(self.at) != Some(&TAKEN_IN) => match self.frame(name)? {
+            TAG_EFFECTS => Ok(Frame::Output(self.read_json()?.to_vec())),
+            // Allow only one prefix, so that untrusted input cannot cause unbounded recursion.
+            TAG_INGESTED if self.bytes.get(self.offset) != Some(&TAG_INGESTED) => match self.read_frame(name)? {
                 Frame::Input(now, event) => Ok(Frame::TakenIn(now, event)),
                 _ => Err("an input has to follow".into()),
             },
@@ -143,32 +143,32 @@ impl Reader<'_> {
         }
     }
 
-    fn times(&mut self) -> Result<Now, String> {
-        let mono = MonoTime(self.last.mono.0.wrapping_add(self.signed()?.cast_unsigned()));
-        let wall = WallTime(self.last.wall.0.wrapping_add(self.signed()?));
+    fn read_time(&mut self) -> Result<Now, String> {
+        let mono = MonoTime(self.last.mono.0.wrapping_add(self.read_zigzag()?.cast_unsigned()));
+        let wall = WallTime(self.last.wall.0.wrapping_add(self.read_zigzag()?));
         self.last = Now { mono, wall };
         Ok(self.last)
     }
 
-    fn json(&mut self) -> Result<&[u8], String> {
-        let length = usize::try_from(self.number()?).map_err(|error| error.to_string())?;
-        let end = self.at.checked_add(length).filter(|end| *end <= self.bytes.len()).ok_or("it ends too soon")?;
-        let json = &self.bytes[self.at..end];
-        self.at = end;
+    fn read_json(&mut self) -> Result<&[u8], String> {
+        let length = usize::try_from(self.read_varint()?).map_err(|error| error.to_string())?;
+        let end = self.offset.checked_add(length).filter(|end| *end <= self.bytes.len()).ok_or("it ends too soon")?;
+        let json = &self.bytes[self.offset..end];
+        self.offset = end;
         Ok(json)
     }
 
-    fn byte(&mut self) -> Result<u8, String> {
-        let byte = self.bytes.get(self.at).ok_or("it ends too soon")?;
-        self.at += 1;
+    fn read_byte(&mut self) -> Result<u8, String> {
+        let byte = self.bytes.get(self.offset).ok_or("it ends too soon")?;
+        self.offset += 1;
         Ok(*byte)
     }
 
-    /// Seven bits a byte, the lowest first.
-    fn number(&mut self) -> Result<u64, String> {
+    /// Reads a varint: seven bits per byte, least significant first.
+    fn read_varint(&mut self) -> Result<u64, String> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
+            let byte = self.read_byte()?;
             value |= u64::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
                 return Ok(value);
@@ -177,8 +177,8 @@ impl Reader<'_> {
         Err("a number is too long".into())
     }
 
-    fn signed(&mut self) -> Result<i64, String> {
-        let value = self.number()?;
+    fn read_zigzag(&mut self) -> Result<i64, String> {
+        let value = self.read_varint()?;
         Ok((value >> 1).cast_signed() ^ -((value & 1).cast_signed()))
     }
 }
@@ -187,7 +187,7 @@ fn difference(a: u64, b: u64) -> i64 {
     a.wrapping_sub(b).cast_signed()
 }
 
-fn number(bytes: &mut Vec<u8>, mut value: u64) {
+fn write_varint(bytes: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         bytes.push((value & 0x7f) as u8 | 0x80);
         value >>= 7;
@@ -195,9 +195,9 @@ fn number(bytes: &mut Vec<u8>, mut value: u64) {
     bytes.push(value as u8);
 }
 
-/// Zigzag: what is near to nothing is short on both sides of it.
-fn signed(bytes: &mut Vec<u8>, value: i64) {
-    number(bytes, ((value << 1) ^ (value >> 63)).cast_unsigned());
+/// Writes a zigzag varint, which is short for small values of either sign.
+fn write_zigzag(bytes: &mut Vec<u8>, value: i64) {
+    write_varint(bytes, ((value << 1) ^ (value >> 63)).cast_unsigned());
 }
 
 #[cfg(test)]
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn frames_round_trip() {
         let up = |started| Event::Observed {
             probe: "b".into(),
             started: MonoTime(started),
@@ -229,33 +229,33 @@ mod tests {
         ];
         let start = at(2_592_000_000_000_000 - 5, 1_795_143_599_999);
         let mut writer = Writer::new(start);
-        let place = |name: &ProbeName| ["a", "b"].iter().position(|known| *known == name.as_str());
+        let probe_index = |name: &ProbeName| ["a", "b"].iter().position(|probe| *probe == name.as_str());
         for (now, event) in &inputs {
-            writer.input(*now, event, place);
+            writer.input(*now, event, probe_index);
         }
         writer.output(&[Effect::ProbeNow("a".into())]);
         writer.output(&[]);
-        let more = (at(2_592_000_200_000_001, 1_795_143_500_100), up(2_592_000_300_000_001));
-        writer.taken_in(more.0, &more.1, place);
+        let deferred = (at(2_592_000_200_000_001, 1_795_143_500_100), up(2_592_000_300_000_001));
+        writer.ingested_input(deferred.0, &deferred.1, probe_index);
         let bytes = writer.take();
-        let name = |place: usize| ["a", "b"].get(place).map(|name| (*name).into());
+        let name = |index: usize| ["a", "b"].get(index).map(|name| (*name).into());
         let frames = read(start, &bytes, name).expect("read");
         assert_eq!(frames.len(), 6);
         for (frame, (now, event)) in frames.iter().zip(inputs) {
             assert_eq!(*frame, Frame::Input(now, event));
         }
         assert_eq!(frames[4], Frame::Output(br#"[{"probe_now":"a"}]"#.to_vec()));
-        assert_eq!(frames[5], Frame::TakenIn(more.0, more.1));
-        assert!(read(start, &[TAKEN_IN; 100_000], name).is_err());
+        assert_eq!(frames[5], Frame::TakenIn(deferred.0, deferred.1));
+        assert!(read(start, &[TAG_INGESTED; 100_000], name).is_err());
         for end in 1..bytes.len() {
             drop(read(start, &bytes[..end], name));
         }
         assert!(read(start, &[9], name).expect_err("no kind").contains("byte 0"));
-        assert!(read(start, &[WELL, 0, 0, 77, 0, 0], name).expect_err("no probe").contains("no probe 77"));
+        assert!(read(start, &[TAG_PROBE_UP, 0, 0, 77, 0, 0], name).expect_err("no probe").contains("no probe 77"));
     }
 
     #[test]
-    fn a_look_that_found_its_target_well_is_short() {
+    fn successful_observation_is_compact() {
         let mut writer = Writer::new(at(1_000_000_000_000, 1_795_143_600_000));
         let event = Event::Observed {
             probe: "a".into(),
@@ -263,6 +263,6 @@ mod tests {
             observation: Observation::up(Duration::from_micros(1500)),
         };
         writer.input(at(1_000_002_000_000, 1_795_143_600_002), &event, |_| Some(9_999));
-        assert!(writer.waiting() <= 16, "{} bytes", writer.waiting());
+        assert!(writer.buffered_len() <= 16, "{} bytes", writer.buffered_len());
     }
 }

@@ -1,32 +1,32 @@
-//! Makes the views out of the brain's state.
+//! Builds the status views from the engine's state.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
-use crate::brain::Brain;
+use crate::brain::Engine;
 use crate::decide::decider::Decider;
 use crate::detect::monitor::Monitor;
 use crate::detect::verdict::ProbeStatus;
 use crate::journal::incident::Incident;
-use crate::journal::kept::{Kept, Keyed};
+use crate::journal::kept::{CompactedMap, Keyed};
 use crate::journal::run::{RunLedger, StepState};
 use crate::model::{
     Applied, BallotVote, Health, HumanDuration, IncidentId, Now, Phase, ProbeName, RunId, ScenarioName,
     ScenarioSettings, StepEnd, Verdict, Work,
 };
-use crate::report::incident::split;
-use crate::report::known::Known;
+use crate::report::incident::time_breakdown;
+use crate::report::known::IncidentContext;
 use crate::report::scorecard::{Scorecard, scorecard};
 use crate::report::view::{
     ApprovalView, GuardView, IncidentView, Page, ProbeView, RunView, ScenarioView, StatusView, StepStateView, StepView,
     TimelineView, VantageView,
 };
 use crate::run::Runs;
-use crate::run::activity::{Activity, Doing};
+use crate::run::activity::{Activity, ActivityState};
 use crate::run::precheck::Precheck;
 
-impl Brain {
-    /// What is thought of this probe now; `None` where there is no such probe.
+impl Engine {
+    /// Returns a probe's current vote and verdict, or `None` if there is no such probe.
     pub fn probe_status(&self, now: Now, probe: &ProbeName) -> Option<ProbeStatus> {
         let index = *self.decider.monitor.index.get(probe)?;
         Some(ProbeStatus {
@@ -35,17 +35,17 @@ impl Brain {
         })
     }
 
-    /// Our own votes, as another vantage is told them.
+    /// Returns this daemon's votes, as published to other vantages.
     pub fn own_votes(&self, now: Now) -> Vec<BallotVote> {
-        self.decider.monitor.own_votes(now)
+        self.decider.monitor.local_votes(now)
     }
 
-    /// The scorecard of alert-only mode.
+    /// Returns the scorecard of alert-only mode.
     pub fn scorecard(&self, page: &Page) -> Scorecard {
         scorecard(&self.decider.journal.ledger, page)
     }
 
-    /// Everything at a glance.
+    /// Returns the daemon's overall status.
     pub fn status(&self, now: Now) -> StatusView {
         let runs = self.active_runs(now);
         let scenarios = self.decider.monitor.settings.scenarios.iter().enumerate();
@@ -66,16 +66,16 @@ impl Brain {
                 .filter(|until| now.mono < *until)
                 .map(|until| now.wall_of(until)),
             in_doubt: self.decider.journal.doubt.clone(),
-            isolated: self.decider.monitor.isolated(),
+            isolated: self.decider.monitor.is_isolated(),
             epoch: self.decider.journal.ledger.epoch,
             tasks: self.decider.journal.tasks(),
             escalations: self.decider.journal.escalations(now),
-            declared: self.decider.journal.declared(),
+            declared: self.decider.journal.declared_incidents(),
             follow_ups: self.decider.journal.duties(),
             duties: self.decider.journal.duties(),
-            budgets: self.runs.evidence.all.clone(),
+            budgets: self.runs.budgets.all.clone(),
             services: self.decider.journal.service_levels(now),
-            scorecard: crate::report::scorecard::counts(&self.decider.journal.ledger),
+            scorecard: crate::report::scorecard::grade_counts(&self.decider.journal.ledger),
             readiness: Vec::new(),
             members: None,
             vantages: self.decider.monitor.vantage_views(now),
@@ -83,82 +83,84 @@ impl Brain {
                 .map(|index| self.decider.monitor.probe_view(now, index))
                 .collect(),
             scenarios,
-            moved: self.decider.moved(),
-            events: self.decider.journal.events(),
+            moved: self.decider.moved_services(),
+            events: self.decider.journal.regional_events(),
             run: runs.first().cloned(),
             runs,
         }
     }
 
-    /// The active runs, the most urgent first: the one whose time is over soonest, then the more severe.
+    /// Returns the active runs, most urgent first: by RTO deadline, then by severity.
     fn active_runs(&self, now: Now) -> Vec<RunView> {
         let mut active: Vec<&RunLedger> = self.decider.journal.ledger.active_runs().collect();
         if active.len() > 1 {
             let scenarios = self.decider.monitor.settings.scenarios.iter().enumerate();
             let severity: HashMap<&ScenarioName, usize> =
-                scenarios.map(|(place, scenario)| (&scenario.name, place)).collect();
+                scenarios.map(|(index, scenario)| (&scenario.name, index)).collect();
             active.sort_by_cached_key(|run| (run.outage_start + run.rto.get(), severity.get(&run.scenario).copied()));
         }
         active.into_iter().map(|run| self.runs.run_view(&self.decider, now, run)).collect()
     }
 
-    /// All incidents, the newest first.
+    /// Returns all incidents, newest first.
     pub fn incidents(&self) -> Vec<IncidentView> {
         self.page_of_incidents(&Page::default())
     }
 
-    /// Some of them.
+    /// Returns one page of incidents, newest first.
     pub fn page_of_incidents(&self, page: &Page) -> Vec<IncidentView> {
         let ledger = &self.decider.journal.ledger;
         if page.open {
-            let open: BTreeMap<&IncidentId, &Incident> = ledger.open_incidents().map(|one| (&one.id, one)).collect();
+            let open: BTreeMap<&IncidentId, &Incident> =
+                ledger.open_incidents().map(|incident| (&incident.id, incident)).collect();
             let before = page.before.as_deref().map(IncidentId::from);
-            let older = open.into_values().rev().filter(|one| before.as_ref().is_none_or(|before| one.id < *before));
-            return older.take(page.limit.unwrap_or(usize::MAX)).map(|one| self.incident_view(one)).collect();
+            let older =
+                open.into_values().rev().filter(|incident| before.as_ref().is_none_or(|before| incident.id < *before));
+            return older.take(page.limit.unwrap_or(usize::MAX)).map(|incident| self.incident_view(incident)).collect();
         }
-        part(&ledger.incidents, page).map(|one| self.incident_view(&one)).collect()
+        paginate(&ledger.incidents, page).map(|incident| self.incident_view(&incident)).collect()
     }
 
-    /// One incident.
+    /// Returns the incident with this id.
     pub fn incident(&self, id: &IncidentId) -> Option<IncidentView> {
         self.decider.journal.ledger.incidents.get(id).map(|incident| self.incident_view(incident))
     }
 
     fn incident_view(&self, incident: &Incident) -> IncidentView {
         let scenario = self.decider.monitor.settings.scenario(&incident.scenario);
-        incident_view(incident, scenario.map_or(1, |scenario| self.decider.approvals(scenario)))
+        incident_view(incident, scenario.map_or(1, |scenario| self.decider.required_approvals(scenario)))
     }
 
-    /// All runs, the newest first.
+    /// Returns all runs, newest first.
     pub fn runs(&self, now: Now) -> Vec<RunView> {
         self.page_of_runs(now, &Page::default())
     }
 
-    /// Some of them.
+    /// Returns one page of runs, newest first.
     pub fn page_of_runs(&self, now: Now, page: &Page) -> Vec<RunView> {
-        let all = part(&self.decider.journal.ledger.runs, page);
-        all.map(|run| self.runs.run_view(&self.decider, now, &run)).collect()
+        let runs = paginate(&self.decider.journal.ledger.runs, page);
+        runs.map(|run| self.runs.run_view(&self.decider, now, &run)).collect()
     }
 
-    /// What a report on an incident is made of, next to its records.
-    pub fn known(&self, id: &IncidentId) -> Option<Known> {
-        Known::of(&self.decider.journal.ledger, id)
+    /// Returns the data that an incident report needs in addition to the incident's records.
+    pub fn report_data(&self, id: &IncidentId) -> Option<IncidentContext> {
+        IncidentContext::from_ledger(&self.decider.journal.ledger, id)
     }
 
-    /// What is known of all plans.
+    /// Returns the measured evidence for all plans.
     pub fn plan_evidence(&self, now: Now) -> crate::report::matrix::EvidenceView {
         crate::report::matrix::evidence(&self.decider.monitor.settings, &self.decider.journal.ledger, now.wall)
     }
 
-    /// One run.
+    /// Returns the run with this id.
     pub fn run(&self, now: Now, id: &RunId) -> Option<RunView> {
         self.decider.journal.ledger.runs.get(id).map(|run| self.runs.run_view(&self.decider, now, run))
     }
 }
 
 impl Monitor {
-    /// Some target looks down, and the anchors have not answered since.
-    fn isolated(&self) -> bool {
+    /// True if some target appears down and the anchors have not responded since.
+    fn is_isolated(&self) -> bool {
         self.detectors.iter().any(|detector| {
             let anchor = self.settings.anchors.contains(&detector.settings.name);
             !anchor && detector.first_bad().is_some_and(|since| self.is_isolated_since(since))
@@ -167,22 +169,22 @@ impl Monitor {
 
     fn vantage_views(&self, now: Now) -> Vec<VantageView> {
         let mut views = vec![self.own_vantage(now)];
-        // No witness votes on our anchors.
+        // Witnesses do not vote on this daemon's anchors.
         let voted = self.settings.probes.iter().filter(|probe| !self.settings.anchors.contains(&probe.name));
         let shortest = voted.map(|probe| probe.max_age.get()).min().unwrap_or_default();
-        let silent = self.silent(shortest, now.mono);
+        let silent = self.silent_witnesses(shortest, now.mono);
         views.extend(self.settings.witnesses.iter().map(|witness| {
-            let of = self.peers.iter().zip(&self.detectors).flat_map(|(votes, own)| {
-                let fresh = votes.iter().filter(|vote| vote.is_fresh(now.mono, own.settings.max_age));
+            let healths = self.peers.iter().zip(&self.detectors).flat_map(|(votes, detector)| {
+                let fresh = votes.iter().filter(|vote| vote.is_fresh(now.mono, detector.settings.max_age));
                 fresh.filter(|vote| vote.vantage == witness.name).map(|vote| vote.health)
             });
-            let (up, down, unknown) = tally(of);
+            let (up, down, unknown) = tally(healths);
             VantageView {
                 name: witness.name.clone(),
                 domain: witness.domain.clone(),
                 own: false,
-                heard: self.last_word(&witness.name).map(|at| now.wall_of(at)),
-                silent: silent.iter().any(|known| known.name == witness.name),
+                heard: self.last_contact(&witness.name).map(|at| now.wall_of(at)),
+                silent: silent.iter().any(|entry| entry.name == witness.name),
                 up,
                 down,
                 unknown,
@@ -192,15 +194,15 @@ impl Monitor {
     }
 
     fn own_vantage(&self, now: Now) -> VantageView {
-        let told = self.own_votes(now);
-        let (up, down, unknown) = tally(told.iter().map(|vote| vote.health));
-        let heard = told.iter().map(|vote| vote.age_ms).min().map(std::time::Duration::from_millis);
+        let votes = self.local_votes(now);
+        let (up, down, unknown) = tally(votes.iter().map(|vote| vote.health));
+        let newest_age = votes.iter().map(|vote| vote.age_ms).min().map(std::time::Duration::from_millis);
         VantageView {
             name: self.settings.name.clone(),
             domain: self.settings.domain.clone(),
             own: true,
-            heard: heard.map(|age| now.wall.minus(age)),
-            silent: told.is_empty(),
+            heard: newest_age.map(|age| now.wall.minus(age)),
+            silent: votes.is_empty(),
             up,
             down,
             unknown,
@@ -211,10 +213,10 @@ impl Monitor {
         let detector = &self.detectors[index];
         let verdict = self.verdict(index, now.mono);
         let cause = detector.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(ToString::to_string);
-        let why = match &verdict {
-            // A doubt that has not fallen yet is worth a word.
+        let reason = match &verdict {
+            // Show the cause even if the probe has not fallen yet.
             Verdict::Up | Verdict::Down { .. } => cause.unwrap_or_default(),
-            Verdict::Inconclusive(why) => self.why_inconclusive(index, *why, now.mono),
+            Verdict::Inconclusive(reason) => self.describe_inconclusive(index, *reason, now.mono),
         };
         ProbeView {
             name: detector.settings.name.clone(),
@@ -223,7 +225,7 @@ impl Monitor {
             anchor: self.settings.anchors.contains(&detector.settings.name),
             health: verdict.health(),
             degraded: verdict == Verdict::Up && self.is_degraded(index, now.mono),
-            why,
+            why: reason,
             since: detector.health().map(|_| now.wall_of(detector.since())),
             last_seen: detector.latest.as_ref().map(|latest| now.wall_of(latest.started)),
             latency_ms: detector.latency.map(|latency| latency.as_secs_f64() * 1000.0),
@@ -246,21 +248,21 @@ impl Decider {
         let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings.plan(plan));
         let service = self.monitor.settings.services.iter().find(|service| service.name == scenario.service);
         let region = crate::plan::home_region(&self.monitor.settings, scenario);
-        let new = incident.and_then(|_| crate::plan::new_region(&self.monitor.settings, scenario));
+        let target_region = incident.and_then(|_| crate::plan::target_region(&self.monitor.settings, scenario));
         ScenarioView {
             name: scenario.name.clone(),
             service: Some(scenario.service.clone()),
-            fails_over_to: new.filter(|new| region.as_ref() != Some(new)),
+            fails_over_to: target_region.filter(|target_region| region.as_ref() != Some(target_region)),
             acts_unanswered: scenario.on_no_answer == crate::model::OnNoAnswer::Failover
-                && !self.scenarios[index].is_alone,
+                && !self.scenarios[index].lacks_quorum,
             region,
             after: service.map(|service| service.after.clone()).unwrap_or_default(),
             severity: scenario.severity.clone(),
-            mode: self.journal.mode_of(scenario),
+            mode: self.journal.effective_mode(scenario),
             condition: scenario.when.to_string(),
-            truth: self.outage_of(now, scenario).truth,
+            truth: self.evaluate_condition(now, scenario).truth,
             incident: incident.map(|incident| incident.id.clone()),
-            // How far it went is kept; what cannot be told is as of now.
+            // The maximum extent comes from the journal. The unknown part is current.
             extent: incident.and_then(|incident| Some(self.monitor.with_unclear(incident.extent.clone()?, now.mono))),
             choice: incident.and_then(|incident| self.choice(now, index, incident)),
             decision: incident.map(|incident| self.decide(now, index, scenario, incident).0),
@@ -269,10 +271,10 @@ impl Decider {
             plan_hash: self.plan_hash(scenario).cloned(),
             rto: scenario.rto,
             rpo: scenario.rpo,
-            budget: plan.map(|plan| HumanDuration(self.journal.budget(plan))).unwrap_or_default(),
+            budget: plan.map(|plan| HumanDuration(self.journal.plan_duration(plan))).unwrap_or_default(),
             predicted_loss: loss,
             predicted_writes: self.monitor.predicted_writes(scenario, now.mono),
-            two_primaries: self.both_primaries(now, scenario).and_then(|both| both.into_iter().next()),
+            two_primaries: self.split_pairs(now, scenario).and_then(|pairs| pairs.into_iter().next()),
             stakes: outage_start.map(|start| self.stakes(now, scenario, start)).unwrap_or_default(),
             outage_start,
             deadline: outage_start.map(|at| at + scenario.rto.get()),
@@ -288,25 +290,30 @@ impl Decider {
         incident: Option<&Incident>,
     ) -> Vec<GuardView> {
         let guards = self.guards(now, index, scenario, incident);
-        let holds = self.scenarios[index].held_since.is_some();
+        let is_met = self.scenarios[index].met_since.is_some();
         let views = guards.into_iter().map(|guard| GuardView {
             name: guard.name.to_owned(),
-            passes: guard.holds.is_none(),
-            detail: guard.holds.map_or_else(|| passing(guard.name, holds).to_owned(), |reason| reason.to_string()),
+            passes: guard.hold_reason.is_none(),
+            detail: guard
+                .hold_reason
+                .map_or_else(|| passing_detail(guard.name, is_met).to_owned(), |reason| reason.to_string()),
             until: guard.until.map(|at| now.wall_of(at)),
         });
         let mut views: Vec<GuardView> = views.collect();
-        if self.journal.follows() {
-            // Whatever the others say, this member does nothing.
+        if self.journal.is_follower() {
+            // A follower does nothing, whatever the other guards say.
             let detail = self.journal.not_leading().message;
             views.insert(0, GuardView { name: "leads".to_owned(), passes: false, detail, until: None });
         }
-        if self.scenarios[index].is_alone {
-            let consent = incident.and_then(|incident| self.consent(now, scenario, incident));
+        if self.scenarios[index].lacks_quorum {
+            let authorization = incident.and_then(|incident| self.authorization(now, scenario, incident));
             views.push(GuardView {
                 name: "quorum".to_owned(),
-                passes: consent.is_some(),
-                detail: format!("a person has to decide: {}", self.monitor.why_no_quorum(&scenario.when, now.mono)),
+                passes: authorization.is_some(),
+                detail: format!(
+                    "a person has to decide: {}",
+                    self.monitor.describe_no_quorum(&scenario.when, now.mono)
+                ),
                 until: None,
             });
         }
@@ -337,12 +344,12 @@ impl Runs {
             aborting_by: run.aborting.as_ref().map(|(by, _)| by.clone()),
             paused_by: run.paused.clone(),
             point_of_no_return: run.plan.point_of_no_return.clone(),
-            past_no_return: run.past_no_return() || driver.is_some_and(|driver| driver.found_past(run)),
-            last_look: driver.is_some_and(|driver| matches!(driver.precheck, Precheck::Looking(_))),
+            past_no_return: run.past_no_return() || driver.is_some_and(|driver| driver.observed_past_no_return(run)),
+            last_look: driver.is_some_and(|driver| matches!(driver.precheck, Precheck::Running(_))),
             steps: (0..run.steps.len()).map(|index| self.step_view(decider, now, run, index)).collect(),
-            split: split(run, run.opened, now.wall),
+            split: time_breakdown(run, run.opened, now.wall),
             drill_on: run.drill().map(|terms| terms.target.clone()),
-            verdict: run.judged.as_ref().map(|judged| judged.verdict.clone()),
+            verdict: run.judged.as_ref().map(|result| result.verdict.clone()),
             set_aside: run.set_aside.clone(),
         }
     }
@@ -365,7 +372,7 @@ impl Runs {
             }
             StepState::Pending | StepState::Intended | StepState::Applied(_) => match activity {
                 Some(Activity { gate: Some(gate), .. }) => (StepStateView::Waiting, gate.why.clone()),
-                Some(activity) => doing(activity, &ledger.state),
+                Some(activity) => activity_view(activity, &ledger.state),
                 None => (StepStateView::Pending, String::new()),
             },
         };
@@ -377,17 +384,19 @@ impl Runs {
         };
         let target = match &step.work {
             Work::Action(spec) => {
-                run.filled(index).ok().flatten().map_or_else(|| spec.target.clone(), |spec| spec.target)
+                run.resolved_action(index).ok().flatten().map_or_else(|| spec.target.clone(), |spec| spec.target)
             }
             Work::Wait { duration } => duration.to_string(),
-            // What an earlier step has yet to say is not there before.
+            // Outputs of unfinished steps are not available yet.
             Work::Approval { message } | Work::Task { message, .. } => {
-                run.message(index, message).unwrap_or_else(|_| message.clone())
+                run.render_message(index, message).unwrap_or_else(|_| message.clone())
             }
-            Work::Gather { of, .. } if of.is_empty() => "whether its condition holds, for all that follow".into(),
-            Work::Gather { of, minimum: 0 } if of.len() == 1 => "1 step".into(),
-            Work::Gather { of, minimum: 0 } => format!("{} steps", of.len()),
-            Work::Gather { of, minimum } => format!("{minimum} of {} steps", of.len()),
+            Work::Gather { of: healths, .. } if healths.is_empty() => {
+                "whether its condition holds, for all that follow".into()
+            }
+            Work::Gather { of: healths, minimum: 0 } if healths.len() == 1 => "1 step".into(),
+            Work::Gather { of: healths, minimum: 0 } => format!("{} steps", healths.len()),
+            Work::Gather { of: healths, minimum } => format!("{minimum} of {} steps", healths.len()),
             Work::VerifyProbe { probe, hold } if hold.get().is_zero() => probe.to_string(),
             Work::VerifyProbe { probe, hold } => format!("{probe} for {hold}"),
         };
@@ -399,28 +408,28 @@ impl Runs {
             state,
             attempts: ledger.attempts,
             started: activity.and_then(|activity| activity.started).map(|at| now.wall_of(at)),
-            ended: ledger.changed.filter(|_| state.is_over()),
+            ended: ledger.changed.filter(|_| state.is_terminal()),
             took: ledger.took.map(HumanDuration),
             estimate: decider
                 .journal
                 .ledger
-                .measured(&run.plan.name, &step.name, &step.work.kind())
+                .measured_p95(&run.plan.name, &step.name, &step.work.kind())
                 .map_or(step.estimate, HumanDuration),
             detail,
-            stopped_by: run.stop_of(index).map(|stop| stop.reason),
+            stopped_by: run.guard_stop(index).map(|stop| stop.reason),
         }
     }
 }
 
-/// A part of a list, the newest first.
-fn part<'a, T>(all: &'a Kept<T>, page: &Page) -> impl Iterator<Item = Cow<'a, T>>
+/// Returns one page of a map's values, newest first.
+fn paginate<'a, T>(map: &'a CompactedMap<T>, page: &Page) -> impl Iterator<Item = Cow<'a, T>>
 where
     T: Keyed<Key: for<'b> From<&'b str>>,
 {
-    all.newest(page.before.as_deref().map(T::Key::from)).take(page.limit.unwrap_or(usize::MAX))
+    map.newest(page.before.as_deref().map(T::Key::from)).take(page.limit.unwrap_or(usize::MAX))
 }
 
-/// How many say up, down, unknown.
+/// Counts the up, down and unknown votes.
 fn tally(votes: impl Iterator<Item = Health>) -> (usize, usize, usize) {
     votes.fold((0, 0, 0), |(up, down, unknown), health| match health {
         Health::Up => (up + 1, down, unknown),
@@ -429,34 +438,34 @@ fn tally(votes: impl Iterator<Item = Health>) -> (usize, usize, usize) {
     })
 }
 
-fn doing(activity: &Activity, state: &StepState) -> (StepStateView, String) {
+fn activity_view(activity: &Activity, state: &StepState) -> (StepStateView, String) {
     let last = match (&activity.last_error, state) {
         (Some(reason), _) | (_, StepState::Applied(Applied::Refused { reason, .. } | Applied::Unknown { reason })) => {
             reason.clone()
         }
         _ => String::new(),
     };
-    match &activity.doing {
-        Doing::Idle => (StepStateView::Pending, last),
-        Doing::Unclear { why } => (StepStateView::Waiting, why.clone()),
-        Doing::Calling { phase: Phase::Observe, .. } => (StepStateView::Observing, last),
-        Doing::Calling { phase: Phase::Apply | Phase::Compensate, .. } => (StepStateView::Applying, last),
-        Doing::Calling { phase: Phase::Verify, .. } => (StepStateView::Verifying, last),
-        Doing::Ready { .. } => {
+    match &activity.state {
+        ActivityState::Idle => (StepStateView::Pending, last),
+        ActivityState::Unclear { why: reason } => (StepStateView::Waiting, reason.clone()),
+        ActivityState::Calling { phase: Phase::Observe, .. } => (StepStateView::Observing, last),
+        ActivityState::Calling { phase: Phase::Apply | Phase::Compensate, .. } => (StepStateView::Applying, last),
+        ActivityState::Calling { phase: Phase::Verify, .. } => (StepStateView::Verifying, last),
+        ActivityState::Ready { .. } => {
             (StepStateView::Waiting, "for the last look at the primary, or the end of a pause".into())
         }
-        Doing::Backoff { .. } => (StepStateView::Waiting, last),
-        Doing::Waiting { .. } => (StepStateView::Waiting, String::new()),
-        Doing::Asking { .. } => (StepStateView::Waiting, "for a person".into()),
-        Doing::Holding { .. } => (StepStateView::Verifying, "for the probe to be up".into()),
-        Doing::Promoted { .. } => (StepStateView::Verifying, String::new()),
+        ActivityState::Backoff { .. } => (StepStateView::Waiting, last),
+        ActivityState::Waiting { .. } => (StepStateView::Waiting, String::new()),
+        ActivityState::Asking { .. } => (StepStateView::Waiting, "for a person".into()),
+        ActivityState::Holding { .. } => (StepStateView::Verifying, "for the probe to be up".into()),
+        ActivityState::Promoted { .. } => (StepStateView::Verifying, String::new()),
     }
 }
 
-/// `needed`: how many persons have to approve.
+/// Builds an incident's view. `needed` is the number of required approvals.
 fn incident_view(incident: &Incident, needed: u32) -> IncidentView {
     let approvals = incident.approvals.len();
-    let waits = incident.answered.is_none() || (0 < approvals && approvals < needed as usize);
+    let is_pending = incident.answered.is_none() || (0 < approvals && approvals < needed as usize);
     IncidentView {
         id: incident.id.clone(),
         scenario: incident.scenario.clone(),
@@ -469,20 +478,20 @@ fn incident_view(incident: &Incident, needed: u32) -> IncidentView {
         closed: incident.closed,
         acknowledged_by: incident.acknowledged_by.clone(),
         decision: incident.decision.clone(),
-        approval: incident.asked.as_ref().filter(|_| waits).map(|asked| ApprovalView {
-            plan_hash: asked.plan_hash.clone(),
-            epoch: asked.epoch,
-            until: asked.until,
+        approval: incident.asked.as_ref().filter(|_| is_pending).map(|request| ApprovalView {
+            plan_hash: request.plan_hash.clone(),
+            epoch: request.epoch,
+            until: request.until,
             needed,
-            given: incident.approvals.iter().map(|answer| answer.by.clone()).collect(),
+            given: incident.approvals.iter().map(|approval| approval.by.clone()).collect(),
         }),
         run: incident.run.clone(),
         timeline: incident.timeline.iter().map(|(at, text)| TimelineView { at: *at, text: text.clone() }).collect(),
     }
 }
 
-/// What a guard says while it lets the scenario act.
-fn passing(guard: &str, holds: bool) -> &'static str {
+/// Returns the description of a guard that passes.
+fn passing_detail(guard: &str, is_met: bool) -> &'static str {
     match guard {
         "plan" => "there is a plan",
         "state" => "journal and clock are sound",
@@ -494,7 +503,7 @@ fn passing(guard: &str, holds: bool) -> &'static str {
         "startup_grace" => "the start-up grace is over",
         "flapping" => "what it waits for is steady",
         "replicas" => "no replica hears the primary",
-        "confirming" if !holds => "there is nothing to confirm",
+        "confirming" if !is_met => "there is nothing to confirm",
         "confirming" => "the condition has held for long enough",
         "lower_layers_first" => "nothing below has a grace period left",
         "explained_by" => "no other scenario explains better what is down",

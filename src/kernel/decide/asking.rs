@@ -1,83 +1,95 @@
-//! The question to people, and the reminders of it. An acknowledgement is no answer, and stops none of them.
+//! Approval requests and their reminders. An acknowledgement is not a response and does not stop the reminders.
 
 use std::borrow::Cow;
 use std::time::Duration;
 
 use crate::decide::decider::Decider;
 use crate::decide::scenario::plan_name;
-use crate::model::{AskedFor, Entry, Importance, IncidentId, NoticeKind, Now, ScenarioSettings, WallTime};
+use crate::model::{ApprovalScope, Entry, Importance, IncidentId, NoticeKind, Now, ScenarioSettings, WallTime};
 
-/// So long before the last moment to answer, people are reminded.
+/// The times before the response deadline at which reminders are sent.
 const REMINDERS: [(&str, Duration); 4] = [
     ("30 minutes left", Duration::from_mins(30)),
     ("10 minutes left", Duration::from_mins(10)),
     ("5 minutes left", Duration::from_mins(5)),
     ("2 minutes left", Duration::from_mins(2)),
 ];
-/// A reminder is left out where it would come so soon after the question, or so late after its own time.
-const NEAR: Duration = Duration::from_mins(1);
+/// A reminder is skipped if it would come within this time of the request, or this much later than scheduled.
+const REMINDER_TOLERANCE: Duration = Duration::from_mins(1);
 
 impl Decider {
-    /// Asks for approval, or reminds of the question that is open.
-    pub(super) fn ask(
+    /// Requests approval, or sends a reminder of the open request.
+    pub(super) fn request_approval(
         &mut self,
         now: Now,
         index: usize,
         scenario: &ScenarioSettings,
         id: &IncidentId,
-        until: WallTime,
+        deadline: WallTime,
     ) {
         let (incident, epoch) = (&self.journal.ledger.incidents[id], self.journal.ledger.epoch.next());
         let Some(plan_hash) = self.plan_hash(scenario).cloned() else { return };
-        let asked = incident.asked.as_ref().is_some_and(|asked| {
-            asked.plan_hash == plan_hash && self.journal.ledger.is_next_of(&scenario.service, asked.epoch)
+        let is_requested = incident.asked.as_ref().is_some_and(|is_requested| {
+            is_requested.plan_hash == plan_hash
+                && self.journal.ledger.is_epoch_current(&scenario.service, is_requested.epoch)
         });
-        // Where it was answered and is asked all the same, the answer is not valid any more; unless others
-        // have to answer too.
+        // A request that was answered but is needed again has an expired response, unless more approvals are
+        // outstanding.
         let is_partial = !self.valid_approvals(now, scenario, incident).is_empty();
-        let is_open = asked && (incident.answered.is_none() || is_partial);
-        let left = until.since(now.wall);
-        let next = REMINDERS.iter().find(|(_, before)| *before < left).map(|(_, before)| now.mono + (left - *before));
+        let is_open = is_requested && (incident.answered.is_none() || is_partial);
+        let remaining = deadline.since(now.wall);
+        let next = REMINDERS
+            .iter()
+            .find(|(_, before)| *before < remaining)
+            .map(|(_, before)| now.mono + (remaining - *before));
         let state = &mut self.scenarios[index];
         state.wake = state.wake.into_iter().chain(next).min();
-        let told = &mut self.journal.notices[index].reasons;
+        let sent = &mut self.journal.notices[index].reasons;
         if is_open {
-            let due = REMINDERS.iter().find(|(_, before)| left <= *before && *before < left + NEAR);
-            if due.is_some_and(|(name, _)| told.insert(Cow::Borrowed(name))) {
-                self.send_question(now, index, scenario, (id, until), "Reminder: ");
+            let due =
+                REMINDERS.iter().find(|(_, before)| remaining <= *before && *before < remaining + REMINDER_TOLERANCE);
+            if due.is_some_and(|(name, _)| sent.insert(Cow::Borrowed(name))) {
+                self.send_approval_request(now, index, scenario, (id, deadline), "Reminder: ");
             }
             return;
         }
-        told.extend(REMINDERS.iter().filter(|(_, before)| left < *before + NEAR).map(|(name, _)| Cow::Borrowed(*name)));
-        let without_quorum = self.without_quorum(now, index, scenario);
-        if self
-            .journal
-            .commit(now, Entry::ApprovalAsked { incident: id.clone(), plan_hash, epoch, until, without_quorum })
-        {
-            self.send_question(now, index, scenario, (id, until), "");
+        sent.extend(
+            REMINDERS
+                .iter()
+                .filter(|(_, before)| remaining < *before + REMINDER_TOLERANCE)
+                .map(|(name, _)| Cow::Borrowed(*name)),
+        );
+        let without_quorum = self.no_quorum_reason(now, index, scenario);
+        if self.journal.commit(
+            now,
+            Entry::ApprovalAsked { incident: id.clone(), plan_hash, epoch, until: deadline, without_quorum },
+        ) {
+            self.send_approval_request(now, index, scenario, (id, deadline), "");
         }
     }
 
-    fn send_question(
+    fn send_approval_request(
         &mut self,
         now: Now,
         index: usize,
         scenario: &ScenarioSettings,
-        (id, until): (&IncidentId, WallTime),
+        (id, deadline): (&IncidentId, WallTime),
         prefix: &str,
     ) {
         let incident = self.journal.ledger.incidents[id].clone();
-        let Some(asked) = &incident.asked else { return };
-        let why = self.without_quorum(now, index, scenario);
-        let subject = format!("{prefix}{}", self.question(now, scenario, &incident, until, why.as_deref()));
+        let Some(request) = &incident.asked else { return };
+        let reason = self.no_quorum_reason(now, index, scenario);
+        let subject =
+            format!("{prefix}{}", self.format_approval_request(now, scenario, &incident, deadline, reason.as_deref()));
         self.journal.notify(now, NoticeKind::ApprovalAsked, Importance::Page, Some(&incident), subject);
         let stakes = self.stakes(now, scenario, incident.outage_start);
         if let Some(crate::Effect::Notify(notice)) = self.journal.effects.last_mut() {
-            // Executives hear of the question once.
+            // Executives are notified of the request only once.
             notice.situation.iter_mut().for_each(|situation| situation.is_internal |= !prefix.is_empty());
-            let plan = format!("plan {} ({})", plan_name(scenario), asked.plan_hash.short());
+            let plan = format!("plan {} ({})", plan_name(scenario), request.plan_hash.short());
             notice.body = format!("{}\n{plan}\n{}", stakes.join("\n"), notice.body);
-            notice.approval = Some(AskedFor { plan_hash: asked.plan_hash.clone(), epoch: asked.epoch, until });
+            notice.approval =
+                Some(ApprovalScope { plan_hash: request.plan_hash.clone(), epoch: request.epoch, until: deadline });
         }
     }
 }

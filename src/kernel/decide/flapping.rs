@@ -1,19 +1,19 @@
-//! People hear once that a scenario waits for a probe that flaps.
+//! Notifies operators once that a scenario is waiting for a flapping probe.
 
 use crate::decide::decider::Decider;
 use crate::journal::book::Journal;
-use crate::model::said::dated;
+use crate::model::said::format_dated;
 use crate::model::{Importance, NoticeKind, Now, ScenarioSettings, Truth};
 
 impl Decider {
-    /// Tells people once that a scenario waits for a probe that flaps, in place of a page for each incident
-    /// that comes of it; and once more where it is over and an incident is left.
-    pub(crate) fn tell_flapping(&mut self, now: Now, index: usize, scenario: &ScenarioSettings) {
-        let flapping = self.monitor.flapping(now.mono, scenario);
-        let holds = self.scenarios[index].truth == Truth::True;
+    /// Sends one page when a scenario starts waiting for a flapping probe, instead of one per incident. Sends another
+    /// when the flapping ends while an incident remains.
+    pub(crate) fn notify_flapping(&mut self, now: Now, index: usize, scenario: &ScenarioSettings) {
+        let flapping = self.monitor.flapping_probe(now.mono, scenario);
+        let is_met = self.scenarios[index].truth == Truth::True;
         let notices = &mut self.journal.notices[index];
         match (flapping, notices.is_flapping) {
-            (Some((probe, until)), false) if holds => {
+            (Some((probe, until)), false) if is_met => {
                 notices.is_flapping = true;
                 let until = now.wall_of(until);
                 let subject = format!(
@@ -21,16 +21,16 @@ impl Decider {
                      the earliest), and no incident that comes of it pages meanwhile",
                     scenario.severity,
                     scenario.name,
-                    until = dated(until)
+                    until = format_dated(until)
                 );
                 self.journal.notify(now, NoticeKind::Flapping, Importance::Page, None, subject);
             }
             (None, true) => {
                 notices.is_flapping = false;
-                // What was told quietly is told aloud from here on.
+                // Reasons that were reported without a page may page from now on.
                 notices.reasons.clear();
                 let incident = self.journal.ledger.open_incident(&scenario.name).cloned();
-                let Some(incident) = incident.filter(|_| holds) else { return };
+                let Some(incident) = incident.filter(|_| is_met) else { return };
                 let subject =
                     format!("{} {}: it flaps no more, and holds: {}", scenario.severity, scenario.name, scenario.when);
                 self.journal.notify(now, NoticeKind::IncidentOpened, Importance::Page, Some(&incident), subject);
@@ -41,7 +41,7 @@ impl Decider {
 }
 
 impl Journal {
-    /// How loud what comes of an incident is.
+    /// Returns `importance`, lowered to `Info` while the scenario is flapping.
     pub(crate) fn unless_flapping(&self, index: usize, importance: Importance) -> Importance {
         if self.notices[index].is_flapping { Importance::Info } else { importance }
     }

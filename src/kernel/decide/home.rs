@@ -1,41 +1,44 @@
-//! Where a service runs now. That is at home, or where its last failover brought it until somebody brings it back.
+//! Tracks where a service runs: in its home region, or where its last failover moved it until it fails back.
 //!
-//! After a failover the home's faults are no outage of the service, and those of the new place are.
+//! After a failover, failures in the home region are not outages of the service, but failures in the new region are.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::decider::Decider;
 use crate::journal::book::Journal;
-use crate::journal::falls::TOGETHER;
+use crate::journal::falls::GROUPING_WINDOW;
 use crate::journal::incident::Incident;
 use crate::model::{IncidentId, NoticeKind, Now, RegionName, ScenarioSettings, ServiceName, Severity};
-use crate::plan::new_region;
+use crate::plan::target_region;
 use crate::report::view::{EventView, MovedView};
 
 impl Journal {
-    /// The regional event that a new incident is a part of: one that is as severe at least, so that whoever has seen
-    /// that one is woken for what is worse.
-    pub(crate) fn event_of(
+    /// Returns the regional event that a new incident joins. The event must be at least as severe, so that a worse
+    /// incident still pages those who have seen the event.
+    pub(crate) fn regional_event(
         &self,
         now: Now,
         scenario: &ScenarioSettings,
         region: Option<&RegionName>,
     ) -> Option<IncidentId> {
         let region = region?;
-        let rank = |severity: &Severity| self.settings.scenarios.iter().position(|known| known.severity == *severity);
-        let own = rank(&scenario.severity);
+        let rank = |severity: &Severity| {
+            self.settings.scenarios.iter().position(|other_scenario| other_scenario.severity == *severity)
+        };
+        let severity_rank = rank(&scenario.severity);
         let is_near = |other: &&Incident| {
-            let theirs = other.objectives.as_ref().and_then(|objectives| objectives.region.as_ref());
-            other.left_by.is_none() && theirs == Some(region) && now.wall.since(other.opened) <= TOGETHER
+            let other_region = other.objectives.as_ref().and_then(|objectives| objectives.region.as_ref());
+            other.left_by.is_none() && other_region == Some(region) && now.wall.since(other.opened) <= GROUPING_WINDOW
         };
         let events = self.ledger.open_incidents().filter(is_near).map(Incident::event_id);
-        let is_as_severe =
-            |id: &&IncidentId| self.ledger.incidents.get(id).is_some_and(|first| rank(&first.severity) <= own);
+        let is_as_severe = |id: &&IncidentId| {
+            self.ledger.incidents.get(id).is_some_and(|first| rank(&first.severity) <= severity_rank)
+        };
         events.filter(is_as_severe).min().cloned()
     }
 
-    /// The regional events of more than one incident, the first of them first.
-    pub(crate) fn events(&self) -> Vec<EventView> {
+    /// Returns the regional events with more than one incident, oldest first.
+    pub(crate) fn regional_events(&self) -> Vec<EventView> {
         let mut events: BTreeMap<&IncidentId, Vec<&Incident>> = BTreeMap::new();
         for incident in self.ledger.open_incidents().filter(|incident| incident.left_by.is_none()) {
             events.entry(incident.event_id()).or_default().push(incident);
@@ -43,7 +46,8 @@ impl Journal {
         let view = |(id, mut incidents): (&IncidentId, Vec<&Incident>)| {
             incidents.sort_unstable_by_key(|incident| &incident.id);
             let objectives = incidents.first()?.objectives.as_ref()?;
-            let services: BTreeSet<&ServiceName> = incidents.iter().filter_map(|one| one.service(None)).collect();
+            let services: BTreeSet<&ServiceName> =
+                incidents.iter().filter_map(|incident| incident.service(None)).collect();
             (services.len() > 1).then(|| EventView {
                 id: id.clone(),
                 region: objectives.region.clone(),
@@ -55,9 +59,9 @@ impl Journal {
         events.into_iter().filter_map(view).collect()
     }
 
-    /// Do those hear of it who use the service? They hear of an outage once, however many scenarios see it, and of no
-    /// fault of a place that the service has left.
-    pub(crate) fn is_for_everybody(&self, kind: NoticeKind, incident: &Incident) -> bool {
+    /// True if the notice is for the service's users too. They are notified once per outage, however many scenarios
+    /// detect it, and never about a region that the service has left.
+    pub(crate) fn is_customer_facing(&self, kind: NoticeKind, incident: &Incident) -> bool {
         let others = || {
             let open = self.ledger.open_incidents().filter(|other| other.id != incident.id && other.left_by.is_none());
             open.filter(|other| other.outage_id() == incident.outage_id())
@@ -73,15 +77,15 @@ impl Journal {
 }
 
 impl Decider {
-    /// The services that are not at home.
-    pub(crate) fn moved(&self) -> Vec<MovedView> {
+    /// Returns the services that run outside their home region.
+    pub(crate) fn moved_services(&self) -> Vec<MovedView> {
         let settings = &self.monitor.settings;
         let moved = settings.scenarios.iter().filter(|scenario| scenario.plan.is_some()).filter_map(|scenario| {
             let run = self.journal.ledger.last_failover(&scenario.name)?;
             Some(MovedView {
                 service: scenario.service.clone(),
                 scenario: scenario.name.clone(),
-                region: new_region(settings, scenario),
+                region: target_region(settings, scenario),
                 since: run.ended.map_or(run.started, |(_, at)| at),
                 run: run.id.clone(),
                 failback: scenario.failback.is_some(),

@@ -1,8 +1,8 @@
-//! How often, and how many at once (S10): the cool-down of each service, the limit of failovers, the brake.
+//! Rate and concurrency limits (S10): each service's cool-down, the failover limit, and the limit on concurrent
+//! failovers.
 //!
-//! The limit is there for a daemon that fails over again and again. A region that is lost takes many services
-//! along, and is one event, however many fail over: so what fell together counts once, and a service that fails
-//! over a second time begins a new event.
+//! The failover limit stops a daemon that fails over repeatedly. A lost region takes down many services but is one
+//! event, so services that failed together count once. A service that fails over a second time starts a new event.
 //!
 //! Only moves away from an outage count. A plan that repairs in place is limited by its own runs.
 
@@ -16,29 +16,40 @@ use crate::model::{HoldReason, MonoTime, Now, Plan, ScenarioSettings, ServiceNam
 use crate::plan::moves::moves;
 
 impl Journal {
-    /// The guards that time, or the end of another run, opens.
-    pub(crate) fn limits(&self, now: Now, scenario: &ScenarioSettings, incident: Option<&Incident>) -> [Guard; 3] {
+    /// Returns the guards that clear with time or when another run finishes.
+    pub(crate) fn limit_guards(
+        &self,
+        now: Now,
+        scenario: &ScenarioSettings,
+        incident: Option<&Incident>,
+    ) -> [Guard; 3] {
         let plan = scenario.plan.as_ref().and_then(|plan| self.settings.plan(plan));
-        let ended = self.times.since_counted_run(&scenario.service, now.mono);
-        let finishes_move = ended.is_some() && plan.is_some_and(|plan| self.finishes_move(scenario, plan));
-        let (mut cool, mut free) = (None, None);
+        let since_failover = self.times.since_failover(&scenario.service, now.mono);
+        let finishes_move = since_failover.is_some() && plan.is_some_and(|plan| self.finishes_move(scenario, plan));
+        let (mut cool_down_end, mut limit_end) = (None, None);
         if !finishes_move {
-            cool = ended.map(|age| self.cooled_down(now.mono, age));
-            free = self.is_free_from(now, &scenario.service, incident.map_or(now.wall, |one| one.outage_start));
+            cool_down_end = since_failover.map(|age| self.cool_down_end(now.mono, age));
+            limit_end = self.failover_limit_end(
+                now,
+                &scenario.service,
+                incident.map_or(now.wall, |incident| incident.outage_start),
+            );
         }
         if let Some(plan) = plan.filter(|plan| moves(plan).next().is_none()) {
-            let (own_cool, own_free) = self.repair_limits(now.mono, scenario, plan);
-            (cool, free) = (cool.max(own_cool), free.max(own_free));
+            let (repair_cool_down_end, repair_limit_end) = self.repair_limits(now.mono, scenario, plan);
+            (cool_down_end, limit_end) = (cool_down_end.max(repair_cool_down_end), limit_end.max(repair_limit_end));
         }
         let wall = |at: Option<MonoTime>| at.map_or(now.wall, |at| now.wall_of(at));
         [
-            Guard::timed("cool_down", now.mono, cool, || HoldReason::CoolDown { until: wall(cool) }),
-            Guard::timed("failover_limit", now.mono, free, || HoldReason::FailoverLimit { until: wall(free) }),
-            Guard::new("failovers_at_once", self.at_once()),
+            Guard::timed("cool_down", now.mono, cool_down_end, || HoldReason::CoolDown { until: wall(cool_down_end) }),
+            Guard::timed("failover_limit", now.mono, limit_end, || HoldReason::FailoverLimit {
+                until: wall(limit_end),
+            }),
+            Guard::new("failovers_at_once", self.concurrency_hold()),
         ]
     }
 
-    fn cooled_down(&self, now: MonoTime, since_end: Duration) -> MonoTime {
+    fn cool_down_end(&self, now: MonoTime, since_end: Duration) -> MonoTime {
         now + self.settings.cool_down.get().saturating_sub(since_end)
     }
 
@@ -47,7 +58,8 @@ impl Journal {
         self.ledger.finishes_move((&scenario.service, &scenario.name), plan, &probes)
     }
 
-    /// When the cool-down and the limit let a plan that moves nothing run again, by the scenario's own runs.
+    /// Returns the times at which the cool-down and the limit allow an in-place plan to run again, based on the
+    /// scenario's own runs.
     fn repair_limits(
         &self,
         now: MonoTime,
@@ -55,38 +67,37 @@ impl Journal {
         plan: &Plan,
     ) -> (Option<MonoTime>, Option<MonoTime>) {
         let (limit, window) = (self.settings.failover_limit as usize, self.settings.failover_window.get());
-        let outcomes = self.ledger.index.outcomes.of_plan(&plan.name).rev();
-        let own = outcomes.filter(|(_, outcome)| outcome.counts && outcome.scenario == scenario.name);
-        let runs = own.map(|(run, _)| &self.ledger.runs[run]).filter(|run| run.incident.is_some());
+        let outcomes = self.ledger.index.outcomes.for_plan(&plan.name).rev();
+        let scenario_outcomes = outcomes.filter(|(_, outcome)| outcome.counts && outcome.scenario == scenario.name);
+        let runs = scenario_outcomes.map(|(run, _)| &self.ledger.runs[run]).filter(|run| run.incident.is_some());
         let newest: Vec<_> =
             runs.filter_map(|run| Some((run, self.times.since_start(&run.id, now)?))).take(limit.max(1)).collect();
-        let cool = newest.first().and_then(|(run, age)| {
+        let cool_down_end = newest.first().and_then(|(run, age)| {
             let took = run.ended?.1.since(run.started);
-            Some(self.cooled_down(now, age.saturating_sub(took)))
+            Some(self.cool_down_end(now, age.saturating_sub(took)))
         });
-        (cool, newest.get(limit.saturating_sub(1)).map(|(_, age)| now + window.saturating_sub(*age)))
+        (cool_down_end, newest.get(limit.saturating_sub(1)).map(|(_, age)| now + window.saturating_sub(*age)))
     }
 
-    /// When the limit leaves room for one more; `None`: it does now.
-    fn is_free_from(&self, now: Now, service: &ServiceName, outage_start: WallTime) -> Option<MonoTime> {
+    /// Returns the time at which the limit allows another failover, or `None` if it does now.
+    fn failover_limit_end(&self, now: Now, service: &ServiceName, outage_start: WallTime) -> Option<MonoTime> {
         let (limit, window) = (self.settings.failover_limit as usize, self.settings.failover_window.get());
-        self.times.falls((window, now.mono), &self.ledger, |falls, age| {
-            if limit > 0 && falls.iter().any(|fall| fall.takes(service, outage_start)) {
+        self.times.with_failovers((window, now.mono), &self.ledger, |groups, age| {
+            if limit > 0 && groups.iter().any(|group| group.accepts(service, outage_start)) {
                 return None;
             }
-            let mut ages: Vec<Duration> = falls.iter().map(age).collect();
+            let mut ages: Vec<Duration> = groups.iter().map(age).collect();
             ages.sort_unstable_by_key(|age| Reverse(*age));
-            // The one whose leaving makes room again.
-            // A limit of zero leaves no room ever.
-            let leaves = ages.len().checked_sub(limit).map(|at| ages.get(at).copied().unwrap_or_default());
-            leaves.map(|age| now.mono + window.saturating_sub(age))
+            // Find the group whose expiry frees a slot. A limit of zero never frees one.
+            let next_expiring = ages.len().checked_sub(limit).map(|at| ages.get(at).copied().unwrap_or_default());
+            next_expiring.map(|age| now.mono + window.saturating_sub(age))
         })
     }
 
-    /// Are as many services moving as may at a time?
-    fn at_once(&self) -> Option<HoldReason> {
-        let most = self.settings.failovers_at_once?;
+    /// Returns a hold reason if the maximum number of concurrent failovers is reached.
+    fn concurrency_hold(&self) -> Option<HoldReason> {
+        let max_concurrent = self.settings.failovers_at_once?;
         let active = self.ledger.active_runs().filter(|run| !run.is_drill()).count();
-        (active >= most as usize).then_some(HoldReason::TooManyAtOnce { most })
+        (active >= max_concurrent as usize).then_some(HoldReason::TooManyAtOnce { most: max_concurrent })
     }
 }

@@ -1,7 +1,7 @@
-//! How much would be lost, and how much was: by the positions in the log that both sides tell.
+//! Predicted and measured data loss in bytes and transactions, from the log positions that both servers report.
 //!
-//! Seconds are what the objective is written in, and are in `held`. Bytes and transactions are what
-//! a person can weigh, and what can be counted afterwards.
+//! The RPO is in seconds, which `predicted_loss` computes. Bytes and transactions are what an operator can assess, and
+//! what can be counted afterwards.
 
 use crate::decide::decider::Decider;
 use crate::decide::held::same_cluster;
@@ -14,23 +14,23 @@ use crate::model::{
     ReplicationPair, Role, ScenarioSettings, Writes,
 };
 
-/// An old primary that goes on writing is told of again once it has so much more.
-const MORE: u64 = 1_000_000;
+/// An old primary that keeps writing is recorded again once it has diverged by this many more bytes.
+const DIVERGENCE_REPORT_BYTES: u64 = 1_000_000;
 
-/// What is known of an old primary against the one that was promoted in its place.
+/// The state of an old primary relative to the server that was promoted in its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Comparison {
-    /// It follows the new one: whatever it had is settled.
+    /// It replicates from the new primary, so any divergence is resolved.
     Follows,
-    /// It stands by itself, and this is what only it has.
-    Apart(Divergence),
-    /// Nobody can tell, and why.
+    /// It is not a replica, and only it has these writes.
+    Diverged(Divergence),
+    /// The two cannot be compared, for the given reason.
     Unknown(String),
 }
 
 impl Monitor {
-    /// How much a failover would lose now, as far as both sides told; nothing where commits wait for a
-    /// standby. Writes since the primary was seen last are taken to have gone on at the pace of before.
+    /// Returns the writes that a failover would lose now, according to both servers' positions; none under synchronous
+    /// commit. Writes since the primary's last observation are extrapolated from the earlier rate.
     pub(crate) fn predicted_writes(&self, scenario: &ScenarioSettings, now: MonoTime) -> Writes {
         let pairs = scenario.replication.iter().map(|pair| self.writes_missing(scenario, pair, now));
         pairs.reduce(Writes::and).unwrap_or_default()
@@ -38,22 +38,24 @@ impl Monitor {
 
     fn writes_missing(&self, scenario: &ScenarioSettings, pair: &ReplicationPair, now: MonoTime) -> Writes {
         let writes = self.last_writes(scenario, pair, now);
-        if self.commits_wait(scenario, pair, writes, now) {
+        if self.is_synchronous(scenario, pair, writes, now) {
             return Writes::NONE;
         }
         let detector = |probe| self.index.get(probe).map(|index| &self.detectors[*index]);
         let (Some(standby), Some(primary)) = (detector(&pair.standby), pair.primary.as_ref().and_then(detector)) else {
             return Writes::default();
         };
-        let end = primary.positions.expected(writes.ended.unwrap_or(now));
+        let end = primary.positions.extrapolate(writes.ended_at.unwrap_or(now));
         match (end, standby.positions.newest()) {
-            (Some(end), Some((_, has))) if same_cluster(primary, standby) => end.beyond(has),
+            (Some(end), Some((_, standby_position))) if same_cluster(primary, standby) => {
+                end.writes_beyond(standby_position)
+            }
             _ => Writes::default(),
         }
     }
 
-    /// What a person who approves now is shown, and signs.
-    pub(crate) fn loss_now(&self, scenario: &ScenarioSettings, now: MonoTime) -> Option<PredictedLoss> {
+    /// Returns the predicted loss that an approver is shown and accepts.
+    pub(crate) fn current_loss(&self, scenario: &ScenarioSettings, now: MonoTime) -> Option<PredictedLoss> {
         let writes = self.predicted_writes(scenario, now);
         match self.predicted_loss(scenario, now) {
             Ok(None) => None,
@@ -62,9 +64,9 @@ impl Monitor {
         }
     }
 
-    /// Compares an old primary with what was promoted in its place.
-    pub(crate) fn compare(&self, now: Now, pair: &ReplicationPair) -> Comparison {
-        let unknown = |why: String| Comparison::Unknown(why);
+    /// Compares an old primary with the server that was promoted in its place.
+    pub(crate) fn compare_primaries(&self, now: Now, pair: &ReplicationPair) -> Comparison {
+        let unknown = |reason: String| Comparison::Unknown(reason);
         let detector = |probe| self.index.get(probe).map(|index| &self.detectors[*index]);
         let Some(name) = &pair.primary else {
             return unknown(format!("no `primary` is named for {} in `replication`", pair.standby));
@@ -72,64 +74,75 @@ impl Monitor {
         let (Some(old), Some(new)) = (detector(name), detector(&pair.standby)) else {
             return unknown(format!("{name} or {} is no probe any more", pair.standby));
         };
-        // Told at the newest look: what it said before it fell is no word of what it has now.
-        let fresh = |detector: &Detector| {
+        // The position must come from the newest observation. One from before the failure may be out of date.
+        let is_fresh = |detector: &Detector| {
             let newest = detector.positions.newest().map(|(at, _)| at);
-            let looked = detector.latest.as_ref().map(|latest| latest.started);
-            newest.is_some_and(|at| looked <= Some(at) && now.mono.since(at) <= detector.settings.max_age.get())
+            let observed_at = detector.latest.as_ref().map(|latest| latest.started);
+            newest.is_some_and(|at| observed_at <= Some(at) && now.mono.since(at) <= detector.settings.max_age.get())
         };
-        let Some(was) = old.facts.as_deref().filter(|_| fresh(old)) else {
+        let Some(old_facts) = old.facts.as_deref().filter(|_| is_fresh(old)) else {
             return unknown(format!("{name} does not answer"));
         };
         if !same_cluster(old, new) {
             return unknown(format!("{name} and {} are not of one cluster", pair.standby));
         }
-        if was.role == Some(Role::Replica) {
-            // It need not stream now: its source may be dead. But it must have been seen to follow that source.
+        if old_facts.role == Some(Role::Replica) {
+            // It need not be streaming now, because its source may be down. But it must have been observed to follow
+            // that source.
             let has_followed = old.received.as_ref().is_some_and(|received| received.history.is_some());
             return match check_lineage(new, old) {
                 Err(diverged) => unknown(HoldReason::from(diverged).to_string()),
-                Ok(()) if has_followed || was.streaming == Some(true) || !fresh(new) => Comparison::Follows,
+                Ok(()) if has_followed || old_facts.streaming == Some(true) || !is_fresh(new) => Comparison::Follows,
                 Ok(()) => unknown(format!("{name} is a replica, and does not stream")),
             };
         }
-        let Some(is) = new.facts.as_deref().filter(|_| fresh(new)) else {
+        let Some(new_facts) = new.facts.as_deref().filter(|_| is_fresh(new)) else {
             return unknown(format!("{} does not answer", pair.standby));
         };
-        let Some((promoted, taken_over)) = new.positions.promoted() else {
+        let Some((promoted, promoted_transaction)) = new.positions.promoted() else {
             return unknown(format!("{} does not tell where it was promoted: it was started since", pair.standby));
         };
-        let Some((_, has)) = old.positions.newest() else { return unknown(format!("{name} tells no position")) };
-        let writes = Writes {
-            bytes: Some(has.offset.saturating_sub(promoted)),
-            transactions: has.transaction.zip(taken_over).map(|(has, taken)| has.saturating_sub(taken)),
+        let Some((_, old_position)) = old.positions.newest() else {
+            return unknown(format!("{name} tells no position"));
         };
-        let time = was.last_commit.zip(is.last_commit).map(|(last, taken)| HumanDuration(last.since(taken)));
-        Comparison::Apart(Divergence { old: name.clone(), new: pair.standby.clone(), writes, time, seen: now.wall })
+        let writes = Writes {
+            bytes: Some(old_position.offset.saturating_sub(promoted)),
+            transactions: old_position
+                .transaction
+                .zip(promoted_transaction)
+                .map(|(old_position, at_promotion)| old_position.saturating_sub(at_promotion)),
+        };
+        let time = old_facts
+            .last_commit
+            .zip(new_facts.last_commit)
+            .map(|(last, at_promotion)| HumanDuration(last.since(at_promotion)));
+        Comparison::Diverged(Divergence { old: name.clone(), new: pair.standby.clone(), writes, time, seen: now.wall })
     }
 }
 
 impl Decider {
-    /// Writes down what was really lost, once an old primary is seen again.
-    pub(crate) fn note_loss(&mut self, now: Now, scenario: &ScenarioSettings) {
-        if scenario.replication.is_empty() || !self.may_tell(now, scenario) {
+    /// Records the actual data loss once an old primary is reachable again.
+    pub(crate) fn record_loss(&mut self, now: Now, scenario: &ScenarioSettings) {
+        if scenario.replication.is_empty() || !self.can_measure_loss(now, scenario) {
             return;
         }
         let Some(run) = self.journal.ledger.last_failover(&scenario.name) else { return };
-        let (id, known) = (run.id.clone(), run.measured.clone());
+        let (id, recorded) = (run.id.clone(), run.measured.clone());
         let predicted = (run.predicted_loss, run.predicted_writes);
         for pair in &scenario.replication {
-            let Comparison::Apart(divergence) = self.monitor.compare(now, pair) else { continue };
-            let before = known.iter().find(|known| (&known.old, &known.new) == (&divergence.old, &divergence.new));
-            let grown = before.is_none_or(|before| {
-                let of = |seen: &Divergence| seen.writes.bytes.unwrap_or_default();
-                of(&divergence) >= of(before).saturating_add(MORE) || (before.is_none() && !divergence.is_none())
+            let Comparison::Diverged(divergence) = self.monitor.compare_primaries(now, pair) else { continue };
+            let previous =
+                recorded.iter().find(|recorded| (&recorded.old, &recorded.new) == (&divergence.old, &divergence.new));
+            let grown = previous.is_none_or(|previous| {
+                let bytes = |measurement: &Divergence| measurement.writes.bytes.unwrap_or_default();
+                bytes(&divergence) >= bytes(previous).saturating_add(DIVERGENCE_REPORT_BYTES)
+                    || (previous.is_none() && !divergence.is_none())
             });
             if !grown {
                 continue;
             }
-            // What it writes after it came back could not be foreseen.
-            let underpredicted = before.is_none() && is_more(&divergence, predicted);
+            // Writes made after it came back could not have been predicted.
+            let underpredicted = previous.is_none() && exceeds_prediction(&divergence, predicted);
             let text = divergence.to_string();
             let entry = Entry::LossMeasured { run: id.clone(), divergence, underpredicted };
             if self.journal.commit(now, entry) && underpredicted {
@@ -145,20 +158,20 @@ impl Decider {
         }
     }
 
-    /// Not while a run is under way, which may be about to make a primary of the old one again. What is left is
-    /// cheap, and almost always no: does anybody hear of an old primary?
-    fn may_tell(&self, now: Now, scenario: &ScenarioSettings) -> bool {
-        let of =
+    /// A cheap test that is almost always false: true if an old primary has a fresh observation and no run is active. A
+    /// run may be about to promote the old primary again.
+    fn can_measure_loss(&self, now: Now, scenario: &ScenarioSettings) -> bool {
+        let primary_index =
             |pair: &ReplicationPair| pair.primary.as_ref().and_then(|primary| self.monitor.index.get(primary)).copied();
-        let is_back = |index: usize| self.monitor.detectors[index].is_fresh(now.mono);
+        let is_reachable = |index: usize| self.monitor.detectors[index].is_fresh(now.mono);
         self.journal.ledger.active_run_of(&scenario.service).is_none()
-            && scenario.replication.iter().filter_map(of).any(is_back)
+            && scenario.replication.iter().filter_map(primary_index).any(is_reachable)
     }
 }
 
-/// Is it more than was predicted? By time where the old primary tells it, else by transactions; what nobody
-/// predicted was not predicted wrongly.
-fn is_more(lost: &Divergence, (time, writes): (Option<HumanDuration>, Writes)) -> bool {
+/// True if the loss exceeds the prediction: by time if the old primary reports it, otherwise by transactions. False if
+/// there was no prediction.
+fn exceeds_prediction(lost: &Divergence, (time, writes): (Option<HumanDuration>, Writes)) -> bool {
     match (lost.time, time) {
         _ if lost.is_none() => false,
         (Some(lost), Some(predicted)) => lost > predicted,
@@ -167,8 +180,8 @@ fn is_more(lost: &Divergence, (time, writes): (Option<HumanDuration>, Writes)) -
 }
 
 impl Position {
-    /// What this has that the other lacks.
-    fn beyond(self, other: Self) -> Writes {
+    /// Returns the writes that this position has and `other` lacks.
+    fn writes_beyond(self, other: Self) -> Writes {
         Writes {
             bytes: Some(self.offset.saturating_sub(other.offset)),
             transactions: self.transaction.zip(other.transaction).map(|(this, other)| this.saturating_sub(other)),

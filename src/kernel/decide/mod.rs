@@ -1,4 +1,4 @@
-//! From verdicts to decisions: scenarios, the predicted loss, consent, the guards.
+//! Turns verdicts into decisions: scenarios, predicted data loss, approvals and guards.
 
 mod asking;
 pub(crate) mod consent;

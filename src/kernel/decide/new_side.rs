@@ -1,4 +1,4 @@
-//! The side that a service has moved to: it is watched from the moment traffic may reach it.
+//! Monitors the side that a service has moved to, from the moment that traffic may reach it.
 
 use crate::decide::decider::Decider;
 use crate::detect::fallback::Outage;
@@ -13,7 +13,7 @@ use crate::model::{
 };
 
 impl Monitor {
-    /// True if the probe fails in a way that a promotion explains: it measures replication, which has ended.
+    /// True if the probe fails in a way that a promotion explains: it measures replication, which has stopped.
     pub(crate) fn may_fail_by_promotion(&self, index: usize) -> bool {
         use CauseKind as Kind;
         let cause = self.detectors[index].latest.as_ref().and_then(|latest| latest.cause.as_ref());
@@ -34,72 +34,80 @@ impl Monitor {
 }
 
 impl Journal {
-    /// The run after which the watcher's side serves: the last failover, or one that has begun to move traffic.
+    /// Returns the run since which the watcher's side has been serving: the last failover, or an active run that has
+    /// started to move traffic.
     pub(crate) fn serving_since(&self, watcher: &ScenarioSettings) -> Option<&RunLedger> {
-        let of = watcher.watches_after.as_ref()?;
+        let watched = watcher.watches_after.as_ref()?;
         let has_moved = |run: &&RunLedger| {
             let is_routed = run.steps_with(EffectKind::Route).any(|index| run.may_have_changed(index));
-            let is_drain = run.promotions().any(|index| !run.steps[index].is_over());
-            let is_away = run.scenario == *of && !run.is_failback() && run.aborting.is_none();
+            let is_drain = run.promotions().any(|index| !run.steps[index].is_finished());
+            let is_away = run.scenario == *watched && !run.is_failback() && run.aborting.is_none();
             is_away && ((is_routed && !is_drain) || (run.is_recovered() && run.moves()))
         };
-        self.ledger.last_failover(of).or_else(|| self.ledger.active_run_of(&watcher.service).filter(has_moved))
+        self.ledger.last_failover(watched).or_else(|| self.ledger.active_run_of(&watcher.service).filter(has_moved))
     }
 }
 
 impl Decider {
-    /// True for a watcher of a side on which its service does not run.
+    /// True for the watcher of a side on which its service is not running.
     pub(crate) fn is_dormant(&self, scenario: &ScenarioSettings) -> bool {
         scenario.watches_after.is_some() && self.journal.serving_since(scenario).is_none()
     }
 
-    /// The open incident of the side that this scenario's service was moved to.
-    pub(crate) fn incident_of_new_side(&self, scenario: &ScenarioName) -> Option<&Incident> {
-        // Each watcher stands behind its scenario.
-        let watcher = self.monitor.settings.scenarios.get(self.place(scenario)? + 1)?;
+    /// Returns the open incident of the side that this scenario's service moved to.
+    pub(crate) fn new_side_incident(&self, scenario: &ScenarioName) -> Option<&Incident> {
+        // Each watcher directly follows its scenario in the settings.
+        let watcher = self.monitor.settings.scenarios.get(self.scenario_index(scenario)? + 1)?;
         self.journal.ledger.open_incident(&watcher.name).filter(|_| watcher.watches_after.as_ref() == Some(scenario))
     }
 
-    /// The truth of a scenario's condition.
-    pub(crate) fn outage_of(&self, now: Now, scenario: &ScenarioSettings) -> Outage {
-        let Some(of) = &scenario.watches_after else { return self.monitor.outage(&scenario.when, now.mono) };
+    /// Evaluates a scenario's condition.
+    pub(crate) fn evaluate_condition(&self, now: Now, scenario: &ScenarioSettings) -> Outage {
+        let Some(watched) = &scenario.watches_after else { return self.monitor.outage(&scenario.when, now.mono) };
         let is_open = self.journal.ledger.open_incident(&scenario.name).is_some();
         // A failback takes this side down on purpose.
-        let is_leaving = |run: &RunLedger| run.is_failback() && run.changed() && !is_open;
+        let is_leaving = |run: &RunLedger| run.is_failback() && run.has_changes() && !is_open;
         let is_leaving = self.journal.ledger.active_run_of(&scenario.service).is_some_and(is_leaving);
         let run = self.journal.serving_since(scenario).filter(|_| !is_leaving);
         let Some(run) = run.filter(|_| !is_broken(Sabotage::NewSideUnwatched)) else {
-            return Outage { truth: Truth::False, is_alone: false };
+            return Outage { truth: Truth::False, lacks_quorum: false };
         };
         let truth = scenario.when.evaluate(&mut |subject: &Subject| {
             let Some(index) = self.monitor.index.get(&subject.probe) else { return Truth::False };
             match self.monitor.verdict(*index, now.mono).health() {
                 Health::Up => Truth::False,
-                Health::Down if self.should_be_up(now, (of, run), &subject.probe, *index) => Truth::True,
-                // An open incident stays open until it is seen to be over, also after a restart.
+                Health::Down if self.should_be_up(now, (watched, run), &subject.probe, *index) => Truth::True,
+                // An open incident stays open until a recovery is observed, also across a restart.
                 _ if is_open => Truth::Unknown,
                 _ => Truth::False,
             }
         });
-        Outage { truth, is_alone: false }
+        Outage { truth, lacks_quorum: false }
     }
 
-    /// True if this probe's failure is an outage of the new side. The run vouches for what it required or verified.
-    /// Anything else counts once it has been up there.
-    fn should_be_up(&self, now: Now, (of, run): (&ScenarioName, &RunLedger), probe: &ProbeName, index: usize) -> bool {
+    /// True if this probe's failure is an outage of the new side. Probes that the run required or verified are expected
+    /// to be up. Any other counts once it has been up there.
+    fn should_be_up(
+        &self,
+        now: Now,
+        (watched, run): (&ScenarioName, &RunLedger),
+        probe: &ProbeName,
+        index: usize,
+    ) -> bool {
         let was_up_since = |at: WallTime| self.monitor.detectors[index].last_up >= Some(now.mono_of(at));
-        let is_required = self.scenario(of).is_some_and(|scenario| {
+        let is_required = self.scenario(watched).is_some_and(|scenario| {
             let mut required = scenario.requires.iter().flat_map(Condition::subjects);
             required.any(|subject| subject.probe == *probe)
                 || scenario.replication.iter().any(|pair| pair.standby == *probe)
         });
-        let is_verified = run.plan.steps.iter().enumerate().any(|(place, step)| {
-            matches!(&step.work, Work::VerifyProbe { probe: verified, .. } if verified == probe) && run.is_done(place)
+        let is_verified = run.plan.steps.iter().enumerate().any(|(step_index, step)| {
+            matches!(&step.work, Work::VerifyProbe { probe: verified, .. } if verified == probe)
+                && run.is_done(step_index)
         });
         if !is_required && !is_verified {
             return run.ended.is_some_and(|(_, at)| was_up_since(at));
         }
-        let promoted = run.promotions().filter_map(|place| run.steps[place].changed).max();
+        let promoted = run.promotions().filter_map(|step_index| run.steps[step_index].changed).max();
         !self.monitor.may_fail_by_promotion(index) || promoted.is_none_or(was_up_since)
     }
 }

@@ -1,12 +1,12 @@
-//! Policy: guards, deadlines, and the decision that follows.
+//! Policy: guards, deadlines, and the resulting decision.
 
 use std::time::Duration;
 
 use crate::decide::decider::Decider;
-use crate::decide::held::Unproven;
+use crate::decide::held::UnknownLoss;
 use crate::detect::monitor::Monitor;
 use crate::journal::book::Journal;
-use crate::journal::incident::{Asked, Incident};
+use crate::journal::incident::{ApprovalRequest, Incident};
 use crate::journal::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
@@ -15,23 +15,23 @@ use crate::model::{
 };
 use crate::plan::critical_path;
 
-/// From so many last looks in vain on, somebody should find out why.
-const PAGED_LOOKS: u32 = 3;
+/// Number of consecutive failed prechecks at which an operator is paged.
+const PRECHECK_PAGE_THRESHOLD: u32 = 3;
 
-/// One guard, looked at.
+/// The result of evaluating one guard.
 #[derive(Clone, Debug)]
 pub(crate) struct Guard {
-    /// Its stable name.
+    /// The guard's stable name.
     pub(crate) name: &'static str,
-    /// Why it does not let the scenario act; `None` where it does.
-    pub(crate) holds: Option<HoldReason>,
-    /// When time alone will let it pass.
+    /// The reason that it blocks the scenario, or `None` if it passes.
+    pub(crate) hold_reason: Option<HoldReason>,
+    /// The time at which it passes without any other change.
     pub(crate) until: Option<MonoTime>,
 }
 
 impl Guard {
-    pub(crate) fn new(name: &'static str, holds: Option<HoldReason>) -> Self {
-        Self { name, holds, until: None }
+    pub(crate) fn new(name: &'static str, hold_reason: Option<HoldReason>) -> Self {
+        Self { name, hold_reason, until: None }
     }
 
     pub(crate) fn timed(
@@ -41,18 +41,17 @@ impl Guard {
         reason: impl FnOnce() -> HoldReason,
     ) -> Self {
         let until = until.filter(|until| now < *until);
-        Self { name, holds: until.map(|_| reason()), until }
+        Self { name, hold_reason: until.map(|_| reason()), until }
     }
 }
 
 impl Journal {
-    /// The mode that holds for a scenario: the daemon's (the one set at run time in place of the
-    /// configuration's), or the scenario's own where that is more careful.
-    pub(crate) fn mode_of(&self, scenario: &ScenarioSettings) -> Mode {
+    /// Returns a scenario's effective mode: the more conservative of the daemon's mode and the scenario's own.
+    pub(crate) fn effective_mode(&self, scenario: &ScenarioSettings) -> Mode {
         self.daemon_mode().max(scenario.mode)
     }
 
-    /// The mode of the whole daemon: the one that was set at run time, else the configuration's.
+    /// Returns the daemon's mode: the one set at run time, or else the configured one.
     pub(crate) fn daemon_mode(&self) -> Mode {
         match &self.ledger.mode {
             Some((mode, _)) if self.ledger.mode_is_bound => self.settings.mode.max(*mode),
@@ -61,45 +60,47 @@ impl Journal {
         }
     }
 
-    /// Does a question to people stand? No change of the mode answers it.
-    pub(crate) fn is_asked(&self, incident: &Incident) -> bool {
+    /// True if the incident has a current approval request. A change of mode does not answer it.
+    pub(crate) fn has_approval_request(&self, incident: &Incident) -> bool {
         let service = self.settings.scenario(&incident.scenario).map(|scenario| &scenario.service);
-        let stands = |asked: &Asked| service.is_some_and(|service| self.ledger.is_next_of(service, asked.epoch));
-        incident.asked.as_ref().is_some_and(|asked| !asked.for_quorum && stands(asked))
+        let is_current = |request: &ApprovalRequest| {
+            service.is_some_and(|service| self.ledger.is_epoch_current(service, request.epoch))
+        };
+        incident.asked.as_ref().is_some_and(|request| !request.for_quorum && is_current(request))
     }
 
-    /// The plan's critical path: by measured times where there are enough, else by estimates.
-    pub(crate) fn budget(&self, plan: &Plan) -> Duration {
+    /// Returns the length of the plan's critical path, using measured durations where there are enough samples and
+    /// estimates otherwise.
+    pub(crate) fn plan_duration(&self, plan: &Plan) -> Duration {
         let path = critical_path(plan, |step| {
-            self.ledger.measured(&plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
+            self.ledger.measured_p95(&plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
         });
         path.total
     }
 
-    /// The last moment to decide, so that the plan still meets the RTO.
+    /// Returns the latest decision time at which the plan still meets the RTO.
     pub(crate) fn decide_by(&self, scenario: &ScenarioSettings, outage_start: WallTime) -> WallTime {
         let deadline = outage_start + scenario.rto.get();
-        let budget = scenario
-            .plan
-            .as_ref()
-            .and_then(|plan| self.settings.plan(plan))
-            .map_or(Duration::ZERO, |plan| self.budget(plan).saturating_mul(self.settings.safety_percent) / 100);
+        let budget =
+            scenario.plan.as_ref().and_then(|plan| self.settings.plan(plan)).map_or(Duration::ZERO, |plan| {
+                self.plan_duration(plan).saturating_mul(self.settings.safety_percent) / 100
+            });
         deadline.minus(budget)
     }
 
-    /// What is left until the last moment to decide, whatever the wall clock did meanwhile.
-    pub(crate) fn left_to_decide(&self, now: Now, scenario: &ScenarioSettings, incident: &Incident) -> Duration {
+    /// Returns the time left until the decision deadline, unaffected by wall-clock jumps.
+    pub(crate) fn time_to_decide(&self, now: Now, scenario: &ScenarioSettings, incident: &Incident) -> Duration {
         let decide_by = self.decide_by(scenario, incident.outage_start);
         match self.times.since_outage(&incident.id, now.mono) {
-            Some(passed) => decide_by.since(incident.outage_start).saturating_sub(passed),
+            Some(elapsed) => decide_by.since(incident.outage_start).saturating_sub(elapsed),
             None => decide_by.since(now.wall),
         }
     }
 }
 
 impl Journal {
-    /// A run that a last look ended (the primary answered) does not count, nor does it hide one before it that did.
-    fn already_run(&self, incident: Option<&Incident>) -> Guard {
+    /// A run that a precheck ended (the primary responded) does not count, and does not hide an earlier run that does.
+    fn already_run_guard(&self, incident: Option<&Incident>) -> Guard {
         let ended = |run: &&RunLedger| run.counts() && run.ended.is_some();
         let already = incident.and_then(|incident| {
             let newest = incident.run.as_ref().and_then(|run| self.ledger.runs.get(run))?;
@@ -109,54 +110,56 @@ impl Journal {
             self.ledger.runs_of(&incident.id).find(ended)
         });
         let already = already.map(|run| HoldReason::AlreadyRun { run: run.id.clone(), left: false });
-        // Only where the way back leads through us it is known that it was not taken.
-        let knows = incident
+        // Only with a failback plan can the daemon know that the service has not failed back.
+        let has_failback = incident
             .and_then(|incident| self.settings.scenario(&incident.scenario))
             .is_some_and(|scenario| scenario.failback.is_some());
-        let left = incident.filter(|_| knows).and_then(|incident| incident.left_by.clone());
-        let left = left.map(|run| HoldReason::AlreadyRun { run, left: true });
-        Guard::new("already_run", already.or(left))
+        let moved_away = incident.filter(|_| has_failback).and_then(|incident| incident.left_by.clone());
+        let moved_away = moved_away.map(|run| HoldReason::AlreadyRun { run, left: true });
+        Guard::new("already_run", already.or(moved_away))
     }
 }
 
 impl Monitor {
-    pub(crate) fn grace(&self, now: Now) -> Guard {
+    pub(crate) fn startup_grace_guard(&self, now: Now) -> Guard {
         let until = self.started.mono + self.settings.startup_grace.get();
         Guard::timed("startup_grace", now.mono, Some(until), || HoldReason::StartupGrace { until: now.wall_of(until) })
     }
 
-    /// S5: no promotion while the lag is unknown or above the RPO, unless a person allowed that loss.
-    pub(crate) fn data_loss(
+    /// Enforces S5: no promotion while the lag is unknown or above the RPO, unless an operator accepted that loss.
+    pub(crate) fn data_loss_hold(
         &self,
         scenario: &ScenarioSettings,
         now: MonoTime,
         allowed: Option<(HumanDuration, LossShown)>,
     ) -> Option<HoldReason> {
         let predicted = self.predicted_loss(scenario, now);
-        if let Err(foreign @ Unproven::OtherCluster { .. }) = predicted {
-            // That is no loss to be accepted, nor one to have no objective for: its data is not in there.
+        if let Err(foreign @ UnknownLoss::OtherCluster { .. }) = predicted {
+            // The standby holds different data. This cannot be accepted as a loss, and it blocks even without an RPO.
             return Some(foreign.into());
         }
         let rpo = scenario.rpo.filter(|_| !is_broken(Sabotage::RpoGuard))?;
-        let most = allowed.map_or(rpo, |(loss, _)| rpo.max(loss));
+        let max_loss = allowed.map_or(rpo, |(loss, _)| rpo.max(loss));
         match predicted {
-            Ok(Some((predicted, probe))) if predicted > most => Some(HoldReason::LagAboveRpo { probe, predicted, rpo }),
+            Ok(Some((predicted, probe))) if predicted > max_loss => {
+                Some(HoldReason::LagAboveRpo { probe, predicted, rpo })
+            }
             Ok(_) => None,
-            // Whoever allows a loss in seconds while nobody knows the loss, has allowed any. Whoever was
-            // shown a number has not.
+            // An operator who accepts a loss while the loss is unknown has accepted any loss. One who was shown a
+            // number has not.
             Err(_) if allowed.is_some_and(|(_, shown)| shown == LossShown::Unknown) => None,
-            Err(unproven) => Some(unproven.into()),
+            Err(error) => Some(error.into()),
         }
     }
 
-    /// What a person who allows a loss now is shown.
+    /// Returns whether an operator who accepts a loss now is shown a number.
     pub(crate) fn loss_shown(&self, scenario: &ScenarioSettings, now: MonoTime) -> LossShown {
         if self.predicted_loss(scenario, now).is_err() { LossShown::Unknown } else { LossShown::Known }
     }
 }
 
 impl Decider {
-    /// Every guard of a scenario, in the order in which they are asked.
+    /// Evaluates all guards of a scenario, in order.
     pub(crate) fn guards(
         &self,
         now: Now,
@@ -164,89 +167,95 @@ impl Decider {
         scenario: &ScenarioSettings,
         incident: Option<&Incident>,
     ) -> Vec<Guard> {
-        self.ask_guards(now, index, scenario, incident, false)
+        self.evaluate_guards(now, index, scenario, incident, false)
     }
 
-    /// The same, or only up to the first that holds: what comes after it is not asked for nothing, for each of a
-    /// thousand services that wait.
-    fn ask_guards(
+    /// Evaluates the guards, optionally stopping at the first that blocks. That saves work when thousands of services
+    /// are waiting.
+    fn evaluate_guards(
         &self,
         now: Now,
         index: usize,
         scenario: &ScenarioSettings,
         incident: Option<&Incident>,
-        up_to_first: bool,
+        short_circuit: bool,
     ) -> Vec<Guard> {
         let state = &self.scenarios[index];
-        let rest: [&dyn Fn() -> Vec<Guard>; 9] = [
-            &|| vec![self.journal.already_run(incident)],
-            &|| vec![self.is_met(now, index, scenario), self.monitor.grace(now)],
+        let stages: [&dyn Fn() -> Vec<Guard>; 9] = [
+            &|| vec![self.journal.already_run_guard(incident)],
+            &|| vec![self.condition_guard(now, index, scenario), self.monitor.startup_grace_guard(now)],
             &|| {
                 let (flaps, steady) = self.monitor.flap_hold(now, scenario).unzip();
-                vec![Guard { name: "flapping", holds: flaps, until: steady }, self.confirming(now, index, scenario)]
+                vec![
+                    Guard { name: "flapping", hold_reason: flaps, until: steady },
+                    self.confirmation_guard(now, index, scenario),
+                ]
             },
             &|| vec![Guard::new("replicas", self.monitor.replica_veto(now, scenario))],
             &|| self.correlation_guards(now, index, scenario, incident),
-            &|| self.target_guards(now, scenario, incident, state.is_alone),
+            &|| self.target_guards(now, scenario, incident, state.lacks_quorum),
             &|| {
-                std::iter::once(self.after(scenario, now)).chain(self.journal.limits(now, scenario, incident)).collect()
+                std::iter::once(self.dependency_guard(scenario, now))
+                    .chain(self.journal.limit_guards(now, scenario, incident))
+                    .collect()
             },
             &|| {
                 let answered = incident.and_then(|incident| incident.answered.as_ref());
-                let denied = answered.filter(|answer| !answer.approved);
-                vec![Guard::new("denied", denied.map(|answer| HoldReason::Denied { by: answer.by.clone() }))]
+                let denied = answered.filter(|response| !response.approved);
+                vec![Guard::new("denied", denied.map(|response| HoldReason::Denied { by: response.by.clone() }))]
             },
             &|| {
-                let what = || {
+                let detail = || {
                     format!("without the cluster only a person starts a run: `failoverd failover {}`", scenario.name)
                 };
                 self.journal
-                    .is_apart()
-                    .then(|| Guard::new("cluster", Some(HoldReason::StateInDoubt { what: what() })))
+                    .is_standalone()
+                    .then(|| Guard::new("cluster", Some(HoldReason::StateInDoubt { what: detail() })))
                     .into_iter()
                     .collect()
             },
         ];
-        let mut guards = self.standing_guards(now, scenario);
-        for more in rest {
-            if up_to_first && guards.iter().any(|guard| guard.holds.is_some()) {
+        let mut guards = self.base_guards(now, scenario);
+        for stage in stages {
+            if short_circuit && guards.iter().any(|guard| guard.hold_reason.is_some()) {
                 break;
             }
-            guards.extend(more());
+            guards.extend(stage());
         }
         guards
     }
 
-    fn is_met(&self, now: Now, index: usize, scenario: &ScenarioSettings) -> Guard {
+    fn condition_guard(&self, now: Now, index: usize, scenario: &ScenarioSettings) -> Guard {
         let unmet = match self.scenarios[index].truth {
             Truth::True => None,
             Truth::False => Some(HoldReason::Quiet { condition: scenario.when.to_string() }),
             Truth::Unknown => {
-                Some(HoldReason::Inconclusive { why: self.monitor.why_unknown(&scenario.when, now.mono) })
+                Some(HoldReason::Inconclusive { why: self.monitor.describe_unknown(&scenario.when, now.mono) })
             }
         };
         Guard::new("condition", unmet)
     }
 
-    fn confirming(&self, now: Now, index: usize, scenario: &ScenarioSettings) -> Guard {
+    fn confirmation_guard(&self, now: Now, index: usize, scenario: &ScenarioSettings) -> Guard {
         let state = &self.scenarios[index];
-        let confirmed = state.held_since.map(|since| since + scenario.confirm_for.get()).max(state.not_before);
+        let confirmed = state.met_since.map(|since| since + scenario.confirm_for.get()).max(state.not_before);
         let until = confirmed.map_or(now.wall, |at| now.wall_of(at));
         Guard::timed("confirming", now.mono, confirmed, || match self.journal.notices[index].failed_prechecks {
-            ..PAGED_LOOKS => HoldReason::Confirming { until },
-            times => HoldReason::LooksInVain { times, until },
+            ..PRECHECK_PAGE_THRESHOLD => HoldReason::Confirming { until },
+            attempts => HoldReason::LooksInVain { times: attempts, until },
         })
     }
 
-    /// The guards that hold for everything, also for what a person starts by hand.
-    pub(crate) fn standing_guards(&self, now: Now, scenario: &ScenarioSettings) -> Vec<Guard> {
-        let no_plan = scenario.plan.as_ref().is_none_or(|plan| !self.hashes.contains_key(plan));
-        let ending = self.journal.ending.then(|| "the daemon is ending".to_owned());
-        let doubt = self.journal.doubt.clone().or(ending).map(|what| HoldReason::StateInDoubt { what });
-        // A drill gives way.
-        let active = match self.journal.one_at_a_time {
+    /// Returns the guards that apply to every run, including manual ones.
+    pub(crate) fn base_guards(&self, now: Now, scenario: &ScenarioSettings) -> Vec<Guard> {
+        let no_plan = scenario.plan.as_ref().is_none_or(|plan| !self.plan_hashes.contains_key(plan));
+        let shutting_down = self.journal.shutting_down.then(|| "the daemon is ending".to_owned());
+        let doubt =
+            self.journal.doubt.clone().or(shutting_down).map(|detail| HoldReason::StateInDoubt { what: detail });
+        // A drill does not block, because it is preempted.
+        let active = match self.journal.serial_runs_only {
             true => self.journal.ledger.active_runs().find(|run| !run.is_drill()),
-            // Its service may have another name since the run began.
+            // The service may have been renamed since the run started.
             false => self.journal.ledger.active_run_of(&scenario.service).or_else(|| {
                 let run = self.journal.ledger.open_incident(&scenario.name)?.run.as_ref()?;
                 self.journal.ledger.runs.get(run).filter(|run| self.journal.ledger.is_active(&run.id))
@@ -265,35 +274,35 @@ impl Decider {
         ]
     }
 
-    /// Is there something healthy to fail over to, and is its data fresh enough? `by_person`: by the
-    /// vantages that are left, where somebody who knows that some are missing decides.
+    /// Checks that the target is healthy and its data is fresh enough. With `without_quorum`, conditions are evaluated
+    /// from the remaining vantages, for an operator who knows that some are missing.
     pub(crate) fn target_guards(
         &self,
         now: Now,
         scenario: &ScenarioSettings,
         incident: Option<&Incident>,
-        by_person: bool,
+        without_quorum: bool,
     ) -> Vec<Guard> {
-        let truth = |condition: &Condition| match by_person {
-            true => self.monitor.truth_by_those_left(condition, now.mono),
+        let truth = |condition: &Condition| match without_quorum {
+            true => self.monitor.truth_without_quorum(condition, now.mono),
             false => self.monitor.truth(condition, now.mono),
         };
         let vetoed = scenario.unless.iter().find(|veto| truth(veto) != Truth::False);
         let vetoed = vetoed.map(|veto| HoldReason::Vetoed { condition: veto.to_string() });
-        let unhealthy = scenario.requires.iter().find(|needed| truth(needed) != Truth::True);
-        let unhealthy = unhealthy.map(|needed| Condition::Not(Box::new(needed.clone())).to_string());
+        let unhealthy = scenario.requires.iter().find(|requirement| truth(requirement) != Truth::True);
+        let unhealthy = unhealthy.map(|requirement| Condition::Not(Box::new(requirement.clone())).to_string());
         let unhealthy = unhealthy.map(|condition| HoldReason::StandbyUnhealthy { condition });
         let allowed = incident
-            .and_then(|incident| self.consent(now, scenario, incident))
-            .and_then(|consent| Some((consent.allow_data_loss?, consent.loss_shown)));
+            .and_then(|incident| self.authorization(now, scenario, incident))
+            .and_then(|authorization| Some((authorization.allow_data_loss?, authorization.loss_shown)));
         vec![
             Guard::new("unless", vetoed),
             Guard::new("standby", unhealthy),
-            Guard::new("data_loss", self.monitor.data_loss(scenario, now.mono, allowed)),
+            Guard::new("data_loss", self.monitor.data_loss_hold(scenario, now.mono, allowed)),
         ]
     }
 
-    /// What policy says, and when time alone may change it.
+    /// Returns the decision, and the time at which it may change without new events.
     pub(crate) fn decide(
         &self,
         now: Now,
@@ -301,28 +310,28 @@ impl Decider {
         scenario: &ScenarioSettings,
         incident: &Incident,
     ) -> (Decision, Option<MonoTime>) {
-        let guards = self.ask_guards(now, index, scenario, Some(incident), true);
+        let guards = self.evaluate_guards(now, index, scenario, Some(incident), true);
         let wake = guards.iter().filter_map(|guard| guard.until).min();
-        if let Some(reason) = guards.into_iter().find_map(|guard| guard.holds) {
+        if let Some(reason) = guards.into_iter().find_map(|guard| guard.hold_reason) {
             return (Decision::Hold(reason), wake);
         }
-        let mode = self.journal.mode_of(scenario);
+        let mode = self.journal.effective_mode(scenario);
         if mode == Mode::AlertOnly {
             return (Decision::Alert, wake);
         }
-        // S4: by what is left of a quorum it acts for a person only.
-        let is_alone = self.scenarios[index].is_alone;
-        let approved = self.consent(now, scenario, incident).is_some();
-        if approved || (mode == Mode::Auto && !is_alone && !self.journal.is_asked(incident)) {
+        // S4: without a quorum, only an approval starts a run.
+        let lacks_quorum = self.scenarios[index].lacks_quorum;
+        let approved = self.authorization(now, scenario, incident).is_some();
+        if approved || (mode == Mode::Auto && !lacks_quorum && !self.journal.has_approval_request(incident)) {
             return (Decision::Act, wake);
         }
-        let left = self.journal.left_to_decide(now, scenario, incident);
-        if !left.is_zero() {
-            return (Decision::AskApproval { until: now.wall + left }, Some(now.mono + left));
+        let remaining = self.journal.time_to_decide(now, scenario, incident);
+        if !remaining.is_zero() {
+            return (Decision::AskApproval { until: now.wall + remaining }, Some(now.mono + remaining));
         }
         match scenario.on_no_answer {
-            _ if is_alone => (
-                Decision::Hold(HoldReason::NoQuorum { why: self.monitor.why_no_quorum(&scenario.when, now.mono) }),
+            _ if lacks_quorum => (
+                Decision::Hold(HoldReason::NoQuorum { why: self.monitor.describe_no_quorum(&scenario.when, now.mono) }),
                 wake,
             ),
             OnNoAnswer::Failover => (Decision::Act, wake),

@@ -1,46 +1,48 @@
-//! Ask the replicas: one that hears its primary still vetoes that the primary is down.
+//! A replica that still receives messages from its primary vetoes the verdict that the primary is down.
 //!
-//! That a replica says `streaming` is no evidence: it says so for as long as its timeout after the primary's
-//! host fell silent. That it *received* something after the primary had failed us is. No veto is no proof of
-//! the contrary: an idle primary may be silent for half a minute.
+//! A `streaming` status is no evidence, because it lasts until the replica's timeout after the primary's host goes
+//! silent. A message *received* after the primary's probe failed is evidence. The absence of a veto proves nothing: an
+//! idle primary may be silent for half a minute.
 
 use std::time::Duration;
 
 use crate::detect::monitor::Monitor;
 use crate::model::{HoldReason, Now, ReplicationPair, ScenarioSettings};
 
-/// For so long a message is a sign of life: an idle primary need say something every 30 s only
-/// (PostgreSQL: half of `wal_receiver_timeout`; Redis: every 10 s). It also bounds how long a primary that
-/// dies little by little, and sends until the end, is held for alive.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(35);
+/// Maximum age of a message that shows the primary to be alive. An idle primary may send only every 30 s (PostgreSQL:
+/// half of `wal_receiver_timeout`; Redis: every 10 s). It also bounds how long a slowly dying primary that sends until
+/// the end is considered alive.
+const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(35);
 
 impl Monitor {
-    /// A replica that vetoes that its primary is down, where the scenario asks the replicas.
+    /// Returns a replica's veto, if the scenario enables `replica_veto`.
     pub(crate) fn replica_veto(&self, now: Now, scenario: &ScenarioSettings) -> Option<HoldReason> {
         if !scenario.replica_veto {
             return None;
         }
-        let wanted = scenario.when.wanted_down();
-        let pairs =
-            scenario.replication.iter().filter(|pair| pair.primary.as_ref().is_some_and(|p| wanted.contains(p)));
-        pairs.filter_map(|pair| self.heard_by_replica(now, pair)).next()
+        let required_down = scenario.when.down_probes();
+        let pairs = scenario
+            .replication
+            .iter()
+            .filter(|pair| pair.primary.as_ref().is_some_and(|primary| required_down.contains(primary)));
+        pairs.filter_map(|pair| self.pair_veto(now, pair)).next()
     }
 
-    fn heard_by_replica(&self, now: Now, pair: &ReplicationPair) -> Option<HoldReason> {
+    fn pair_veto(&self, now: Now, pair: &ReplicationPair) -> Option<HoldReason> {
         let primary = pair.primary.as_ref()?;
         let index = *self.index.get(primary)?;
         let standby = &self.detectors[*self.index.get(&pair.standby)?];
-        let (asked, heard) = standby.primary_heard?;
-        // Only where everybody who looks sees it down, and since the last of them does.
-        let failed = self.last_writes_of(index, now.mono).ended?;
-        // A primary that dies while it is asked sends until then.
+        let (observed_at, received_at) = standby.primary_contact?;
+        // Applies only if every vantage reports the primary down, and only from the time that the last one did.
+        let failed = self.last_writes_of(index, now.mono).ended_at?;
+        // A primary that dies during a probe attempt may send until the attempt times out.
         let dead = failed + self.detectors[index].settings.timeout.get();
-        let is_recent =
-            now.mono.since(asked) <= standby.settings.max_age.get() && now.mono.since(heard) <= SIGN_OF_LIFE;
-        (heard > dead && is_recent).then(|| HoldReason::ReplicaStreams {
+        let is_recent = now.mono.since(observed_at) <= standby.settings.max_age.get()
+            && now.mono.since(received_at) <= MAX_HEARTBEAT_AGE;
+        (received_at > dead && is_recent).then(|| HoldReason::ReplicaStreams {
             standby: pair.standby.clone(),
             primary: primary.clone(),
-            heard: now.wall_of(heard),
+            heard: now.wall_of(received_at),
         })
     }
 }

@@ -1,23 +1,23 @@
-//! How far an outage reaches, as the journal has it.
+//! Records the extent of an outage in the journal.
 
 use crate::decide::decider::Decider;
 use crate::model::{Entry, Now, Reach, ScenarioSettings};
 
 impl Decider {
-    /// Writes down that the outage reaches further than was known. Not that it shrinks: it is asked how
-    /// far it went, and a target that flaps must not fill the journal.
-    pub(crate) fn note_extent(&mut self, now: Now, scenario: &ScenarioSettings) {
+    /// Records that the outage has widened. Shrinking is not recorded: only the maximum extent matters, and a flapping
+    /// target must not fill the journal.
+    pub(crate) fn record_extent(&mut self, now: Now, scenario: &ScenarioSettings) {
         let Some(incident) = self.journal.ledger.open_incident(&scenario.name) else { return };
-        let known = incident.extent.as_ref();
-        if known.is_some_and(|known| matches!(known.reach, Reach::Region { .. })) {
+        let recorded = incident.extent.as_ref();
+        if recorded.is_some_and(|recorded| matches!(recorded.reach, Reach::Region { .. })) {
             return;
         }
-        let Some(extent) = self.monitor.extent_of_down(&scenario.when, now.mono) else { return };
-        if known.is_some_and(|known| !extent.is_wider(known)) {
+        let Some(extent) = self.monitor.down_extent(&scenario.when, now.mono) else { return };
+        if recorded.is_some_and(|recorded| !extent.is_wider(recorded)) {
             return;
         }
-        let extent = match known {
-            Some(known) => extent.with(known),
+        let extent = match recorded {
+            Some(recorded) => extent.merge(recorded),
             None => extent,
         };
         let entry =

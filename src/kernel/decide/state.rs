@@ -1,23 +1,23 @@
-//! What is known of a scenario in this life of the daemon.
+//! The in-memory state of a scenario.
 
 use crate::detect::fallback::Outage;
 use crate::model::{MonoTime, Truth};
 
-/// What is known of a scenario in this life of the daemon.
+/// The state of a scenario that is not persisted across restarts.
 #[derive(Clone, Debug)]
 pub(crate) struct ScenarioState {
     pub(crate) truth: Truth,
-    /// It holds by what is left of a quorum only: a person has to decide.
-    pub(crate) is_alone: bool,
-    /// Since when the condition has held without interruption.
-    pub(crate) held_since: Option<MonoTime>,
-    /// Since when it cannot be told.
+    /// The condition is met only according to the remaining vantages, so an operator must decide.
+    pub(crate) lacks_quorum: bool,
+    /// The time since which the condition has been met without interruption.
+    pub(crate) met_since: Option<MonoTime>,
+    /// The time since which the condition has been unknown.
     pub(crate) unknown_since: Option<MonoTime>,
-    /// Set by a pre-failover check that did not find the primary down.
+    /// The earliest time to act, set by a precheck that did not find the primary down.
     pub(crate) not_before: Option<MonoTime>,
-    /// When time alone may change the decision.
+    /// The time at which the decision may change without new events.
     pub(crate) wake: Option<MonoTime>,
-    /// Nothing but news changes anything for it.
+    /// True if only a new event can change the scenario.
     pub(crate) is_settled: bool,
 }
 
@@ -25,8 +25,8 @@ impl Default for ScenarioState {
     fn default() -> Self {
         Self {
             truth: Truth::Unknown,
-            is_alone: false,
-            held_since: None,
+            lacks_quorum: false,
+            met_since: None,
             unknown_since: None,
             not_before: None,
             wake: None,
@@ -36,35 +36,35 @@ impl Default for ScenarioState {
 }
 
 impl ScenarioState {
-    /// Does each observation count? Also while the condition cannot be told: a vote that is
-    /// renewed, or an anchor that answers, changes no vote but may settle it.
+    /// True if every observation must trigger an evaluation. That includes an unknown condition: a renewed vote or a
+    /// responding anchor changes no vote but may resolve it.
     pub(crate) fn needs_every_observation(&self) -> bool {
         self.truth != Truth::False
     }
 
-    /// Takes what the condition comes to now.
-    pub(crate) fn confirm(&mut self, now: MonoTime, Outage { truth, is_alone }: Outage) {
-        if std::mem::replace(&mut self.is_alone, is_alone) && !is_alone {
-            // What a quorum says is confirmed by a quorum.
-            self.held_since = None;
+    /// Applies the condition's current value.
+    pub(crate) fn confirm(&mut self, now: MonoTime, Outage { truth, lacks_quorum: is_alone }: Outage) {
+        if std::mem::replace(&mut self.lacks_quorum, is_alone) && !is_alone {
+            // Restart the confirmation, so that all of it is backed by a quorum.
+            self.met_since = None;
         }
         self.truth = truth;
         self.wake = None;
         if truth == Truth::True {
-            self.held_since.get_or_insert(now);
+            self.met_since.get_or_insert(now);
         } else {
-            self.held_since = None;
+            self.met_since = None;
         }
         if truth == Truth::False {
-            // What comes after it is another outage, and is not made to wait for this one.
+            // A later outage is a new one and does not inherit this one's delay.
             self.not_before = None;
         }
     }
 
-    /// Keeps what was seen, and nothing of what was decided or told.
+    /// Resets the decision state and retains the observed state.
     pub(crate) fn forget_decisions(&mut self) {
-        let Self { truth, is_alone, held_since, .. } = *self;
-        *self = Self { truth, is_alone, held_since, ..Self::default() };
+        let Self { truth, lacks_quorum: is_alone, met_since: held_since, .. } = *self;
+        *self = Self { truth, lacks_quorum: is_alone, met_since: held_since, ..Self::default() };
     }
 }
 
@@ -72,16 +72,16 @@ impl ScenarioState {
 mod tests {
     use super::*;
 
-    /// Whoever leads next has seen it for as long.
+    /// The confirmation progress survives a change of leader.
     #[test]
-    fn who_leads_no_more_keeps_what_was_seen_and_nothing_else() {
+    fn former_leader_retains_only_observed_state() {
         let at = |seconds| MonoTime::ZERO + std::time::Duration::from_secs(seconds);
         let mut state =
             ScenarioState { unknown_since: Some(at(1)), not_before: Some(at(9)), ..ScenarioState::default() };
-        state.confirm(at(2), Outage { truth: Truth::True, is_alone: true });
+        state.confirm(at(2), Outage { truth: Truth::True, lacks_quorum: true });
         state.wake = Some(at(3));
         state.forget_decisions();
-        assert_eq!((state.truth, state.is_alone, state.held_since), (Truth::True, true, Some(at(2))));
+        assert_eq!((state.truth, state.lacks_quorum, state.met_since), (Truth::True, true, Some(at(2))));
         assert!(state.unknown_since.is_none() && state.not_before.is_none() && state.wake.is_none());
     }
 }

@@ -1,44 +1,44 @@
-//! Whether a ballot counts: from whom it has to be, and that it answers the question that was asked.
+//! Validates that a ballot comes from the expected vantage and answers the pending request.
 //!
-//! Whether it is signed by the key of that vantage was found out before; here is what a signature cannot
-//! tell: replayed, late and duplicate ballots, votes for another target, and times that cannot be.
+//! The signature has already been verified. This module checks what a signature cannot: replayed, late and duplicate
+//! ballots, votes for another target, and impossible times.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::event::{Event, PeerVoteOf};
+use crate::event::{Event, ReceivedVote};
 use crate::model::{Ballot, BallotVote, BootId, FailureDomain, Health, MonoTime, Nonce, Settings, VantageId};
 
-/// Former lives of a witness that are remembered: a ballot of one of them is a replay.
-const BOOTS: usize = 32;
+/// Maximum number of a witness's incarnations to remember. A ballot from an earlier incarnation is a replay.
+const MAX_TRACKED_BOOTS: usize = 32;
 
-/// Why a ballot, or one vote on it, does not count.
+/// The reason that a ballot, or one vote on it, was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Refused {
-    /// It is not signed by the vantage that was asked.
+pub enum BallotRejection {
+    /// The ballot is not signed by the requested vantage.
     Forged,
-    /// It is signed by the vantage that was asked, whose certificate has run out.
+    /// The ballot is signed by the requested vantage, but its certificate has expired.
     Expired,
-    /// It is another vantage's.
+    /// The ballot is from another vantage.
     WrongVantage,
-    /// It is from another failure domain than the configuration says.
+    /// The ballot's failure domain differs from the configured one.
     WrongDomain,
-    /// It answers somebody else, or another question, or was given before.
+    /// The ballot answers another requester or request, or was sent before.
     Replayed,
-    /// The question was answered already.
+    /// The request was already answered.
     Duplicate,
-    /// It came after its time.
+    /// The ballot arrived after the timeout.
     Late,
-    /// A vote on a probe of that name that asks something else.
+    /// The vote is for a probe with the same name but a different target.
     WrongTarget,
-    /// A vote on a probe that we do not have.
+    /// The vote is for a probe that is not configured here.
     UnknownProbe,
-    /// It says what cannot be.
+    /// The content is inconsistent.
     Malformed,
 }
 
-impl Refused {
-    /// As written in metrics.
+impl BallotRejection {
+    /// Returns the metric label.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Forged => "forged",
@@ -55,97 +55,101 @@ impl Refused {
     }
 }
 
-/// What is known of one witness.
+/// Validates the ballots of one witness.
 #[derive(Clone, Debug)]
-pub struct Juror {
+pub struct BallotValidator {
     vantage: VantageId,
     domain: FailureDomain,
-    /// An answer that comes later is late.
-    within: Duration,
-    asked: Option<(Nonce, MonoTime)>,
-    answered: Option<Nonce>,
-    /// The lives that were seen, the newest last, and the last sequence of each.
+    /// Maximum time between a request and its response.
+    timeout: Duration,
+    pending: Option<(Nonce, MonoTime)>,
+    last_nonce: Option<Nonce>,
+    /// The incarnations seen, oldest first, each with its last sequence number.
     boots: VecDeque<(BootId, u64)>,
 }
 
-/// A ballot that counts.
+/// An accepted ballot.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Counted {
-    /// For the brain.
+pub struct AcceptedBallot {
+    /// The event for the engine.
     pub event: Event,
-    /// Votes on it that do not count.
-    pub refused: Vec<Refused>,
-    /// For the next question.
+    /// The reasons for the votes that were rejected.
+    pub refused: Vec<BallotRejection>,
+    /// The change number to send in the next request.
     pub change: u64,
 }
 
-impl Juror {
-    /// Of a witness that is asked, and has to answer `within` this.
-    pub fn new(vantage: VantageId, domain: FailureDomain, within: Duration) -> Self {
-        Self { vantage, domain, within, asked: None, answered: None, boots: VecDeque::new() }
+impl BallotValidator {
+    /// Creates a validator for a witness that must respond within `timeout`.
+    pub fn new(vantage: VantageId, domain: FailureDomain, timeout: Duration) -> Self {
+        Self { vantage, domain, timeout, pending: None, last_nonce: None, boots: VecDeque::new() }
     }
 
-    /// Takes what a new configuration says of it. What is known of its former answers stays, so that a reload
-    /// lets no replay in.
-    pub fn adjust(&mut self, domain: FailureDomain, within: Duration) {
-        (self.domain, self.within) = (domain, within);
+    /// Applies a new configuration. The history of responses is kept, so that a reload does not admit replays.
+    pub fn reconfigure(&mut self, domain: FailureDomain, timeout: Duration) {
+        (self.domain, self.timeout) = (domain, timeout);
     }
 
-    /// A question goes out. An answer to an earlier one does not count any more.
-    pub fn ask(&mut self, now: MonoTime, nonce: Nonce) {
-        self.asked = Some((nonce, now));
+    /// Records a new request. Responses to earlier requests are rejected from now on.
+    pub fn record_request(&mut self, now: MonoTime, nonce: Nonce) {
+        self.pending = Some((nonce, now));
     }
 
-    /// Takes an answer.
+    /// Validates a response.
     ///
     /// # Errors
-    /// Why it does not count.
-    pub fn judge(&mut self, now: MonoTime, ballot: &Ballot, settings: &Settings) -> Result<Counted, Refused> {
+    /// Returns the reason that the ballot is rejected.
+    pub fn validate(
+        &mut self,
+        now: MonoTime,
+        ballot: &Ballot,
+        settings: &Settings,
+    ) -> Result<AcceptedBallot, BallotRejection> {
         if ballot.vantage != self.vantage {
-            return Err(Refused::WrongVantage);
+            return Err(BallotRejection::WrongVantage);
         }
         if ballot.domain != self.domain {
-            return Err(Refused::WrongDomain);
+            return Err(BallotRejection::WrongDomain);
         }
-        if self.answered.as_ref() == Some(&ballot.nonce) {
-            return Err(Refused::Duplicate);
+        if self.last_nonce.as_ref() == Some(&ballot.nonce) {
+            return Err(BallotRejection::Duplicate);
         }
-        let asked_at = match &self.asked {
+        let requested_at = match &self.pending {
             Some((nonce, at)) if *nonce == ballot.nonce && ballot.asker == settings.name => *at,
-            _ => return Err(Refused::Replayed),
+            _ => return Err(BallotRejection::Replayed),
         };
-        self.asked = None;
-        self.answered = Some(ballot.nonce.clone());
-        self.sequence(ballot)?;
-        if now.since(asked_at) > self.within {
-            return Err(Refused::Late);
+        self.pending = None;
+        self.last_nonce = Some(ballot.nonce.clone());
+        self.check_sequence(ballot)?;
+        if now.since(requested_at) > self.timeout {
+            return Err(BallotRejection::Late);
         }
-        // It began to wait when the question had come, so that this is no later than its answer.
-        let answered_at = (asked_at + Duration::from_millis(ballot.waited_ms)).min(now);
+        // The witness started waiting after the request arrived, so this is a lower bound on the response time.
+        let answered_at = (requested_at + Duration::from_millis(ballot.waited_ms)).min(now);
         let mut refused = Vec::new();
-        let mut seen = BTreeSet::new();
+        let mut seen_probes = BTreeSet::new();
         let mut votes = Vec::with_capacity(ballot.votes.len());
         for vote in &ballot.votes {
-            match take(vote, answered_at, settings) {
-                Ok(_) if !seen.insert(&vote.probe) => refused.push(Refused::Duplicate),
-                Ok(taken) => votes.push(taken),
-                Err(why) => refused.push(why),
+            match validate_vote(vote, answered_at, settings) {
+                Ok(_) if !seen_probes.insert(&vote.probe) => refused.push(BallotRejection::Duplicate),
+                Ok(accepted) => votes.push(accepted),
+                Err(reason) => refused.push(reason),
             }
         }
         let event = Event::Ballot { vantage: self.vantage.clone(), domain: self.domain.clone(), votes };
-        Ok(Counted { event, refused, change: ballot.change })
+        Ok(AcceptedBallot { event, refused, change: ballot.change })
     }
 
-    fn sequence(&mut self, ballot: &Ballot) -> Result<(), Refused> {
+    fn check_sequence(&mut self, ballot: &Ballot) -> Result<(), BallotRejection> {
         let newest = self.boots.back().map(|(boot, _)| boot.clone());
         match self.boots.iter_mut().find(|(boot, _)| *boot == ballot.boot) {
             Some((boot, sequence)) if newest.as_ref() == Some(boot) && ballot.sequence > *sequence => {
                 *sequence = ballot.sequence;
             }
-            Some(_) => return Err(Refused::Replayed),
+            Some(_) => return Err(BallotRejection::Replayed),
             None => {
                 self.boots.push_back((ballot.boot.clone(), ballot.sequence));
-                if self.boots.len() > BOOTS {
+                if self.boots.len() > MAX_TRACKED_BOOTS {
                     self.boots.pop_front();
                 }
             }
@@ -154,18 +158,22 @@ impl Juror {
     }
 }
 
-fn take(vote: &BallotVote, answered_at: MonoTime, settings: &Settings) -> Result<PeerVoteOf, Refused> {
-    let probe = settings.probe(&vote.probe).ok_or(Refused::UnknownProbe)?;
+fn validate_vote(
+    vote: &BallotVote,
+    answered_at: MonoTime,
+    settings: &Settings,
+) -> Result<ReceivedVote, BallotRejection> {
+    let probe = settings.probe(&vote.probe).ok_or(BallotRejection::UnknownProbe)?;
     if probe.target != vote.target {
-        return Err(Refused::WrongTarget);
+        return Err(BallotRejection::WrongTarget);
     }
     let age = Duration::from_millis(vote.age_ms);
     let first_bad = match (vote.health, vote.first_bad_ms.map(Duration::from_millis)) {
         (Health::Down, Some(first)) if first >= age => Some(answered_at.minus(first)),
-        (Health::Down, _) => return Err(Refused::Malformed),
+        (Health::Down, _) => return Err(BallotRejection::Malformed),
         _ => None,
     };
-    Ok(PeerVoteOf {
+    Ok(ReceivedVote {
         probe: vote.probe.clone(),
         health: vote.health,
         seen: answered_at.minus(age),

@@ -1,8 +1,8 @@
 use super::*;
-use crate::Brain;
+use crate::Engine;
 use crate::model::{HumanDuration, Mode, Now, ProbeSettings, WallTime};
 
-const WITHIN: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 fn settings() -> Settings {
     let probe = |name: &str| ProbeSettings {
@@ -52,10 +52,10 @@ fn at(milliseconds: u64) -> MonoTime {
     MonoTime::ZERO + Duration::from_millis(milliseconds)
 }
 
-fn juror() -> Juror {
-    let mut juror = Juror::new("eu".into(), "eu-central-1".into(), WITHIN);
-    juror.ask(at(10_000), "n1".into());
-    juror
+fn validator() -> BallotValidator {
+    let mut validator = BallotValidator::new("eu".into(), "eu-central-1".into(), TIMEOUT);
+    validator.record_request(at(10_000), "n1".into());
+    validator
 }
 
 fn vote(probe: &str, health: Health) -> BallotVote {
@@ -84,110 +84,113 @@ fn ballot(nonce: &str, sequence: u64) -> Ballot {
     }
 }
 
-fn judge(juror: &mut Juror, ballot: &Ballot) -> Result<Counted, Refused> {
-    juror.judge(at(11_000), ballot, &settings())
+fn validate(validator: &mut BallotValidator, ballot: &Ballot) -> Result<AcceptedBallot, BallotRejection> {
+    validator.validate(at(11_000), ballot, &settings())
 }
 
-fn votes(counted: Counted) -> Vec<PeerVoteOf> {
-    match counted.event {
+fn votes(accepted: AcceptedBallot) -> Vec<ReceivedVote> {
+    match accepted.event {
         Event::Ballot { votes, .. } => votes,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_ballot_counts_and_its_ages_are_put_on_our_clock() {
-    let counted = judge(&mut juror(), &ballot("n1", 1)).expect("it counts");
-    assert!(counted.refused.is_empty());
-    let votes = votes(counted);
-    // Asked at 10 s, waited half a second: what it says was true no earlier than 10.5 s.
+fn ages_are_converted_to_local_clock() {
+    let accepted = validate(&mut validator(), &ballot("n1", 1)).expect("it counts");
+    assert!(accepted.refused.is_empty());
+    let votes = votes(accepted);
+    // Requested at 10 s with a wait of 0.5 s, so the ballot was cast no earlier than 10.5 s.
     assert_eq!((votes[0].seen, votes[0].first_bad), (at(10_300), Some(at(8_000))));
     assert_eq!((votes[1].health, votes[1].first_bad), (Health::Up, None));
 }
 
 #[test]
-fn a_witness_that_says_it_waited_long_does_not_vote_from_the_future() {
+fn overstated_wait_is_clamped_to_now() {
     let liar = Ballot { waited_ms: u64::MAX, ..ballot("n1", 1) };
-    let votes = votes(judge(&mut juror(), &liar).expect("it counts"));
+    let votes = votes(validate(&mut validator(), &liar).expect("it counts"));
     assert_eq!(votes[0].seen, at(10_800), "no later than when it came");
 }
 
 #[test]
-fn another_vantage_domain_asker_or_question_does_not_count() {
-    let other = [
-        (Ballot { vantage: "ap".into(), ..ballot("n1", 1) }, Refused::WrongVantage),
-        (Ballot { domain: "us-west-2".into(), ..ballot("n1", 1) }, Refused::WrongDomain),
-        (Ballot { asker: "bank".into(), ..ballot("n1", 1) }, Refused::Replayed),
-        (ballot("n0", 1), Refused::Replayed),
+fn rejects_wrong_vantage_domain_requester_or_nonce() {
+    let cases = [
+        (Ballot { vantage: "ap".into(), ..ballot("n1", 1) }, BallotRejection::WrongVantage),
+        (Ballot { domain: "us-west-2".into(), ..ballot("n1", 1) }, BallotRejection::WrongDomain),
+        (Ballot { asker: "bank".into(), ..ballot("n1", 1) }, BallotRejection::Replayed),
+        (ballot("n0", 1), BallotRejection::Replayed),
     ];
-    for (ballot, why) in other {
-        assert_eq!(judge(&mut juror(), &ballot).err(), Some(why), "{ballot:?}");
+    for (ballot, reason) in cases {
+        assert_eq!(validate(&mut validator(), &ballot).err(), Some(reason), "{ballot:?}");
     }
 }
 
 #[test]
-fn an_answer_counts_once_in_its_time_and_in_order() {
-    let mut juror = juror();
-    assert_eq!(juror.judge(at(13_001), &ballot("n1", 1), &settings()).err(), Some(Refused::Late));
-    assert_eq!(judge(&mut juror, &ballot("n1", 2)).err(), Some(Refused::Duplicate));
-    juror.ask(at(10_000), "n2".into());
-    // Its sequence was used: an old ballot with a new nonce pasted on, if the signature let it be.
-    assert_eq!(judge(&mut juror, &ballot("n2", 1)).err(), Some(Refused::Replayed));
-    juror.ask(at(10_000), "n3".into());
-    assert!(judge(&mut juror, &ballot("n3", 2)).is_ok());
-    juror.ask(at(10_000), "n4".into());
-    let reborn = Ballot { boot: "b2".into(), ..ballot("n4", 1) };
-    assert!(judge(&mut juror, &reborn).is_ok(), "a new life begins at 1 again");
-    juror.ask(at(10_000), "n5".into());
-    assert_eq!(judge(&mut juror, &ballot("n5", 3)).err(), Some(Refused::Replayed), "a former life");
+fn rejects_late_duplicate_and_replayed_ballots() {
+    let mut validator = validator();
+    assert_eq!(validator.validate(at(13_001), &ballot("n1", 1), &settings()).err(), Some(BallotRejection::Late));
+    assert_eq!(validate(&mut validator, &ballot("n1", 2)).err(), Some(BallotRejection::Duplicate));
+    validator.record_request(at(10_000), "n2".into());
+    // A reused sequence number: an old ballot with a new nonce, if the signature allowed that.
+    assert_eq!(validate(&mut validator, &ballot("n2", 1)).err(), Some(BallotRejection::Replayed));
+    validator.record_request(at(10_000), "n3".into());
+    assert!(validate(&mut validator, &ballot("n3", 2)).is_ok());
+    validator.record_request(at(10_000), "n4".into());
+    let restarted = Ballot { boot: "b2".into(), ..ballot("n4", 1) };
+    assert!(validate(&mut validator, &restarted).is_ok(), "a new life begins at 1 again");
+    validator.record_request(at(10_000), "n5".into());
+    assert_eq!(validate(&mut validator, &ballot("n5", 3)).err(), Some(BallotRejection::Replayed), "a former life");
 }
 
 #[test]
-fn a_reload_moves_a_witness_and_lets_no_replay_in() {
-    let mut juror = juror();
-    assert!(judge(&mut juror, &ballot("n1", 7)).is_ok());
-    juror.adjust("eu-west-1".into(), WITHIN);
-    juror.ask(at(10_000), "n2".into());
-    assert_eq!(judge(&mut juror, &ballot("n2", 8)).err(), Some(Refused::WrongDomain));
+fn reload_keeps_replay_protection() {
+    let mut validator = validator();
+    assert!(validate(&mut validator, &ballot("n1", 7)).is_ok());
+    validator.reconfigure("eu-west-1".into(), TIMEOUT);
+    validator.record_request(at(10_000), "n2".into());
+    assert_eq!(validate(&mut validator, &ballot("n2", 8)).err(), Some(BallotRejection::WrongDomain));
     let moved = |nonce: &str, sequence| Ballot { domain: "eu-west-1".into(), ..ballot(nonce, sequence) };
-    assert_eq!(judge(&mut juror, &moved("n2", 7)).err(), Some(Refused::Replayed));
-    juror.ask(at(10_000), "n3".into());
-    assert!(judge(&mut juror, &moved("n3", 8)).is_ok());
+    assert_eq!(validate(&mut validator, &moved("n2", 7)).err(), Some(BallotRejection::Replayed));
+    validator.record_request(at(10_000), "n3".into());
+    assert!(validate(&mut validator, &moved("n3", 8)).is_ok());
 }
 
 #[test]
-fn single_votes_that_do_not_count_are_told_and_the_others_do() {
-    let mut wrong = ballot("n1", 1);
-    wrong.votes = vec![
+fn invalid_votes_are_rejected_individually() {
+    let mut invalid = ballot("n1", 1);
+    invalid.votes = vec![
         BallotVote { target: "elsewhere".into(), ..vote("api", Health::Down) },
         vote("cache", Health::Down),
         vote("db", Health::Up),
         vote("db", Health::Down),
     ];
-    let counted = judge(&mut juror(), &wrong).expect("it counts");
-    assert_eq!(counted.refused, [Refused::WrongTarget, Refused::UnknownProbe, Refused::Duplicate]);
-    let votes = votes(counted);
+    let accepted = validate(&mut validator(), &invalid).expect("it counts");
+    assert_eq!(
+        accepted.refused,
+        [BallotRejection::WrongTarget, BallotRejection::UnknownProbe, BallotRejection::Duplicate]
+    );
+    let votes = votes(accepted);
     assert_eq!(votes.iter().map(|vote| (vote.probe.as_str(), vote.health)).collect::<Vec<_>>(), [("db", Health::Up)]);
 }
 
 #[test]
-fn a_down_without_a_beginning_is_no_vote() {
+fn down_vote_requires_valid_first_bad() {
     for first_bad_ms in [None, Some(199)] {
-        let mut wrong = ballot("n1", 1);
-        wrong.votes = vec![BallotVote { first_bad_ms, ..vote("api", Health::Down) }];
-        let counted = judge(&mut juror(), &wrong).expect("it counts");
-        assert_eq!(counted.refused, [Refused::Malformed], "{first_bad_ms:?}");
-        assert!(votes(counted).is_empty());
+        let mut invalid = ballot("n1", 1);
+        invalid.votes = vec![BallotVote { first_bad_ms, ..vote("api", Health::Down) }];
+        let accepted = validate(&mut validator(), &invalid).expect("it counts");
+        assert_eq!(accepted.refused, [BallotRejection::Malformed], "{first_bad_ms:?}");
+        assert!(votes(accepted).is_empty());
     }
 }
 
 #[test]
-fn a_newer_ballot_holds_although_its_votes_were_seen_earlier_and_takes_back_what_it_leaves_out() {
+fn newer_ballot_replaces_all_votes() {
     let now = |milliseconds| Now { mono: at(milliseconds), wall: WallTime(1_700_000_000_000) };
-    let mut brain = Brain::new(Settings { quorum: 1, ..settings() }, &[], now(9_000)).expect("an empty journal");
-    let health = |brain: &Brain| brain.status(now(11_500)).probes[0].health;
-    let event = |votes: Vec<PeerVoteOf>| Event::Ballot { vantage: "eu".into(), domain: "eu-central-1".into(), votes };
-    let said = |seen, health: Health| PeerVoteOf {
+    let mut engine = Engine::new(Settings { quorum: 1, ..settings() }, &[], now(9_000)).expect("an empty journal");
+    let health = |engine: &Engine| engine.status(now(11_500)).probes[0].health;
+    let event = |votes: Vec<ReceivedVote>| Event::Ballot { vantage: "eu".into(), domain: "eu-central-1".into(), votes };
+    let vote_at = |seen, health: Health| ReceivedVote {
         probe: "api".into(),
         health,
         seen: at(seen),
@@ -195,12 +198,13 @@ fn a_newer_ballot_holds_although_its_votes_were_seen_earlier_and_takes_back_what
         degraded: false,
         cause: None,
     };
-    let _effects = brain.handle(now(11_000), event(vec![said(10_900, Health::Up)]));
-    assert_eq!(health(&brain), Health::Up);
-    let _effects = brain.handle(now(11_000), event(vec![said(10_800, Health::Down)]));
-    assert_eq!(health(&brain), Health::Down);
-    let _effects = brain.handle(now(11_000), event(Vec::new()));
-    assert_eq!(health(&brain), Health::Unknown, "what it does not say any more does not count");
-    let seen_up = brain.decider.monitor.last_writes_of(brain.decider.monitor.index[&"api".into()], at(11_500)).believed;
+    let _effects = engine.handle(now(11_000), event(vec![vote_at(10_900, Health::Up)]));
+    assert_eq!(health(&engine), Health::Up);
+    let _effects = engine.handle(now(11_000), event(vec![vote_at(10_800, Health::Down)]));
+    assert_eq!(health(&engine), Health::Down);
+    let _effects = engine.handle(now(11_000), event(Vec::new()));
+    assert_eq!(health(&engine), Health::Unknown, "what it does not say any more does not count");
+    let seen_up =
+        engine.decider.monitor.last_writes_of(engine.decider.monitor.index[&"api".into()], at(11_500)).trusted_until;
     assert_eq!(seen_up, Some(at(10_900)), "who answered then may have taken a write then, whoever says so still");
 }

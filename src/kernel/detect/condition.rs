@@ -1,36 +1,36 @@
-//! The truth of conditions: from verdicts on probes to what a scenario asks.
+//! Evaluates conditions against the current verdicts.
 
 use crate::detect::monitor::Monitor;
-use crate::model::{Condition, Health, Is, MonoTime, Now, Subject, Truth, Verdict, VoteEvidence};
+use crate::model::{Condition, ExpectedState, Health, MonoTime, Now, Subject, Truth, Verdict, VoteEvidence};
 
 impl Monitor {
-    /// The truth of a condition now.
+    /// Returns the current truth of `condition`.
     pub(crate) fn truth(&self, condition: &Condition, now: MonoTime) -> Truth {
-        condition.evaluate(&mut |subject| self.leaf(subject, now))
+        condition.evaluate(&mut |subject| self.evaluate_subject(subject, now))
     }
 
-    pub(crate) fn leaf(&self, subject: &Subject, now: MonoTime) -> Truth {
+    pub(crate) fn evaluate_subject(&self, subject: &Subject, now: MonoTime) -> Truth {
         let Some(&index) = self.index.get(&subject.probe) else { return Truth::Unknown };
         let health = self.verdict(index, now).health();
         match (health, subject.is) {
-            (Health::Unknown, Is::Unknown) => Truth::True,
+            (Health::Unknown, ExpectedState::Unknown) => Truth::True,
             (Health::Unknown, _) => Truth::Unknown,
-            (Health::Up, Is::Degraded) if self.is_degraded(index, now) => Truth::True,
-            (health, wanted) if Is::from(health) == wanted => Truth::True,
+            (Health::Up, ExpectedState::Degraded) if self.is_degraded(index, now) => Truth::True,
+            (health, expected) if ExpectedState::from(health) == expected => Truth::True,
             _ => Truth::False,
         }
     }
 
-    /// Which probes are inconclusive, and why.
-    pub(crate) fn why_unknown(&self, condition: &Condition, now: MonoTime) -> String {
+    /// Lists the condition's inconclusive probes with their reasons.
+    pub(crate) fn describe_unknown(&self, condition: &Condition, now: MonoTime) -> String {
         let mut parts: Vec<String> = condition
             .subjects()
             .iter()
             .filter_map(|subject| self.index.get(&subject.probe))
             .filter_map(|index| match self.verdict(*index, now) {
-                Verdict::Inconclusive(why) => {
-                    let why = self.why_inconclusive(*index, why, now);
-                    Some(format!("{} ({why})", self.detectors[*index].settings.name))
+                Verdict::Inconclusive(reason) => {
+                    let reason = self.describe_inconclusive(*index, reason, now);
+                    Some(format!("{} ({reason})", self.detectors[*index].settings.name))
                 }
                 Verdict::Up | Verdict::Down { .. } => None,
             })
@@ -39,18 +39,18 @@ impl Monitor {
         parts.join(", ")
     }
 
-    /// The first bad observation of the probes that the condition is about.
+    /// Returns the earliest failed observation among the probes that the condition requires to be down.
     pub(crate) fn outage_start(&self, condition: &Condition, now: MonoTime) -> Option<MonoTime> {
         condition
             .subjects()
             .iter()
-            .filter(|subject| subject.is == Is::Down)
+            .filter(|subject| subject.is == ExpectedState::Down)
             .filter_map(|subject| self.index.get(&subject.probe))
-            .filter_map(|index| self.fell(*index, now))
+            .filter_map(|index| self.down_since(*index, now))
             .min()
     }
 
-    /// The fresh votes on what a condition is about, for the journal.
+    /// Returns the fresh votes on the condition's probes, for the journal.
     pub(crate) fn evidence(&self, condition: &Condition, now: Now) -> Vec<VoteEvidence> {
         let mut evidence = Vec::new();
         for subject in condition.subjects() {

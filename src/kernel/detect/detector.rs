@@ -1,128 +1,137 @@
-//! Rise and fall: from one vantage's observations of one probe to its vote.
+//! Rise and fall: turns one vantage's observations of one probe into its vote.
 //!
-//! HAProxy's and keepalived's terms: `fall` bad observations in a row conclude Down, `rise` good
-//! ones conclude Up again. An observation that could not look counts neither way.
+//! The terms are HAProxy's and keepalived's: `fall` consecutive failures conclude Down, and `rise` consecutive
+//! successes conclude Up again. An Unknown observation counts as neither.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::detect::flap::Flap;
+use crate::detect::flap::FlapState;
 use crate::detect::positions::Positions;
-use crate::detect::received::Received;
-use crate::detect::sightings::Sightings;
-use crate::detect::trail::Trail;
+use crate::detect::received::ReplicaPosition;
+use crate::detect::sightings::LastUpByDomain;
+use crate::detect::trail::LogHistory;
 use crate::model::{Cause, Facts, Follower, Health, Lag, MonoTime, Observation, ProbeName, ProbeSettings, Role, Vote};
 
-/// How many lag samples are kept: at 2 s from start to start, twenty minutes.
-const LAG_SAMPLES: usize = 600;
+/// Maximum number of lag samples: twenty minutes at a 2 s interval.
+const MAX_LAG_SAMPLES: usize = 600;
 
-/// What an observation changed.
+/// The effect of an observation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// It was older than what is known already (late, or a duplicate): dropped.
+    /// The observation was late or a duplicate, and was dropped.
     Late,
-    /// The vote is as before.
+    /// The vote is unchanged.
     Same,
-    /// The vote's health or the target's role changed, or doubt began or ended.
+    /// The vote's health or the target's role changed, or doubt started or ended.
     Changed,
 }
 
 /// The newest observation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Latest {
+pub(crate) struct LatestObservation {
     pub(crate) started: MonoTime,
     pub(crate) cause: Option<Cause>,
 }
 
-/// For whom a primary's commits wait.
+/// The standbys that a primary's commits wait for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum WaitsFor {
-    /// As the primary told.
-    Told(Vec<Follower>),
-    /// For the standbys of these probes, as the journal handed down.
-    Recalled(Vec<ProbeName>),
+    /// Reported by the primary.
+    #[serde(rename = "Told")]
+    Reported(Vec<Follower>),
+    /// The probes of the standbys, restored from the journal.
+    #[serde(rename = "Recalled")]
+    Restored(Vec<ProbeName>),
 }
 
-/// How fast a probe looks.
+/// The interval at which a probe runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Pace {
     /// Every `interval`.
-    Usual,
+    #[serde(rename = "Usual")]
+    Normal,
     /// Every `fast_interval`.
     Fast,
 }
 
-/// Rise and fall of one probe.
+/// The rise/fall state of one probe.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Detector {
     pub(crate) settings: ProbeSettings,
-    /// What was concluded; `None` before the first conclusion.
+    /// The concluded health; `None` before the first conclusion.
     health: Option<Health>,
     since: MonoTime,
-    good: u32,
-    bad: u32,
-    unknown: u32,
-    /// The first of the present series of bad observations.
+    #[serde(rename = "good")]
+    success_streak: u32,
+    #[serde(rename = "bad")]
+    failure_streak: u32,
+    #[serde(rename = "unknown")]
+    unknown_streak: u32,
+    /// The start of the current series of failed observations.
     first_bad: Option<MonoTime>,
-    /// The first bad observation since which none was good. Votes that are dropped after a stall
-    /// leave it as it is: it is no vote, but what was seen.
+    /// The first failed observation since the last success. It is not a vote, so dropping votes after a stall keeps it.
     failing_since: Option<MonoTime>,
     /// The start of the newest observation that supports the concluded health.
     seen: MonoTime,
-    pub(crate) latest: Option<Latest>,
+    pub(crate) latest: Option<LatestObservation>,
     pub(crate) last_up: Option<MonoTime>,
-    /// When other vantages last saw it up.
-    #[serde(default)]
-    pub(crate) elsewhere: Sightings,
+    /// The last times that other vantages observed the target up.
+    #[serde(rename = "elsewhere", default)]
+    pub(crate) peer_last_up: LastUpByDomain,
     pub(crate) last_bad: Option<MonoTime>,
     pub(crate) latency: Option<Duration>,
     pub(crate) facts: Option<Box<Facts>>,
-    /// When it told them.
-    #[serde(default)]
-    pub(crate) told_at: Option<MonoTime>,
-    /// How far its log reached.
+    /// The time at which `facts` was reported.
+    #[serde(rename = "told_at", default)]
+    pub(crate) facts_at: Option<MonoTime>,
+    /// The target's log positions.
     pub(crate) positions: Positions,
     lags: VecDeque<(MonoTime, Lag)>,
-    /// The one that counts while the primary is down: those measured since push it out of `lags`.
-    kept_lag: Option<(MonoTime, Lag)>,
-    /// A replica that streams: when it was asked last, and when it last heard from its primary, at the
-    /// earliest.
-    pub(crate) primary_heard: Option<(MonoTime, MonoTime)>,
-    /// How often the verdict on it changed lately.
-    pub(crate) flap: Flap,
-    /// What the runner was told last.
+    /// The lag sample that applies while the primary is down, pinned because later samples evict it from `lags`.
+    #[serde(rename = "kept_lag")]
+    pinned_lag: Option<(MonoTime, Lag)>,
+    /// For a streaming replica: the time of its last observation, and a lower bound on the time of the last message
+    /// from its primary.
+    #[serde(rename = "primary_heard")]
+    pub(crate) primary_contact: Option<(MonoTime, MonoTime)>,
+    /// The flap damping state of the verdict.
+    pub(crate) flap: FlapState,
+    /// The pace last requested from the probe runner.
     pub(crate) pace: Pace,
-    /// What it is computed from, where nobody looks.
+    /// The window, if the probe is computed from other probes.
     pub(crate) window: Option<Box<crate::detect::window::Window>>,
-    /// A primary: how far its log was, and when.
+    /// Primary only: the history of its log position.
+    #[serde(rename = "trail", default)]
+    pub(crate) log_history: LogHistory,
+    /// Replica only: the position up to which it has the log.
     #[serde(default)]
-    pub(crate) trail: Trail,
-    /// A replica: how much of the log it has.
-    #[serde(default)]
-    pub(crate) received: Option<Received>,
-    /// When it was last seen as a replica.
+    pub(crate) received: Option<ReplicaPosition>,
+    /// The last time that the target was observed as a replica.
     #[serde(default)]
     pub(crate) replica_at: Option<MonoTime>,
-    /// A replica: as whom it followed its source, and where that is.
+    /// Replica only: its identity at its source. `source` holds the source's address.
     #[serde(default)]
     pub(crate) follower: Option<Follower>,
     #[serde(default)]
     pub(crate) source: Option<String>,
-    /// When its data was gone, with another history in its place: its primary had come back without any.
-    #[serde(default)]
-    pub(crate) emptied: Option<MonoTime>,
-    /// Of which cluster it is, as far as it ever told.
+    /// The time at which the target was found empty under a new history, because its primary restarted without data.
+    #[serde(rename = "emptied", default)]
+    pub(crate) emptied_at: Option<MonoTime>,
+    /// The last reported cluster identity.
     #[serde(default)]
     pub(crate) cluster: Option<String>,
-    /// A primary: for whom commits were last seen to wait, and when.
+    /// Primary only: the standbys that commits last waited for, and the time of that observation.
     #[serde(default)]
     waits_for: Option<(MonoTime, WaitsFor)>,
-    /// Good answers in a row that were not well, and that were.
-    unwell: u32,
-    well: u32,
-    /// It serves, but not well: by the same `fall` and `rise` as Down.
+    /// The number of consecutive degraded responses. `healthy_streak` counts the healthy ones.
+    #[serde(rename = "unwell")]
+    degraded_streak: u32,
+    #[serde(rename = "well")]
+    healthy_streak: u32,
+    /// True if the target is serving but degraded. Uses the same `fall` and `rise` as Down.
     degraded: bool,
 }
 
@@ -132,146 +141,149 @@ impl Detector {
             settings,
             health: None,
             since: MonoTime::ZERO,
-            good: 0,
-            bad: 0,
-            unknown: 0,
+            success_streak: 0,
+            failure_streak: 0,
+            unknown_streak: 0,
             first_bad: None,
             failing_since: None,
             seen: MonoTime::ZERO,
             latest: None,
             last_up: None,
-            elsewhere: Sightings::default(),
+            peer_last_up: LastUpByDomain::default(),
             last_bad: None,
             latency: None,
             facts: None,
-            told_at: None,
+            facts_at: None,
             positions: Positions::default(),
             lags: VecDeque::new(),
-            kept_lag: None,
-            primary_heard: None,
-            flap: Flap::default(),
-            pace: Pace::Usual,
+            pinned_lag: None,
+            primary_contact: None,
+            flap: FlapState::default(),
+            pace: Pace::Normal,
             window: None,
-            trail: Trail::default(),
+            log_history: LogHistory::default(),
             received: None,
             replica_at: None,
             follower: None,
             source: None,
-            emptied: None,
+            emptied_at: None,
             cluster: None,
             waits_for: None,
-            unwell: 0,
-            well: 0,
+            degraded_streak: 0,
+            healthy_streak: 0,
             degraded: false,
         }
     }
 
-    /// Takes an observation.
+    /// Records an observation.
     pub(crate) fn observe(&mut self, started: MonoTime, observation: Observation) -> Change {
         if self.latest.as_ref().is_some_and(|latest| started <= latest.started) {
             return Change::Late;
         }
-        let doubt = self.in_doubt();
+        let was_in_doubt = self.in_doubt();
         let before = (self.health, self.degraded, self.role());
         let health = observation.health();
         let cause = match observation {
             Observation::Up { latency, facts, degraded } => {
-                // Zero where the owner calls a failure Up.
+                // The latency is zero if the configuration maps a failure to Up.
                 self.latency = Some(latency).filter(|latency| !latency.is_zero()).or(self.latency);
-                self.take_facts(started, facts);
+                self.record_facts(started, facts);
                 degraded
             }
             Observation::Down { cause, facts } => {
-                self.take_facts(started, facts);
+                self.record_facts(started, facts);
                 Some(cause)
             }
             Observation::Unknown { cause } => Some(cause),
         };
         match health {
-            Health::Up => self.good(started),
-            Health::Down => self.bad(started),
-            Health::Unknown => self.unknown(started),
+            Health::Up => self.record_success(started),
+            Health::Down => self.record_failure(started),
+            Health::Unknown => self.record_unknown(started),
         }
         if health == Health::Up {
-            self.wellness(cause.is_none());
+            self.update_degraded(cause.is_none());
         }
-        self.latest = Some(Latest { started, cause });
-        if (self.health, self.degraded, self.role()) == before && self.in_doubt() == doubt {
+        self.latest = Some(LatestObservation { started, cause });
+        if (self.health, self.degraded, self.role()) == before && self.in_doubt() == was_in_doubt {
             Change::Same
         } else {
             Change::Changed
         }
     }
 
-    /// The role that it reported last.
+    /// Returns the last reported role.
     pub(crate) fn role(&self) -> Option<Role> {
         self.facts.as_ref().and_then(|facts| facts.role)
     }
 
-    /// True if it refused writes when it last reported.
+    /// Returns true if the target last reported that it rejects writes.
     pub(crate) fn is_fenced(&self) -> bool {
         self.facts.as_ref().is_some_and(|facts| facts.read_only == Some(true))
     }
 
-    /// When the newest attempt began.
+    /// Returns the start time of the newest attempt.
     pub(crate) fn attempted_at(&self) -> Option<MonoTime> {
         self.latest.as_ref().map(|latest| latest.started)
     }
 
-    /// True if its facts are from the newest attempt, and that is recent.
+    /// Returns true if the facts come from the newest attempt and that attempt is recent.
     pub(crate) fn has_current_facts(&self, now: MonoTime) -> bool {
-        self.told_at.is_some_and(|at| Some(at) >= self.attempted_at() && now.since(at) <= self.settings.max_age.get())
+        self.facts_at.is_some_and(|at| Some(at) >= self.attempted_at() && now.since(at) <= self.settings.max_age.get())
     }
 
-    fn good(&mut self, started: MonoTime) {
+    fn record_success(&mut self, started: MonoTime) {
         self.last_up = Some(started);
         self.failing_since = None;
-        self.bad = 0;
-        self.unknown = 0;
-        self.good = self.good.saturating_add(1);
-        // The first look of all needs no hysteresis: there is nothing yet that it could contradict.
+        self.failure_streak = 0;
+        self.unknown_streak = 0;
+        self.success_streak = self.success_streak.saturating_add(1);
+        // The first observation needs no hysteresis, because there is no earlier conclusion to contradict.
         let needed = if self.health.is_none() { 1 } else { self.settings.rise };
         if self.health == Some(Health::Up) {
             self.first_bad = None;
             self.seen = started;
-        } else if self.good >= needed {
+        } else if self.success_streak >= needed {
             self.first_bad = None;
             self.conclude(Health::Up, started);
         }
     }
 
-    fn wellness(&mut self, well: bool) {
-        (self.well, self.unwell) =
-            if well { (self.well.saturating_add(1), 0) } else { (0, self.unwell.saturating_add(1)) };
-        if self.unwell >= self.settings.fall {
+    fn update_degraded(&mut self, is_healthy: bool) {
+        (self.healthy_streak, self.degraded_streak) = if is_healthy {
+            (self.healthy_streak.saturating_add(1), 0)
+        } else {
+            (0, self.degraded_streak.saturating_add(1))
+        };
+        if self.degraded_streak >= self.settings.fall {
             self.degraded = true;
-        } else if self.well >= self.settings.rise {
+        } else if self.healthy_streak >= self.settings.rise {
             self.degraded = false;
         }
     }
 
-    fn bad(&mut self, started: MonoTime) {
+    fn record_failure(&mut self, started: MonoTime) {
         self.last_bad = Some(started);
         self.failing_since.get_or_insert(started);
-        self.good = 0;
-        self.unknown = 0;
-        if self.bad == 0 && self.health != Some(Health::Down) {
+        self.success_streak = 0;
+        self.unknown_streak = 0;
+        if self.failure_streak == 0 && self.health != Some(Health::Down) {
             self.first_bad = Some(started);
         }
-        self.bad = self.bad.saturating_add(1);
+        self.failure_streak = self.failure_streak.saturating_add(1);
         if self.health == Some(Health::Down) {
             self.seen = started;
-        } else if self.bad >= self.settings.fall {
+        } else if self.failure_streak >= self.settings.fall {
             self.conclude(Health::Down, started);
         }
     }
 
-    fn unknown(&mut self, started: MonoTime) {
-        // It breaks no series and extends none. But a vantage that cannot look for so long abstains.
-        self.unknown = self.unknown.saturating_add(1);
-        if self.unknown >= self.settings.fall && self.health != Some(Health::Unknown) {
-            self.good = 0;
-            self.bad = 0;
+    fn record_unknown(&mut self, started: MonoTime) {
+        // Unknown neither breaks nor extends a series, but after `fall` of them the vantage abstains.
+        self.unknown_streak = self.unknown_streak.saturating_add(1);
+        if self.unknown_streak >= self.settings.fall && self.health != Some(Health::Unknown) {
+            self.success_streak = 0;
+            self.failure_streak = 0;
             self.first_bad = None;
             self.failing_since = None;
             self.conclude(Health::Unknown, started);
@@ -284,39 +296,40 @@ impl Detector {
         self.seen = started;
     }
 
-    fn take_facts(&mut self, started: MonoTime, facts: Option<Box<Facts>>) {
+    fn record_facts(&mut self, started: MonoTime, facts: Option<Box<Facts>>) {
         let Some(facts) = facts else { return };
         if let Some(lag) = facts.missing.or(facts.lag) {
-            // A source that is silent may have written since: a replica believes for a while that it has everything.
+            // A silent source may have written since, while the replica still believes that it is caught up.
             let silence = facts.last_message.unwrap_or_default();
             self.lags.push_back((started, Lag { time: lag.time.max(silence), ..lag }));
-            if self.lags.len() > LAG_SAMPLES {
+            if self.lags.len() > MAX_LAG_SAMPLES {
                 self.lags.pop_front();
             }
         }
-        self.positions.take(started, &facts);
-        // It answered after it was asked, so that this is the earliest that it can have been.
+        self.positions.record(started, &facts);
+        // The response came after the attempt started, so this is a lower bound.
         let age = facts.last_message.filter(|_| facts.streaming == Some(true));
-        self.primary_heard = age.map(|age| (started, started.minus(age)));
+        self.primary_contact = age.map(|age| (started, started.minus(age)));
         if facts.synchronous.is_some() {
-            self.waits_for = Some((started, WaitsFor::Told(facts.waits_for.clone())));
+            self.waits_for = Some((started, WaitsFor::Reported(facts.waits_for.clone())));
         } else if let (Some(Role::Primary), Some(_), Some((at, _))) = (facts.role, facts.streaming, &mut self.waits_for)
         {
-            // It tells who follows it, and not that anybody is waited for: commits hang, and nothing is acknowledged.
+            // The primary reports its replicas but no synchronous state: commits hang, and nothing is acknowledged.
             *at = started;
         }
         match (facts.role, facts.offset) {
             (Some(Role::Primary), Some(offset)) => {
-                self.trail.note(started, facts.history.as_deref(), offset, facts.completed);
+                self.log_history.record(started, facts.history.as_deref(), offset, facts.completed);
             }
             (Some(Role::Replica), Some(offset)) => {
-                self.received = Some(Received::next(self.received.take(), started, offset, &facts));
+                self.received = Some(ReplicaPosition::next(self.received.take(), started, offset, &facts));
             }
             _ => {}
         }
         if let Some(keys) = facts.keys {
-            let had = self.facts.as_ref().filter(|had| had.keys > Some(0) && had.history != facts.history);
-            self.emptied = had.map(|_| started).or(self.emptied).filter(|_| keys == 0);
+            let previous =
+                self.facts.as_ref().filter(|previous| previous.keys > Some(0) && previous.history != facts.history);
+            self.emptied_at = previous.map(|_| started).or(self.emptied_at).filter(|_| keys == 0);
         }
         self.cluster = facts.identity().map(str::to_owned).or(self.cluster.take());
         if facts.role == Some(Role::Replica) {
@@ -324,20 +337,20 @@ impl Detector {
             self.follower = facts.follower.clone().or(self.follower.take());
             self.source = facts.source.clone().or(self.source.take());
         }
-        self.told_at = Some(started);
+        self.facts_at = Some(started);
         self.facts = Some(facts);
     }
 
-    /// Bad observations that have not fallen yet, or good ones that have not risen yet.
+    /// Returns true while failures have not yet reached `fall`, or successes have not yet reached `rise`.
     pub(crate) fn in_doubt(&self) -> bool {
         match self.health {
-            Some(Health::Down) => self.good > 0,
-            Some(Health::Up) | None => self.bad > 0,
-            Some(Health::Unknown) => self.good > 0 || self.bad > 0,
+            Some(Health::Down) => self.success_streak > 0,
+            Some(Health::Up) | None => self.failure_streak > 0,
+            Some(Health::Unknown) => self.success_streak > 0 || self.failure_streak > 0,
         }
     }
 
-    /// The vote, `None` before the first conclusion.
+    /// Returns the vote, or `None` before the first conclusion.
     pub(crate) fn vote(&self) -> Option<Vote> {
         let health = self.health?;
         let cause = self.latest.as_ref().and_then(|latest| latest.cause.clone());
@@ -345,12 +358,12 @@ impl Detector {
         Some(Vote { health, degraded, since: self.since, first_bad: self.first_bad, seen: self.seen, cause })
     }
 
-    /// Is it Up, but not well?
+    /// Returns true if the target is Up but degraded.
     pub(crate) fn is_degraded(&self) -> bool {
         self.degraded && self.health == Some(Health::Up)
     }
 
-    /// The health that was concluded, without a copy of its cause.
+    /// Returns the concluded health without cloning the cause.
     pub(crate) fn health(&self) -> Option<Health> {
         self.health
     }
@@ -359,7 +372,7 @@ impl Detector {
         self.since
     }
 
-    /// When the vote stops to count, unless it is renewed.
+    /// Returns the time at which the vote expires unless it is renewed.
     pub(crate) fn expires(&self) -> Option<MonoTime> {
         self.health.map(|_| self.seen + self.settings.max_age.get())
     }
@@ -376,76 +389,76 @@ impl Detector {
         self.first_bad
     }
 
-    /// Since when it has failed, as far as we could look, without a good answer in between.
+    /// Returns the start of the failures observed since the last success.
     pub(crate) fn failing_since(&self) -> Option<MonoTime> {
         self.failing_since
     }
 
-    /// The newest lag that was measured no later than `at`.
+    /// Returns the newest lag measured no later than `at`.
     ///
-    /// Later ones are worthless as a forecast: a standby that is cut off believes for a while that
-    /// it has everything.
+    /// Later samples are useless as a forecast, because a disconnected standby believes for a while that it is caught
+    /// up.
     pub(crate) fn lag_at(&self, at: MonoTime) -> Option<(MonoTime, Lag)> {
         let newest = self.lags.iter().rev().find(|(measured, _)| *measured <= at);
-        newest.or(self.kept_lag.as_ref().filter(|(measured, _)| *measured <= at)).copied()
+        newest.or(self.pinned_lag.as_ref().filter(|(measured, _)| *measured <= at)).copied()
     }
 
-    /// Keeps what was measured until then, however much is measured after it.
-    pub(crate) fn keep_lag(&mut self, at: MonoTime) {
-        self.kept_lag = self.lag_at(at).or(self.kept_lag);
+    /// Pins the lag as of `at`, so that later samples do not evict it.
+    pub(crate) fn pin_lag(&mut self, at: MonoTime) {
+        self.pinned_lag = self.lag_at(at).or(self.pinned_lag);
     }
 
-    /// Did commits wait for this standby when last seen, no earlier than `from`?
+    /// Returns true if commits waited for `standby` at the last observation, and that was no earlier than `from`.
     pub(crate) fn waited_for(&self, standby: &Self, from: MonoTime) -> bool {
         self.waits_for.as_ref().is_some_and(|(at, waits)| {
             *at >= from
                 && match waits {
-                    WaitsFor::Told(followers) => {
-                        standby.follower.as_ref().is_some_and(|standby| followers.iter().any(|one| one.is(standby)))
-                    }
-                    WaitsFor::Recalled(probes) => probes.contains(&standby.settings.name),
+                    WaitsFor::Reported(followers) => standby
+                        .follower
+                        .as_ref()
+                        .is_some_and(|standby| followers.iter().any(|follower| follower.is_same_replica(standby))),
+                    WaitsFor::Restored(probes) => probes.contains(&standby.settings.name),
                 }
         })
     }
 
-    /// Takes over what a former life saw last, where this one has seen nothing yet.
-    pub(crate) fn recall_up(&mut self, at: MonoTime) {
+    /// Restores the last Up time from an earlier incarnation, unless a newer one is known.
+    pub(crate) fn restore_last_up(&mut self, at: MonoTime) {
         self.last_up = self.last_up.max(Some(at));
     }
 
-    /// See [`Detector::recall_up`].
-    pub(crate) fn recall_lag(&mut self, at: MonoTime, lag: Lag) {
+    /// Restores a lag sample if there is none yet. See [`Detector::restore_last_up`].
+    pub(crate) fn restore_lag(&mut self, at: MonoTime, lag: Lag) {
         if self.lags.is_empty() {
             self.lags.push_back((at, lag));
         }
     }
 
-    /// See [`Detector::recall_up`]. Commits waited for the standby of this probe.
-    pub(crate) fn recall_waits(&mut self, at: MonoTime, standby: &ProbeName) {
+    /// Restores that commits waited for `standby`. See [`Detector::restore_last_up`].
+    pub(crate) fn restore_waits_for(&mut self, at: MonoTime, standby: &ProbeName) {
         match &mut self.waits_for {
-            Some((_, WaitsFor::Recalled(probes))) => probes.push(standby.clone()),
-            Some((_, WaitsFor::Told(_))) => {}
-            None => self.waits_for = Some((at, WaitsFor::Recalled(vec![standby.clone()]))),
+            Some((_, WaitsFor::Restored(probes))) => probes.push(standby.clone()),
+            Some((_, WaitsFor::Reported(_))) => {}
+            None => self.waits_for = Some((at, WaitsFor::Restored(vec![standby.clone()]))),
         }
     }
 
-    /// Takes other settings for the same target: what was seen of it stays. With another rise or fall
-    /// the old conclusion would not be one, and it concludes afresh.
-    pub(crate) fn adjust(&mut self, settings: ProbeSettings) {
+    /// Applies new settings for the same target and keeps its history. If `rise` or `fall` changed, the vote is reset.
+    pub(crate) fn reconfigure(&mut self, settings: ProbeSettings) {
         if (settings.fall, settings.rise) != (self.settings.fall, self.settings.rise) {
-            self.forget_vote();
+            self.reset_vote();
         }
         self.settings = settings;
     }
 
-    /// Forgets the vote, not the history: after a tilt everything is looked at afresh.
-    pub(crate) fn forget_vote(&mut self) {
+    /// Resets the vote but keeps the history, so that health is concluded again after a tilt.
+    pub(crate) fn reset_vote(&mut self) {
         self.health = None;
-        self.good = 0;
-        self.bad = 0;
-        self.unknown = 0;
+        self.success_streak = 0;
+        self.failure_streak = 0;
+        self.unknown_streak = 0;
         self.first_bad = None;
-        (self.unwell, self.well, self.degraded) = (0, 0, false);
+        (self.degraded_streak, self.healthy_streak, self.degraded) = (0, 0, false);
     }
 }
 

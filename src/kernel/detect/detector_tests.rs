@@ -43,7 +43,7 @@ fn feed(detector: &mut Detector, observations: &[Observation]) -> Option<Health>
 }
 
 #[test]
-fn falls_after_fall_bad_ones_in_a_row_and_the_outage_starts_at_the_first() {
+fn falls_after_consecutive_failures() {
     let mut detector = detector(3, 2);
     assert_eq!(feed(&mut detector, &[up(), down(), down()]), Some(Health::Up));
     assert_eq!(feed(&mut detector, &[up(), down(), down()]), Some(Health::Up), "a good one breaks the series");
@@ -55,26 +55,26 @@ fn falls_after_fall_bad_ones_in_a_row_and_the_outage_starts_at_the_first() {
 }
 
 #[test]
-fn degraded_has_the_same_hysteresis_and_is_up_all_the_while() {
+fn degraded_uses_hysteresis_and_stays_up() {
     let mut detector = detector(2, 2);
-    let unwell = || Observation::degraded(Duration::from_millis(1), CauseKind::Slow, "");
-    assert_eq!(feed(&mut detector, &[up(), unwell()]), Some(Health::Up));
+    let degraded = || Observation::degraded(Duration::from_millis(1), CauseKind::Slow, "");
+    assert_eq!(feed(&mut detector, &[up(), degraded()]), Some(Health::Up));
     assert!(!detector.is_degraded(), "once is not enough");
-    assert_eq!(feed(&mut detector, &[unwell()]), Some(Health::Up));
+    assert_eq!(feed(&mut detector, &[degraded()]), Some(Health::Up));
     assert!(detector.is_degraded());
     feed(&mut detector, &[up()]);
     assert!(detector.is_degraded(), "nor is once enough to be well again");
     feed(&mut detector, &[up()]);
     assert!(!detector.is_degraded());
-    feed(&mut detector, &[unwell(), unwell(), down(), down()]);
+    feed(&mut detector, &[degraded(), degraded(), down(), down()]);
     assert!(!detector.is_degraded(), "what is down is not degraded");
 }
 
 #[test]
-fn dropped_votes_do_not_drop_since_when_it_has_failed() {
+fn vote_reset_keeps_failing_since() {
     let mut detector = detector(2, 1);
     feed(&mut detector, &[up(), down(), down()]);
-    detector.forget_vote();
+    detector.reset_vote();
     assert_eq!(feed(&mut detector, &[down(), down()]), Some(Health::Down));
     assert_eq!((detector.first_bad(), detector.failing_since()), (Some(at(4)), Some(at(2))));
     feed(&mut detector, &[unknown(), unknown()]);
@@ -100,14 +100,13 @@ fn late_and_duplicate_observations_are_dropped() {
     assert_eq!(detector.health(), Some(Health::Up));
 }
 
-/// What the views and the pace of the probes hang on: any change of what is concluded, and the beginning and end
-/// of a doubt.
+/// The views and the probe pace depend on `Changed`: any change of the conclusion, and the start and end of doubt.
 #[test]
-fn what_changes_is_told_and_nothing_else() {
+fn reports_only_real_changes() {
     use Change::{Changed, Same};
-    let unwell = || Observation::degraded(Duration::from_millis(1), CauseKind::Slow, "");
+    let degraded = || Observation::degraded(Duration::from_millis(1), CauseKind::Slow, "");
     let mut detector = detector(2, 2);
-    let story = [
+    let steps = [
         (up(), Changed, false),
         (up(), Same, false),
         (down(), Changed, true),
@@ -117,9 +116,9 @@ fn what_changes_is_told_and_nothing_else() {
         (up(), Changed, true),
         (unknown(), Same, true),
         (up(), Changed, false),
-        (unwell(), Same, false),
-        (unwell(), Changed, false),
-        (unwell(), Same, false),
+        (degraded(), Same, false),
+        (degraded(), Changed, false),
+        (degraded(), Same, false),
         (unknown(), Same, false),
         (unknown(), Changed, false),
         (unknown(), Same, false),
@@ -131,14 +130,14 @@ fn what_changes_is_told_and_nothing_else() {
         (unknown(), Changed, false),
         (up(), Changed, true),
     ];
-    for (second, (observation, change, doubt)) in story.into_iter().enumerate() {
+    for (second, (observation, change, doubt)) in steps.into_iter().enumerate() {
         assert_eq!(detector.observe(at(second as u64 + 1), observation), change, "{second}");
         assert_eq!(detector.in_doubt(), doubt, "{second}");
     }
 }
 
 #[test]
-fn a_conclusion_holds_since_the_look_that_concluded_it() {
+fn since_is_the_concluding_observation() {
     let mut detector = detector(2, 2);
     feed(&mut detector, &[up(), up(), down(), down(), down()]);
     assert_eq!((detector.since(), detector.seen()), (at(4), at(5)));
@@ -147,7 +146,7 @@ fn a_conclusion_holds_since_the_look_that_concluded_it() {
 }
 
 #[test]
-fn so_many_lags_are_kept_and_no_more() {
+fn lag_samples_are_bounded() {
     let mut detector = detector(2, 2);
     let lagging = |seconds| Observation::Up {
         latency: Duration::from_millis(1),
@@ -157,18 +156,18 @@ fn so_many_lags_are_kept_and_no_more() {
         })),
         degraded: None,
     };
-    let all = LAG_SAMPLES as u64;
-    for second in 1..=all {
+    let capacity = MAX_LAG_SAMPLES as u64;
+    for second in 1..=capacity {
         detector.observe(at(second), lagging(second));
     }
     assert!(detector.lag_at(at(1)).is_some());
-    detector.observe(at(all + 1), lagging(0));
+    detector.observe(at(capacity + 1), lagging(0));
     assert_eq!(detector.lag_at(at(1)), None);
     assert!(detector.lag_at(at(2)).is_some());
 }
 
 #[test]
-fn a_vote_expires_although_unknown_observations_go_on() {
+fn unknown_observations_do_not_renew_vote() {
     let mut detector = detector(10, 1);
     feed(&mut detector, &[up(), unknown(), unknown()]);
     assert!(detector.is_fresh(at(5)));

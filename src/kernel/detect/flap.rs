@@ -1,8 +1,8 @@
-//! Route flap damping (RFC 2439), for probes: what changes its health again and again is held back until it
-//! is steady, and told once.
+//! Route flap damping (RFC 2439) for probes: a probe whose health keeps changing is suppressed until it is stable, and
+//! is announced once.
 //!
-//! It is the verdict that is counted, up to down and down to up; what cannot be told in between is neither.
-//! Nothing of it outlives a restart: the start-up grace stands there.
+//! Only verdict changes between Up and Down count; an inconclusive verdict in between is not a change. The state does
+//! not survive a restart, which the start-up grace period covers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,29 +10,31 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::detect::monitor::Monitor;
-use crate::model::{FlapDamping, Health, HoldReason, Is, MonoTime, Now, ProbeName, ScenarioSettings, Subject, Truth};
+use crate::model::{
+    ExpectedState, FlapDamping, Health, HoldReason, MonoTime, Now, ProbeName, ScenarioSettings, Subject, Truth,
+};
 
-/// What a change costs.
+/// The penalty for one change.
 const PENALTY: f64 = 1000.0;
 
-/// The penalty of one probe.
+/// The flap damping state of one probe.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Flap {
-    /// The last verdict that was one.
+pub(crate) struct FlapState {
+    /// The last conclusive verdict.
     health: Option<Health>,
-    /// Since when it has stood without interruption.
+    /// The time since which that verdict has been uninterrupted.
     since: MonoTime,
     is_interrupted: bool,
-    /// What it was then.
+    /// The penalty as of `at`.
     #[serde(with = "crate::model::exact::bits")]
     penalty: f64,
     at: MonoTime,
     is_suppressed: bool,
 }
 
-impl Flap {
-    /// Takes the verdict of now.
-    pub(crate) fn note(&mut self, now: MonoTime, health: Health, damping: &FlapDamping) {
+impl FlapState {
+    /// Records the current verdict.
+    pub(crate) fn record(&mut self, now: MonoTime, health: Health, damping: &FlapDamping) {
         if health == Health::Unknown {
             self.is_interrupted = true;
             return;
@@ -44,7 +46,7 @@ impl Flap {
             }
             return;
         }
-        self.is_suppressed = self.until(now, damping).is_some();
+        self.is_suppressed = self.suppressed_until(now, damping).is_some();
         self.since = now;
         if self.health.replace(health).is_some() {
             self.penalty = (self.penalty_at(now, damping) + PENALTY).min(damping.ceiling());
@@ -57,55 +59,55 @@ impl Flap {
         self.penalty * (-halvings(now.since(self.at), damping)).exp2()
     }
 
-    /// Until when it is held back, if it changes no more; `None` where it is not.
-    pub(crate) fn until(&self, now: MonoTime, damping: &FlapDamping) -> Option<MonoTime> {
+    /// Returns the end of the suppression if nothing changes again, or `None` if the probe is not suppressed.
+    pub(crate) fn suppressed_until(&self, now: MonoTime, damping: &FlapDamping) -> Option<MonoTime> {
         if !self.is_suppressed {
             return None;
         }
         let halvings = (self.penalty / f64::from(damping.reuse)).log2().max(0.0);
         let decays_for = Duration::try_from_secs_f64(damping.half_life.get().as_secs_f64() * halvings);
         let reused = self.at + decays_for.unwrap_or(Duration::MAX).min(damping.max_suppress.get());
-        // An outage that begins with some flapping is one all the same.
+        // An outage that starts with flapping is still an outage.
         let steady = (self.health == Some(Health::Down)).then(|| self.since + damping.steady_for.get());
         steady.into_iter().chain([reused]).min().filter(|until| now < *until)
     }
 }
 
-fn halvings(within: Duration, damping: &FlapDamping) -> f64 {
-    within.as_secs_f64() / damping.half_life.get().as_secs_f64()
+fn halvings(elapsed: Duration, damping: &FlapDamping) -> f64 {
+    elapsed.as_secs_f64() / damping.half_life.get().as_secs_f64()
 }
 
 impl Monitor {
-    /// Takes the verdicts into the penalties.
-    pub(crate) fn note_flaps(&mut self, now: MonoTime) {
+    /// Updates the penalties from the current verdicts.
+    pub(crate) fn record_flaps(&mut self, now: MonoTime) {
         let settings = Arc::clone(&self.settings);
         let Some(damping) = &settings.flap_damping else { return };
         for index in 0..self.detectors.len() {
             let health = self.verdict(index, now).health();
-            self.detectors[index].flap.note(now, health, damping);
+            self.detectors[index].flap.record(now, health, damping);
         }
     }
 
-    /// Until when a probe is held back.
+    /// Returns the end of a probe's suppression.
     pub(crate) fn flapping_until(&self, index: usize, now: MonoTime) -> Option<MonoTime> {
-        self.detectors[index].flap.until(now, self.settings.flap_damping.as_ref()?)
+        self.detectors[index].flap.suppressed_until(now, self.settings.flap_damping.as_ref()?)
     }
 
-    /// The flapping probe that the condition would not hold without, and until when it is held back.
-    pub(crate) fn flapping(&self, now: MonoTime, scenario: &ScenarioSettings) -> Option<(ProbeName, MonoTime)> {
+    /// Returns the flapping probe without which the condition would not be met, and the end of its suppression.
+    pub(crate) fn flapping_probe(&self, now: MonoTime, scenario: &ScenarioSettings) -> Option<(ProbeName, MonoTime)> {
         self.settings.flap_damping?;
         let until = |probe: &ProbeName| self.flapping_until(*self.index.get(probe)?, now);
-        let held = scenario.when.wanted_down().into_iter().filter_map(|probe| Some((until(&probe)?, probe)));
-        let (until_all, probe) = held.max()?;
+        let suppressed = scenario.when.down_probes().into_iter().filter_map(|probe| Some((until(&probe)?, probe)));
+        let (latest_until, probe) = suppressed.max()?;
         let without = scenario.when.evaluate(&mut |subject: &Subject| match subject.is {
-            Is::Down if until(&subject.probe).is_some() => Truth::Unknown,
-            _ => self.leaf(subject, now),
+            ExpectedState::Down if until(&subject.probe).is_some() => Truth::Unknown,
+            _ => self.evaluate_subject(subject, now),
         });
-        (without != Truth::True).then_some((probe, until_all))
+        (without != Truth::True).then_some((probe, latest_until))
     }
 
     pub(crate) fn flap_hold(&self, now: Now, scenario: &ScenarioSettings) -> Option<(HoldReason, MonoTime)> {
-        let (probe, until) = self.flapping(now.mono, scenario)?;
+        let (probe, until) = self.flapping_probe(now.mono, scenario)?;
         Some((HoldReason::Flapping { probe, until: now.wall_of(until) }, until))
     }
 }
@@ -127,75 +129,78 @@ mod tests {
         MonoTime(seconds * 1_000_000_000)
     }
 
-    /// Changes every ten seconds, up first.
-    fn flapped(changes: u64) -> Flap {
-        let mut flap = Flap::default();
+    /// Changes every ten seconds, starting Up.
+    fn flapped(changes: u64) -> FlapState {
+        let mut flap = FlapState::default();
         for change in 0..=changes {
-            flap.note(at(change * 10), if change % 2 == 0 { Health::Up } else { Health::Down }, &DAMPING);
+            flap.record(at(change * 10), if change % 2 == 0 { Health::Up } else { Health::Down }, &DAMPING);
         }
         flap
     }
 
-    fn left(flap: &Flap, now: u64) -> Option<u64> {
-        flap.until(at(now), &DAMPING).map(|until| until.0 / 1_000_000_000)
+    fn release_second(flap: &FlapState, now: u64) -> Option<u64> {
+        flap.suppressed_until(at(now), &DAMPING).map(|until| until.0 / 1_000_000_000)
     }
 
     #[test]
-    fn one_relapse_is_no_flapping_and_two_are() {
-        assert_eq!(left(&flapped(3), 30), None, "down, up, down");
-        assert!(left(&flapped(4), 40).is_some());
+    fn fourth_change_starts_suppression() {
+        assert_eq!(release_second(&flapped(3), 30), None, "down, up, down");
+        assert!(release_second(&flapped(4), 40).is_some());
     }
 
     #[test]
-    fn at_the_threshold_nothing_is_held_back_yet() {
-        let mut flap = Flap::default();
+    fn penalty_at_threshold_is_not_suppressed() {
+        let mut flap = FlapState::default();
         let damping = FlapDamping { suppress: 2000, ..DAMPING };
-        for (health, held_back) in
+        for (health, is_suppressed) in
             [(Health::Up, false), (Health::Down, false), (Health::Up, false), (Health::Down, true)]
         {
-            flap.note(at(10), health, &damping);
-            assert_eq!(flap.until(at(10), &damping).is_some(), held_back, "{}", flap.penalty);
+            flap.record(at(10), health, &damping);
+            assert_eq!(flap.suppressed_until(at(10), &damping).is_some(), is_suppressed, "{}", flap.penalty);
         }
     }
 
     #[test]
-    fn what_stays_down_is_released_after_a_while() {
+    fn steady_down_ends_suppression() {
         let flap = flapped(5);
-        assert_eq!((left(&flap, 50), left(&flap, 109), left(&flap, 110)), (Some(110), Some(110), None));
+        assert_eq!(
+            (release_second(&flap, 50), release_second(&flap, 109), release_second(&flap, 110)),
+            (Some(110), Some(110), None)
+        );
     }
 
     #[test]
-    fn a_penalty_decays_and_is_bounded() {
+    fn penalty_decays_and_is_capped() {
         let flap = flapped(4);
-        // 3.87 changes' worth halves 1.37 times until it is 1500.
-        let until = left(&flap, 40).unwrap();
+        // A penalty of 3.87 changes takes 1.37 half-lives to decay to 1500.
+        let until = release_second(&flap, 40).unwrap();
         assert!((440..460).contains(&until), "{until}");
-        assert_eq!(left(&flap, until + 1), None);
+        assert_eq!(release_second(&flap, until + 1), None);
         let forever = flapped(1000);
-        assert_eq!(left(&forever, 10_000), Some(10_900), "max_suppress after the last change");
+        assert_eq!(release_second(&forever, 10_000), Some(10_900), "max_suppress after the last change");
     }
 
     #[test]
-    fn below_the_first_threshold_it_is_held_back_until_the_second() {
+    fn suppression_lasts_until_reuse_threshold() {
         let mut flap = flapped(4);
-        assert!(left(&flap, 300).is_some(), "below suppress, above reuse");
-        flap.note(at(400), Health::Down, &DAMPING);
-        assert!(left(&flap, 400).is_some());
-        let mut calm = flapped(4);
-        calm.note(at(2000), Health::Down, &DAMPING);
-        assert_eq!(left(&calm, 2000), None, "released long ago, one change is one");
+        assert!(release_second(&flap, 300).is_some(), "below suppress, above reuse");
+        flap.record(at(400), Health::Down, &DAMPING);
+        assert!(release_second(&flap, 400).is_some());
+        let mut stable = flapped(4);
+        stable.record(at(2000), Health::Down, &DAMPING);
+        assert_eq!(release_second(&stable, 2000), None, "released long ago, one change is one");
     }
 
     #[test]
-    fn what_cannot_be_told_is_no_change_and_interrupts() {
+    fn unknown_adds_no_penalty_but_restarts_steady_timer() {
         let mut flap = flapped(5);
-        flap.note(at(100), Health::Unknown, &DAMPING);
-        flap.note(at(105), Health::Down, &DAMPING);
-        assert_eq!(left(&flap, 110), Some(165));
-        let mut calm = Flap::default();
+        flap.record(at(100), Health::Unknown, &DAMPING);
+        flap.record(at(105), Health::Down, &DAMPING);
+        assert_eq!(release_second(&flap, 110), Some(165));
+        let mut stable = FlapState::default();
         for second in 0..100 {
-            calm.note(at(second), if second % 2 == 0 { Health::Up } else { Health::Unknown }, &DAMPING);
+            stable.record(at(second), if second % 2 == 0 { Health::Up } else { Health::Unknown }, &DAMPING);
         }
-        assert_eq!(left(&calm, 100), None);
+        assert_eq!(release_second(&stable, 100), None);
     }
 }

@@ -1,4 +1,4 @@
-//! From observations to verdicts: rise and fall, windows, votes, quorum.
+//! Turns observations into verdicts: rise and fall, windows, votes and quorum.
 
 pub mod anchor;
 pub mod ballot;

@@ -1,4 +1,4 @@
-//! How far the logs of databases reached, as their probes saw it.
+//! Database log positions as observed by probes.
 
 use std::time::Duration;
 
@@ -6,32 +6,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MonoTime, Role};
 
-/// How far a log reached.
+/// A position in a database's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Position {
-    /// In bytes.
+    /// The offset in bytes.
     pub(crate) offset: u64,
-    /// The next transaction.
+    /// The next transaction ID.
     pub(crate) transaction: Option<u64>,
 }
 
-/// How far somebody's log reached, each time that it was asked.
+/// The observed log positions of one server.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Positions {
-    /// The first of those that a pace is reckoned from, and the newest.
+    /// The first sample used to compute the write rate; `newest` is the last.
     first: Option<(MonoTime, Position)>,
     newest: Option<(MonoTime, Position)>,
-    /// As a replica, the newest.
+    /// The newest position observed as a replica.
     replica: Option<Position>,
-    /// Where it was promoted.
+    /// The offset at which the server was promoted.
     promoted: Option<u64>,
 }
 
-/// A pace is reckoned from no longer than this.
-const PACE: Duration = Duration::from_secs(60);
+/// Maximum age of the first sample used to compute the write rate.
+const RATE_WINDOW: Duration = Duration::from_secs(60);
 
 impl Positions {
-    pub(crate) fn take(&mut self, at: MonoTime, facts: &crate::model::Facts) {
+    pub(crate) fn record(&mut self, at: MonoTime, facts: &crate::model::Facts) {
         let reached = facts.replay_ended_at.or(facts.promoted_at);
         self.promoted = reached.or(self.promoted.filter(|_| facts.role != Some(Role::Replica)));
         let Some(offset) = facts.offset else { return };
@@ -39,8 +39,9 @@ impl Positions {
         if facts.role == Some(Role::Replica) {
             self.replica = Some(position);
         }
-        let keeps = self.first.filter(|(since, first)| at.since(*since) <= PACE && first.offset <= offset);
-        self.first = keeps.or(self.newest.filter(|(_, known)| known.offset <= offset)).or(Some((at, position)));
+        let retained = self.first.filter(|(since, first)| at.since(*since) <= RATE_WINDOW && first.offset <= offset);
+        self.first =
+            retained.or(self.newest.filter(|(_, previous)| previous.offset <= offset)).or(Some((at, position)));
         self.newest = Some((at, position));
     }
 
@@ -48,26 +49,26 @@ impl Positions {
         self.newest
     }
 
-    /// Where it was promoted, and up to which transaction it had its primary's then.
+    /// Returns the offset at which the server was promoted, and the transaction ID that it had replayed by then.
     pub(crate) fn promoted(&self) -> Option<(u64, Option<u64>)> {
         let at = self.promoted?;
-        // Only where it was seen with all that it was promoted with.
-        let taken_over = self.replica.filter(|replica| replica.offset == at).and_then(|replica| replica.transaction);
-        Some((at, taken_over))
+        // The transaction ID is known only if the replica was observed at exactly that offset.
+        let transaction = self.replica.filter(|replica| replica.offset == at).and_then(|replica| replica.transaction);
+        Some((at, transaction))
     }
 
-    /// Where it was at that time, if it went on as before.
-    pub(crate) fn expected(&self, at: MonoTime) -> Option<Position> {
-        let (seen, newest) = self.newest?;
-        let (since, first) = self.first.unwrap_or((seen, newest));
-        let (over, gap) = (seen.since(since).as_millis(), at.since(seen).as_millis());
-        let gone_on = |from: u64, to: u64| {
-            let more = u128::from(to.saturating_sub(from)).saturating_mul(gap).checked_div(over).unwrap_or_default();
-            to.saturating_add(u64::try_from(more).unwrap_or(u64::MAX))
+    /// Extrapolates the position at `at` from the recent write rate.
+    pub(crate) fn extrapolate(&self, at: MonoTime) -> Option<Position> {
+        let (newest_at, newest) = self.newest?;
+        let (since, first) = self.first.unwrap_or((newest_at, newest));
+        let (span, gap) = (newest_at.since(since).as_millis(), at.since(newest_at).as_millis());
+        let project = |from: u64, to: u64| {
+            let growth = u128::from(to.saturating_sub(from)).saturating_mul(gap).checked_div(span).unwrap_or_default();
+            to.saturating_add(u64::try_from(growth).unwrap_or(u64::MAX))
         };
         Some(Position {
-            offset: gone_on(first.offset, newest.offset),
-            transaction: newest.transaction.map(|to| gone_on(first.transaction.unwrap_or(to), to)),
+            offset: project(first.offset, newest.offset),
+            transaction: newest.transaction.map(|to| project(first.transaction.unwrap_or(to), to)),
         })
     }
 }
@@ -81,35 +82,35 @@ mod tests {
         MonoTime::ZERO + Duration::from_secs(seconds)
     }
 
-    /// Each as seconds and offset.
-    fn told(positions: &[(u64, u64)]) -> Positions {
-        let mut all = Positions::default();
+    /// Builds positions from `(seconds, offset)` pairs.
+    fn from_samples(positions: &[(u64, u64)]) -> Positions {
+        let mut tracker = Positions::default();
         for (seconds, offset) in positions {
-            all.take(at(*seconds), &Facts { offset: Some(*offset), ..Facts::default() });
+            tracker.record(at(*seconds), &Facts { offset: Some(*offset), ..Facts::default() });
         }
-        all
+        tracker
     }
 
     fn expected(positions: &[(u64, u64)], seconds: u64) -> u64 {
-        told(positions).expected(at(seconds)).expect("a position").offset
+        from_samples(positions).extrapolate(at(seconds)).expect("a position").offset
     }
 
     #[test]
-    fn the_pace_is_that_of_the_last_minute() {
+    fn write_rate_uses_last_minute() {
         assert_eq!(expected(&[(0, 0), (10, 1000), (20, 1000)], 30), 1500, "and not that of the last look");
         assert_eq!(expected(&[(0, 0), (60, 600), (61, 601)], 71), 611, "a minute and a second is too long");
         assert_eq!(expected(&[(0, 0), (61, 100), (70, 1000)], 80), 2000);
     }
 
     #[test]
-    fn a_log_that_begins_anew_has_a_pace_of_its_own() {
-        let anew = [(0, 5000), (10, 100), (20, 1100)];
-        assert_eq!(expected(&anew[..2], 20), 100, "nothing is known of it yet");
-        assert_eq!(expected(&anew, 30), 2100);
+    fn restarted_log_resets_write_rate() {
+        let restarted = [(0, 5000), (10, 100), (20, 1100)];
+        assert_eq!(expected(&restarted[..2], 20), 100, "nothing is known of it yet");
+        assert_eq!(expected(&restarted, 30), 2100);
     }
 
     #[test]
-    fn where_it_was_promoted_is_kept_for_as_long_as_it_is_no_replica() {
+    fn promotion_offset_is_kept_until_demotion() {
         let facts = |role, promoted_at, offset| Facts {
             role: Some(role),
             promoted_at,
@@ -118,11 +119,11 @@ mod tests {
             ..Facts::default()
         };
         let mut positions = Positions::default();
-        positions.take(at(1), &facts(Role::Replica, None, 700));
-        positions.take(at(2), &facts(Role::Primary, Some(700), 800));
-        positions.take(at(3), &facts(Role::Primary, None, 900));
+        positions.record(at(1), &facts(Role::Replica, None, 700));
+        positions.record(at(2), &facts(Role::Primary, Some(700), 800));
+        positions.record(at(3), &facts(Role::Primary, None, 900));
         assert_eq!(positions.promoted(), Some((700, Some(7))));
-        positions.take(at(4), &facts(Role::Replica, None, 950));
+        positions.record(at(4), &facts(Role::Replica, None, 950));
         assert_eq!(positions.promoted(), None);
     }
 }

@@ -1,4 +1,4 @@
-//! From the votes of the vantages to a verdict (Sentinel's step from SDOWN to ODOWN).
+//! Combines the vantages' votes into a verdict (Sentinel's step from SDOWN to ODOWN).
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use crate::detect::detector::Detector;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Cause, FailureDomain, Health, HumanDuration, Inconclusive, MonoTime, VantageId, Verdict};
 
-/// Another vantage's newest vote of one probe.
+/// Another vantage's newest vote on one probe.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PeerVote {
     pub(crate) vantage: VantageId,
@@ -19,113 +19,117 @@ pub(crate) struct PeerVote {
 }
 
 impl PeerVote {
-    /// Would another vote change no verdict?
-    pub(crate) fn says_as(&self, other: &Self) -> bool {
+    /// Returns true if replacing this vote with `other` would change no verdict.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
         (self.health, self.degraded, &self.domain) == (other.health, other.degraded, &other.domain)
     }
 
-    /// Does it count still?
+    /// Returns true if the vote has not expired.
     pub(crate) fn is_fresh(&self, now: MonoTime, max_age: HumanDuration) -> bool {
         now <= self.seen + max_age.get()
     }
 }
 
-/// What is asked of a quorum.
-pub(crate) struct Question<'a> {
+/// The parameters of a quorum evaluation.
+pub(crate) struct QuorumParams<'a> {
     pub(crate) now: MonoTime,
-    /// So many failure domains must agree.
-    pub(crate) need: u32,
+    /// The number of failure domains that must agree.
+    pub(crate) required: u32,
     pub(crate) domain: &'a FailureDomain,
-    /// Why our own series may be our own isolation: nobody has answered since it began who would tell
-    /// that it is not.
+    /// Set if the local failures may be caused by isolation, because no anchor or witness has responded since they
+    /// started.
     pub(crate) isolated: Option<Inconclusive>,
     pub(crate) tilt: bool,
 }
 
-/// One domain's voice: Down only where everybody in it says Down.
+/// The combined vote of a failure domain: Down only if all its vantages vote Down.
 #[derive(Clone, Copy)]
-struct Voice {
+struct DomainVote {
     health: Health,
     first_bad: Option<MonoTime>,
 }
 
-/// What the fresh votes say of a probe.
-pub(crate) fn verdict(question: &Question<'_>, own: &Detector, peers: &[PeerVote]) -> Verdict {
-    if question.tilt {
+/// Computes a probe's verdict from the fresh votes.
+pub(crate) fn verdict(params: &QuorumParams<'_>, local: &Detector, peers: &[PeerVote]) -> Verdict {
+    if params.tilt {
         return Verdict::Inconclusive(Inconclusive::Tilt);
     }
-    // Alone, which is the usual case, there is nothing to be counted.
-    if peers.is_empty() && question.need <= 1 {
-        return alone(question, own);
+    // Fast path for the usual case of a single vantage.
+    if peers.is_empty() && params.required <= 1 {
+        return local_verdict(params, local);
     }
-    // A handful at most: found by looking through them, in each of the many questions of a trip.
-    let mut domains: Vec<(&FailureDomain, Voice)> = Vec::with_capacity(peers.len() + 1);
-    let mut add = |domain, voice: Voice| match domains.iter_mut().find(|(known, _)| *known == domain) {
-        Some((_, present)) => {
-            if present.health != voice.health {
-                present.health = Health::Unknown;
+    // A linear search is cheapest: there are few domains, and this runs many times per outage.
+    let mut domains: Vec<(&FailureDomain, DomainVote)> = Vec::with_capacity(peers.len() + 1);
+    let mut add = |domain, vote: DomainVote| match domains.iter_mut().find(|(other, _)| *other == domain) {
+        Some((_, existing)) => {
+            if existing.health != vote.health {
+                existing.health = Health::Unknown;
             }
-            present.first_bad = present.first_bad.max(voice.first_bad);
+            existing.first_bad = existing.first_bad.max(vote.first_bad);
         }
-        None => domains.push((domain, voice)),
+        None => domains.push((domain, vote)),
     };
-    if let Some(health) = own.health().filter(|_| own.is_fresh(question.now)) {
-        let health = if health == Health::Down && question.isolated.is_some() { Health::Unknown } else { health };
-        add(question.domain, Voice { health, first_bad: own.first_bad() });
+    if let Some(health) = local.health().filter(|_| local.is_fresh(params.now)) {
+        let health = if health == Health::Down && params.isolated.is_some() { Health::Unknown } else { health };
+        add(params.domain, DomainVote { health, first_bad: local.first_bad() });
     }
-    for peer in peers.iter().filter(|peer| peer.is_fresh(question.now, own.settings.max_age)) {
-        add(&peer.domain, Voice { health: peer.health, first_bad: peer.first_bad });
+    for peer in peers.iter().filter(|peer| peer.is_fresh(params.now, local.settings.max_age)) {
+        add(&peer.domain, DomainVote { health: peer.health, first_bad: peer.first_bad });
     }
-    count(question, own, domains.iter().map(|(_, voice)| voice))
+    tally_votes(params, local, domains.iter().map(|(_, vote)| vote))
 }
 
-/// Does a quorum see that it is Up, but not well?
-pub(crate) fn is_degraded(question: &Question<'_>, own: &Detector, peers: &[PeerVote]) -> bool {
-    let fresh = peers.iter().filter(|peer| peer.degraded && peer.is_fresh(question.now, own.settings.max_age));
+/// Returns true if a quorum reports the target as degraded.
+pub(crate) fn is_degraded(params: &QuorumParams<'_>, local: &Detector, peers: &[PeerVote]) -> bool {
+    let fresh = peers.iter().filter(|peer| peer.degraded && peer.is_fresh(params.now, local.settings.max_age));
     let mut domains: Vec<&FailureDomain> = fresh.map(|peer| &peer.domain).collect();
-    if own.is_degraded() && own.is_fresh(question.now) {
-        domains.push(question.domain);
+    if local.is_degraded() && local.is_fresh(params.now) {
+        domains.push(params.domain);
     }
     domains.sort_unstable();
     domains.dedup();
-    domains.len() >= question.need as usize
+    domains.len() >= params.required as usize
 }
 
-fn count<'a>(question: &Question<'_>, own: &Detector, voices: impl Iterator<Item = &'a Voice> + Clone) -> Verdict {
-    let tally = |health| voices.clone().filter(|voice| voice.health == health).count();
+fn tally_votes<'a>(
+    params: &QuorumParams<'_>,
+    local: &Detector,
+    votes: impl Iterator<Item = &'a DomainVote> + Clone,
+) -> Verdict {
+    let tally = |health| votes.clone().filter(|vote| vote.health == health).count();
     let (up, down, unknown) = (tally(Health::Up), tally(Health::Down), tally(Health::Unknown));
-    let need = if is_broken(Sabotage::QuorumCount) { 1 } else { question.need as usize };
-    if down >= need && up < need {
-        let outage_start = voices.filter(|v| v.health == Health::Down).filter_map(|v| v.first_bad).min();
-        // A Down without a first bad observation is a vote that nobody could have given.
+    let required = if is_broken(Sabotage::QuorumCount) { 1 } else { params.required as usize };
+    if down >= required && up < required {
+        let outage_start = votes.filter(|v| v.health == Health::Down).filter_map(|v| v.first_bad).min();
+        // A Down vote without a first failed observation is invalid.
         return outage_start
             .map_or(Verdict::Inconclusive(Inconclusive::TooFewVotes), |outage_start| Verdict::Down { outage_start });
     }
-    if up >= need && down < need {
+    if up >= required && down < required {
         return Verdict::Up;
     }
-    Verdict::Inconclusive(if up + down >= need {
+    Verdict::Inconclusive(if up + down >= required {
         Inconclusive::Split
-    } else if let Some(why) = question.isolated.filter(|_| own.health() == Some(Health::Down)) {
-        why
+    } else if let Some(reason) = params.isolated.filter(|_| local.health() == Some(Health::Down)) {
+        reason
     } else if up + down + unknown > 0 {
         Inconclusive::TooFewVotes
-    } else if own.health().is_some() {
+    } else if local.health().is_some() {
         Inconclusive::Expired
     } else {
         Inconclusive::NotYet
     })
 }
 
-fn alone(question: &Question<'_>, own: &Detector) -> Verdict {
-    let Some(health) = own.health() else { return Verdict::Inconclusive(Inconclusive::NotYet) };
-    if !own.is_fresh(question.now) {
+fn local_verdict(params: &QuorumParams<'_>, local: &Detector) -> Verdict {
+    let Some(health) = local.health() else { return Verdict::Inconclusive(Inconclusive::NotYet) };
+    if !local.is_fresh(params.now) {
         return Verdict::Inconclusive(Inconclusive::Expired);
     }
-    match (health, own.first_bad()) {
+    match (health, local.first_bad()) {
         (Health::Up, _) => Verdict::Up,
         (Health::Down, Some(outage_start)) => {
-            question.isolated.map_or(Verdict::Down { outage_start }, Verdict::Inconclusive)
+            params.isolated.map_or(Verdict::Down { outage_start }, Verdict::Inconclusive)
         }
         (Health::Down, None) | (Health::Unknown, _) => Verdict::Inconclusive(Inconclusive::TooFewVotes),
     }
@@ -138,7 +142,7 @@ mod tests {
     use super::*;
     use crate::model::{CauseKind, Observation, ProbeSettings};
 
-    fn own(health: Health) -> Detector {
+    fn local_detector(health: Health) -> Detector {
         let mut detector = Detector::new(ProbeSettings {
             name: "api".into(),
             region: None,
@@ -176,93 +180,118 @@ mod tests {
         }
     }
 
-    fn ask(need: u32, isolated: bool, own: &Detector, peers: &[PeerVote]) -> Verdict {
+    fn evaluate(required: u32, isolated: bool, local: &Detector, peers: &[PeerVote]) -> Verdict {
         let isolated = isolated.then_some(Inconclusive::Isolated);
-        let question = Question { now: MonoTime(10), need, domain: &"a".into(), isolated, tilt: false };
-        verdict(&question, own, peers)
+        let params = QuorumParams { now: MonoTime(10), required, domain: &"a".into(), isolated, tilt: false };
+        verdict(&params, local, peers)
     }
 
     #[test]
     fn two_votes_from_one_domain_count_once() {
-        let verdict = ask(2, false, &own(Health::Down), &[peer("w", "a", Health::Down, 2)]);
+        let verdict = evaluate(2, false, &local_detector(Health::Down), &[peer("w", "a", Health::Down, 2)]);
         assert_eq!(verdict, Verdict::Inconclusive(Inconclusive::TooFewVotes));
-        let verdict = ask(2, false, &own(Health::Down), &[peer("w", "b", Health::Down, 2)]);
+        let verdict = evaluate(2, false, &local_detector(Health::Down), &[peer("w", "b", Health::Down, 2)]);
         assert_eq!(verdict, Verdict::Down { outage_start: MonoTime(1) });
     }
 
     #[test]
     fn unknown_is_not_down_and_disagreement_is_not_a_verdict() {
         let peers = [peer("w", "b", Health::Unknown, 2), peer("x", "c", Health::Up, 2)];
-        assert_eq!(ask(2, false, &own(Health::Down), &peers), Verdict::Inconclusive(Inconclusive::Split));
+        assert_eq!(
+            evaluate(2, false, &local_detector(Health::Down), &peers),
+            Verdict::Inconclusive(Inconclusive::Split)
+        );
         // With `fall = 1` one Unknown observation concludes Unknown, which is one vote too few.
-        assert_eq!(ask(1, false, &own(Health::Unknown), &[]), Verdict::Inconclusive(Inconclusive::TooFewVotes));
+        assert_eq!(
+            evaluate(1, false, &local_detector(Health::Unknown), &[]),
+            Verdict::Inconclusive(Inconclusive::TooFewVotes)
+        );
     }
 
     #[test]
     fn expired_votes_do_not_count() {
-        let mut old = own(Health::Down);
+        let mut old = local_detector(Health::Down);
         old.settings.max_age = HumanDuration(Duration::from_nanos(5));
-        assert_eq!(ask(1, false, &old, &[]), Verdict::Inconclusive(Inconclusive::Expired));
+        assert_eq!(evaluate(1, false, &old, &[]), Verdict::Inconclusive(Inconclusive::Expired));
         let peers = [peer("w", "b", Health::Down, 2)];
-        assert_eq!(ask(1, false, &old, &peers), Verdict::Inconclusive(Inconclusive::Expired));
+        assert_eq!(evaluate(1, false, &old, &peers), Verdict::Inconclusive(Inconclusive::Expired));
     }
 
     #[test]
     fn an_isolated_vantage_abstains_when_it_sees_down() {
-        assert_eq!(ask(1, true, &own(Health::Down), &[]), Verdict::Inconclusive(Inconclusive::Isolated));
-        assert_eq!(ask(1, true, &own(Health::Up), &[]), Verdict::Up);
+        assert_eq!(
+            evaluate(1, true, &local_detector(Health::Down), &[]),
+            Verdict::Inconclusive(Inconclusive::Isolated)
+        );
+        assert_eq!(evaluate(1, true, &local_detector(Health::Up), &[]), Verdict::Up);
         let peers = [peer("w", "b", Health::Down, 2)];
-        assert_eq!(ask(2, true, &own(Health::Down), &peers), Verdict::Inconclusive(Inconclusive::Isolated));
+        assert_eq!(
+            evaluate(2, true, &local_detector(Health::Down), &peers),
+            Verdict::Inconclusive(Inconclusive::Isolated)
+        );
     }
 
     #[test]
-    fn a_domain_that_says_both_is_no_majority_for_either() {
+    fn conflicting_votes_need_a_quorum() {
         let peers = [peer("w", "b", Health::Up, 2)];
-        assert_eq!(ask(1, false, &own(Health::Down), &peers), Verdict::Inconclusive(Inconclusive::Split));
-        assert_eq!(ask(1, false, &own(Health::Up), &[peer("w", "a", Health::Up, 2)]), Verdict::Up);
-        assert_eq!(ask(2, true, &own(Health::Up), &peers), Verdict::Up, "only a Down of its own may be its isolation");
-        // Two that are Up outvote one that is Down, and the other way round.
-        let (up, down) = (own(Health::Up), own(Health::Down));
-        let more = [peer("w", "b", Health::Up, 2), peer("x", "c", Health::Down, 2)];
-        assert_eq!(ask(2, false, &up, &more), Verdict::Up);
-        assert_eq!(ask(2, false, &down, &more), Verdict::Down { outage_start: MonoTime(1) });
-        assert_eq!(ask(3, false, &down, &more), Verdict::Inconclusive(Inconclusive::Split));
+        assert_eq!(
+            evaluate(1, false, &local_detector(Health::Down), &peers),
+            Verdict::Inconclusive(Inconclusive::Split)
+        );
+        assert_eq!(evaluate(1, false, &local_detector(Health::Up), &[peer("w", "a", Health::Up, 2)]), Verdict::Up);
+        assert_eq!(
+            evaluate(2, true, &local_detector(Health::Up), &peers),
+            Verdict::Up,
+            "only a Down of its own may be its isolation"
+        );
+        // Two Up votes outvote one Down vote, and vice versa.
+        let (up, down) = (local_detector(Health::Up), local_detector(Health::Down));
+        let peers_split = [peer("w", "b", Health::Up, 2), peer("x", "c", Health::Down, 2)];
+        assert_eq!(evaluate(2, false, &up, &peers_split), Verdict::Up);
+        assert_eq!(evaluate(2, false, &down, &peers_split), Verdict::Down { outage_start: MonoTime(1) });
+        assert_eq!(evaluate(3, false, &down, &peers_split), Verdict::Inconclusive(Inconclusive::Split));
     }
 
     #[test]
-    fn nobody_asked_has_answered_yet() {
-        let mut silent = own(Health::Up);
+    fn no_votes_yet_is_inconclusive() {
+        let mut silent = local_detector(Health::Up);
         silent = Detector::new(silent.settings);
-        assert_eq!(ask(2, false, &silent, &[]), Verdict::Inconclusive(Inconclusive::NotYet));
-        assert_eq!(ask(1, false, &silent, &[]), Verdict::Inconclusive(Inconclusive::NotYet));
-        assert_eq!(ask(1, false, &silent, &[peer("w", "b", Health::Up, 2)]), Verdict::Up, "others count for it");
-        assert_eq!(ask(2, false, &own(Health::Up), &[]), Verdict::Inconclusive(Inconclusive::TooFewVotes));
+        assert_eq!(evaluate(2, false, &silent, &[]), Verdict::Inconclusive(Inconclusive::NotYet));
+        assert_eq!(evaluate(1, false, &silent, &[]), Verdict::Inconclusive(Inconclusive::NotYet));
+        assert_eq!(evaluate(1, false, &silent, &[peer("w", "b", Health::Up, 2)]), Verdict::Up, "others count for it");
+        assert_eq!(
+            evaluate(2, false, &local_detector(Health::Up), &[]),
+            Verdict::Inconclusive(Inconclusive::TooFewVotes)
+        );
     }
 
     #[test]
-    fn a_vote_counts_up_to_the_end_of_its_time_and_says_the_same_only_in_all_that_counts() {
+    fn peer_vote_freshness_and_equivalence() {
         let vote = peer("w", "b", Health::Up, 10);
         let max_age = HumanDuration(Duration::from_nanos(5));
         assert!(vote.is_fresh(MonoTime(15), max_age) && !vote.is_fresh(MonoTime(16), max_age));
-        assert!(vote.says_as(&peer("w", "b", Health::Up, 11)));
-        assert!(!vote.says_as(&peer("w", "b", Health::Down, 10)) && !vote.says_as(&peer("w", "c", Health::Up, 10)));
-        assert!(!vote.says_as(&PeerVote { degraded: true, ..vote.clone() }));
+        assert!(vote.is_equivalent(&peer("w", "b", Health::Up, 11)));
+        assert!(
+            !vote.is_equivalent(&peer("w", "b", Health::Down, 10))
+                && !vote.is_equivalent(&peer("w", "c", Health::Up, 10))
+        );
+        assert!(!vote.is_equivalent(&PeerVote { degraded: true, ..vote.clone() }));
     }
 
     #[test]
-    fn degraded_is_what_a_quorum_sees_as_degraded_now() {
-        let well = own(Health::Up);
-        let mut unwell = Detector::new(well.settings.clone());
-        unwell.observe(MonoTime(1), Observation::degraded(Duration::ZERO, CauseKind::Slow, ""));
-        let says = |domain: &str, degraded| PeerVote { degraded, ..peer("w", domain, Health::Up, 1) };
+    fn degraded_requires_fresh_quorum() {
+        let healthy = local_detector(Health::Up);
+        let mut slow = Detector::new(healthy.settings.clone());
+        slow.observe(MonoTime(1), Observation::degraded(Duration::ZERO, CauseKind::Slow, ""));
+        let peer_vote = |domain: &str, degraded| PeerVote { degraded, ..peer("w", domain, Health::Up, 1) };
         let (domain, now) = ("a".into(), MonoTime(10));
-        let asked = |now, need, own: &Detector, peers: &[PeerVote]| {
-            is_degraded(&Question { now, need, domain: &domain, isolated: None, tilt: false }, own, peers)
+        let check = |now, required, local: &Detector, peers: &[PeerVote]| {
+            is_degraded(&QuorumParams { now, required, domain: &domain, isolated: None, tilt: false }, local, peers)
         };
-        assert!(asked(now, 1, &unwell, &[]) && !asked(now, 2, &unwell, &[]) && !asked(now, 1, &well, &[]));
-        assert!(!asked(now, 1, &well, &[says("b", false)]) && asked(now, 1, &well, &[says("b", true)]));
-        assert!(asked(now, 2, &unwell, &[says("b", true)]) && !asked(now, 2, &unwell, &[says("a", true)]));
+        assert!(check(now, 1, &slow, &[]) && !check(now, 2, &slow, &[]) && !check(now, 1, &healthy, &[]));
+        assert!(!check(now, 1, &healthy, &[peer_vote("b", false)]) && check(now, 1, &healthy, &[peer_vote("b", true)]));
+        assert!(check(now, 2, &slow, &[peer_vote("b", true)]) && !check(now, 2, &slow, &[peer_vote("a", true)]));
         let late = now + Duration::from_secs(60);
-        assert!(!asked(late, 1, &unwell, &[]) && !asked(late, 1, &well, &[says("b", true)]));
+        assert!(!check(late, 1, &slow, &[]) && !check(late, 1, &healthy, &[peer_vote("b", true)]));
     }
 }

@@ -1,4 +1,4 @@
-//! How much of its primary's log a replica has.
+//! Tracks how much of its primary's log a replica has.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,15 +6,15 @@ use crate::model::{Facts, MonoTime};
 
 /// A replica's position at its last observation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Received {
+pub(crate) struct ReplicaPosition {
     pub(crate) at: MonoTime,
     pub(crate) offset: u64,
     /// The timeline that it last streamed. A replica whose source is gone may not report one.
     pub(crate) history: Option<String>,
-    /// The position that it has replayed, and when it was first seen there.
+    /// The position that it has replayed, and the time of its first observation there.
     #[serde(default)]
     pub(crate) replayed: Option<(MonoTime, u64)>,
-    /// When the first answer with that position arrived: it had been replayed by then.
+    /// The arrival time of the first response with that position, by which it had been replayed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replayed_by: Option<MonoTime>,
     /// Bytes at the end of `offset` that were neither replayed nor received over a working stream.
@@ -24,11 +24,11 @@ pub(crate) struct Received {
     is_streaming: bool,
 }
 
-impl Received {
-    /// The state after an observation that reported `offset`.
+impl ReplicaPosition {
+    /// Returns the state after an observation that reported `offset`.
     ///
-    /// A replica on a diverged timeline reconnects again and again, receives the log each time and cannot replay
-    /// it. So received bytes count only up to the first observation after a stream ended, or once they are replayed.
+    /// A replica on a diverged timeline reconnects repeatedly, receives the log each time and cannot replay it. So
+    /// received bytes count only up to the first observation after a stream ended, or once they are replayed.
     pub(crate) fn next(previous: Option<Self>, at: MonoTime, offset: u64, facts: &Facts) -> Self {
         let replayed = offset.saturating_sub(facts.to_replay.and_then(|lag| lag.bytes).unwrap_or_default());
         let is_streaming = facts.streaming != Some(false);
@@ -38,7 +38,8 @@ impl Received {
             Some(previous) => previous.proven().clamp(replayed, offset),
             None => replayed,
         };
-        let unchanged = previous.as_ref().and_then(|previous| previous.replayed).filter(|(_, was)| *was == replayed);
+        let unchanged =
+            previous.as_ref().and_then(|previous| previous.replayed).filter(|(_, earlier)| *earlier == replayed);
         Self {
             at,
             offset,
@@ -50,7 +51,7 @@ impl Received {
         }
     }
 
-    /// The position that a promotion can be expected to reach.
+    /// Returns the position that a promotion can be expected to reach.
     pub(crate) fn proven(&self) -> u64 {
         self.offset.saturating_sub(self.unproven)
     }

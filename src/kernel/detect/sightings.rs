@@ -1,4 +1,4 @@
-//! Who last saw a probe up, and when. No votes: a vote expires, that somebody was answered does not.
+//! The last time that each remote failure domain observed a probe up. Unlike votes, these times do not expire.
 
 use std::collections::BTreeMap;
 
@@ -6,29 +6,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{FailureDomain, MonoTime};
 
-/// When each other failure domain last saw a probe up.
+/// The last Up observation of a probe by each other failure domain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Sightings(BTreeMap<FailureDomain, MonoTime>);
+pub(crate) struct LastUpByDomain(BTreeMap<FailureDomain, MonoTime>);
 
-impl Sightings {
-    /// This domain saw it up then.
-    pub(crate) fn note(&mut self, domain: &FailureDomain, at: MonoTime) {
+impl LastUpByDomain {
+    /// Records that `domain` observed the target up at `at`.
+    pub(crate) fn record(&mut self, domain: &FailureDomain, at: MonoTime) {
         match self.0.get_mut(domain) {
-            Some(known) => *known = at.max(*known),
+            Some(previous) => *previous = at.max(*previous),
             None => drop(self.0.insert(domain.clone(), at)),
         }
     }
 
-    /// When any of them did.
+    /// Returns the newest time of any domain.
     pub(crate) fn latest(&self) -> Option<MonoTime> {
         self.0.values().max().copied()
     }
 
-    /// Until when so many of them saw it up: each of those did so then or later. No fewer than that can make it later
-    /// than it was.
-    pub(crate) fn agreed(&self, many: u32) -> Option<MonoTime> {
-        let mut all: Vec<MonoTime> = self.0.values().copied().collect();
-        all.sort_unstable_by(|one, other| other.cmp(one));
-        all.get(usize::try_from(many.max(1) - 1).unwrap_or(usize::MAX)).copied()
+    /// Returns the latest time at or after which `count` domains observed the target up. Fewer than `count` domains
+    /// cannot push this time later.
+    pub(crate) fn latest_confirmed_by(&self, count: u32) -> Option<MonoTime> {
+        let mut times: Vec<MonoTime> = self.0.values().copied().collect();
+        times.sort_unstable_by(|left, right| right.cmp(left));
+        times.get(usize::try_from(count.max(1) - 1).unwrap_or(usize::MAX)).copied()
     }
 }

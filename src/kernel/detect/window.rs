@@ -1,8 +1,8 @@
-//! Gray failure: what the looks of several probes say together, over a window of time.
+//! Detects gray failure by aggregating the observations of several probes over a time window.
 //!
-//! Looks are counted in slices of time, and answers in buckets of duration, so that a window takes the
-//! same room whatever its length and however often its parts look, and a look costs the same whatever is
-//! in it. A look counts until between one window and one and a thirtieth of it have passed.
+//! Observations are counted in time slices, and latencies in histogram buckets. A window's size and the cost of an
+//! observation are therefore constant, regardless of the window's length and the probe rate. An observation counts for
+//! between one window and one window plus a thirtieth.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,28 +11,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::histogram::{BUCKETS, Bucket};
 use crate::model::{
-    BurnRate, Cause, CauseKind, Facts, Figure, HumanDuration, LatencyLimit, Meaning, MonoTime, Observation,
+    BurnRate, Cause, CauseKind, Facts, HumanDuration, LatencyLimit, Meaning, Measurement, MonoTime, Observation,
     ProbeSettings, WindowSettings,
 };
 
-/// A window is so many slices of time, and the one that has just begun.
+/// The number of time slices in a window, excluding the one in progress.
 const SLICES: u64 = 30;
-/// Failed looks that wait for a word of the anchors, at most: the oldest give way, and count as none.
-const MOST_DOUBTFUL: usize = 4096;
+/// Maximum number of failures awaiting confirmation by the anchors. The oldest are dropped uncounted.
+const MAX_DEFERRED_FAILURES: usize = 4096;
 
-/// A look of a part, as a window counts it. One that could not look is none.
+/// An observation of a source probe as a window counts it. Unknown observations are not samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sample {
-    /// It was answered well enough, after so long; `None` where the owner calls a failure Up.
-    Answered(Option<Duration>),
-    /// It was not.
+    /// A success with its latency; `None` if the configuration maps a failure to Up.
+    Succeeded(Option<Duration>),
     Failed,
 }
 
 impl Sample {
-    pub(crate) fn of(observation: &Observation) -> Option<Self> {
+    pub(crate) fn from_observation(observation: &Observation) -> Option<Self> {
         match observation {
-            Observation::Up { latency, .. } => Some(Self::Answered(Some(*latency).filter(|it| !it.is_zero()))),
+            Observation::Up { latency, .. } => {
+                Some(Self::Succeeded(Some(*latency).filter(|latency| !latency.is_zero())))
+            }
             Observation::Down { .. } => Some(Self::Failed),
             Observation::Unknown { .. } => None,
         }
@@ -46,113 +47,118 @@ struct Tally {
 }
 
 impl Tally {
-    fn looks(self) -> u64 {
+    fn total(self) -> u64 {
         self.good + self.bad
     }
 
     fn ratio(self) -> f64 {
-        if self.looks() == 0 { 0.0 } else { self.bad as f64 / self.looks() as f64 }
+        if self.total() == 0 { 0.0 } else { self.bad as f64 / self.total() as f64 }
     }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Slice {
     tally: Tally,
-    /// How often each bucket was met; empty until there is an answer.
-    answers: Vec<u32>,
+    /// The latency histogram; empty until the first success.
+    #[serde(rename = "answers")]
+    latencies: Vec<u32>,
 }
 
-/// The looks of a length of time.
+/// A ring buffer of time slices that covers one window.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Ring {
-    /// Of a slice, in nanoseconds.
+    /// The width of a slice, in nanoseconds.
     width: u64,
     /// The number of the newest slice since the start of the clock.
     head: u64,
     slices: Vec<Slice>,
     sum: Tally,
-    /// All answers by their buckets; `None` where nobody asks how slow they were.
-    #[serde(with = "crate::model::exact::boxed")]
-    answers: Option<Box<[u64; BUCKETS]>>,
+    /// The latency histogram of all slices; `None` if there is no latency limit.
+    #[serde(rename = "answers", with = "crate::model::exact::boxed")]
+    latencies: Option<Box<[u64; BUCKETS]>>,
 }
 
 impl Ring {
-    fn new(length: HumanDuration, with_answers: bool) -> Self {
+    fn new(length: HumanDuration, with_latencies: bool) -> Self {
         let length = u64::try_from(length.get().as_nanos()).unwrap_or(u64::MAX);
         Self {
             width: length.div_ceil(SLICES).max(1),
             head: 0,
             slices: (0..=SLICES).map(|_| Slice::default()).collect(),
             sum: Tally::default(),
-            answers: with_answers.then(|| Box::new([0; BUCKETS])),
+            latencies: with_latencies.then(|| Box::new([0; BUCKETS])),
         }
     }
 
-    fn place(&self, number: u64) -> usize {
+    fn slot(&self, number: u64) -> usize {
         usize::try_from(number % (SLICES + 1)).unwrap_or_default()
     }
 
-    /// Forgets what is older than the window that ends now.
-    fn move_to(&mut self, now: MonoTime) {
+    /// Advances the window to end at `now`, dropping older slices.
+    fn advance_to(&mut self, now: MonoTime) {
         let number = now.0 / self.width;
         let stale = number.saturating_sub(self.head).min(SLICES + 1);
         for step in 0..stale {
-            let place = self.place(number - step);
-            let slice = std::mem::take(&mut self.slices[place]);
+            let index = self.slot(number - step);
+            let slice = std::mem::take(&mut self.slices[index]);
             self.sum.good -= slice.tally.good;
             self.sum.bad -= slice.tally.bad;
-            if let Some(answers) = &mut self.answers {
-                slice.answers.iter().zip(answers.iter_mut()).for_each(|(gone, left)| *left -= u64::from(*gone));
+            if let Some(answers) = &mut self.latencies {
+                slice
+                    .latencies
+                    .iter()
+                    .zip(answers.iter_mut())
+                    .for_each(|(expired, total)| *total -= u64::from(*expired));
             }
         }
         self.head = self.head.max(number);
     }
 
     fn add(&mut self, at: MonoTime, sample: Sample) {
-        self.move_to(at);
+        self.advance_to(at);
         let number = at.0 / self.width;
         if self.head - number > SLICES {
             return;
         }
-        let place = self.place(number);
-        let slice = &mut self.slices[place];
+        let index = self.slot(number);
+        let slice = &mut self.slices[index];
         match sample {
             Sample::Failed => (slice.tally.bad, self.sum.bad) = (slice.tally.bad + 1, self.sum.bad + 1),
-            Sample::Answered(latency) => {
+            Sample::Succeeded(latency) => {
                 (slice.tally.good, self.sum.good) = (slice.tally.good + 1, self.sum.good + 1);
-                if let (Some(all), Some(latency)) = (&mut self.answers, latency) {
-                    slice.answers.resize(BUCKETS, 0);
-                    let bucket = Bucket::of(latency).place();
-                    if let Some(more) = slice.answers[bucket].checked_add(1) {
-                        slice.answers[bucket] = more;
-                        all[bucket] += 1;
+                if let (Some(totals), Some(latency)) = (&mut self.latencies, latency) {
+                    slice.latencies.resize(BUCKETS, 0);
+                    let bucket = Bucket::from_duration(latency).index();
+                    if let Some(incremented) = slice.latencies[bucket].checked_add(1) {
+                        slice.latencies[bucket] = incremented;
+                        totals[bucket] += 1;
                     }
                 }
             }
         }
     }
 
-    /// So many answers, and the duration that `percentile` of a hundred of them took at most, within 5 %.
+    /// Returns the number of latency samples and their `percentile`, accurate to 5 %.
     fn percentile(&self, percentile: u8) -> Option<(u64, Duration)> {
-        let answers = self.answers.as_ref()?;
-        let all: u64 = answers.iter().sum();
-        let rank = (u128::from(all) * u128::from(percentile)).div_ceil(100).max(1);
-        let mut passed = 0_u128;
-        for (place, count) in answers.iter().enumerate() {
-            passed += u128::from(*count);
-            if passed >= rank {
-                return Some((all, Bucket::at(place)?.duration()));
+        let answers = self.latencies.as_ref()?;
+        let total: u64 = answers.iter().sum();
+        let rank = (u128::from(total) * u128::from(percentile)).div_ceil(100).max(1);
+        let mut cumulative = 0_u128;
+        for (index, count) in answers.iter().enumerate() {
+            cumulative += u128::from(*count);
+            if cumulative >= rank {
+                return Some((total, Bucket::from_index(index)?.duration()));
             }
         }
         None
     }
 }
 
-/// What one limit says.
-enum Judged {
+/// The result of checking one limit.
+enum LimitCheck {
     Within,
     Crossed(Cause),
-    TooFew { looks: u64, of: &'static str, within: HumanDuration },
+    TooFew { count: u64, noun: &'static str, window: HumanDuration },
 }
 
 /// The windows of one probe.
@@ -160,15 +166,16 @@ enum Judged {
 pub(crate) struct Window {
     settings: WindowSettings,
     over: Ring,
-    /// The short and the long one of the burn rate.
+    /// The short and long windows of the burn rate.
     burn: Option<(Ring, Ring)>,
-    /// After a stall: looks that began before it ended count as none.
+    /// After a stall, observations that started before this time are ignored.
     not_before: Option<MonoTime>,
-    /// The first look that counts.
+    /// The time of the first counted observation.
     first: Option<MonoTime>,
     newest: MonoTime,
     due: MonoTime,
-    doubtful: VecDeque<MonoTime>,
+    #[serde(rename = "doubtful")]
+    deferred_failures: VecDeque<MonoTime>,
 }
 
 impl Window {
@@ -181,21 +188,21 @@ impl Window {
             first: None,
             newest: MonoTime::ZERO,
             due: MonoTime::ZERO,
-            doubtful: VecDeque::new(),
+            deferred_failures: VecDeque::new(),
         }
     }
 
-    /// Begins anew, after a stall: what was under way while we stood still took longer than its target did.
-    pub(crate) fn begin_anew(&mut self, now: MonoTime) {
+    /// Resets the window after a stall, which inflates the latency of the attempts that were in flight.
+    pub(crate) fn reset(&mut self, now: MonoTime) {
         *self = Self { not_before: Some(now), newest: self.newest, ..Self::new(self.settings.clone()) };
     }
 
-    pub(crate) fn parts(&self) -> &[crate::model::ProbeName] {
+    pub(crate) fn sources(&self) -> &[crate::model::ProbeName] {
         &self.settings.of
     }
 
-    /// Counts a look.
-    pub(crate) fn take(&mut self, started: MonoTime, sample: Sample) {
+    /// Records a sample.
+    pub(crate) fn record(&mut self, started: MonoTime, sample: Sample) {
         if self.not_before.is_some_and(|from| started < from) {
             return;
         }
@@ -207,33 +214,37 @@ impl Window {
         }
     }
 
-    /// A failed look that may be our own doing: nobody knows yet.
-    pub(crate) fn doubt(&mut self, started: MonoTime) {
-        if self.doubtful.len() >= MOST_DOUBTFUL {
-            self.doubtful.pop_front();
+    /// Defers a failure that may have been caused by local isolation.
+    pub(crate) fn defer_failure(&mut self, started: MonoTime) {
+        if self.deferred_failures.len() >= MAX_DEFERRED_FAILURES {
+            self.deferred_failures.pop_front();
         }
-        self.doubtful.push_back(started);
+        self.deferred_failures.push_back(started);
     }
 
-    pub(crate) fn doubts(&self) -> bool {
-        !self.doubtful.is_empty()
+    pub(crate) fn has_deferred_failures(&self) -> bool {
+        !self.deferred_failures.is_empty()
     }
 
-    /// Counts the doubtful looks of which it is known now that they were not our own doing, and drops
-    /// those of which it is known that they were, or that nobody will ever know of.
-    pub(crate) fn settle(&mut self, forget_before: MonoTime, sound: impl Fn(MonoTime) -> Option<bool>) {
-        for started in std::mem::take(&mut self.doubtful) {
-            match sound(started) {
-                Some(true) => self.take(started, Sample::Failed),
+    /// Resolves deferred failures. Counts those for which `was_connected` is true, and drops those for which it is
+    /// false or still unknown after they have expired.
+    pub(crate) fn resolve_deferred(
+        &mut self,
+        forget_before: MonoTime,
+        was_connected: impl Fn(MonoTime) -> Option<bool>,
+    ) {
+        for started in std::mem::take(&mut self.deferred_failures) {
+            match was_connected(started) {
+                Some(true) => self.record(started, Sample::Failed),
                 Some(false) => {}
                 None if started < forget_before => {}
-                None => self.doubtful.push_back(started),
+                None => self.deferred_failures.push_back(started),
             }
         }
     }
 
-    /// A part has looked: is it time to look at the whole? An eighth of the interval does not matter, so
-    /// that parts of the same interval that are a little early make no turn of it be left out.
+    /// Returns true if the window should be evaluated after a source's observation at `started`. An eighth of the
+    /// interval is tolerated, so that a slightly early source with the same interval does not skip a turn.
     pub(crate) fn is_due(&mut self, started: MonoTime, interval: Duration) -> bool {
         if started <= self.newest {
             return false;
@@ -242,101 +253,102 @@ impl Window {
         if started + interval / 8 < self.due {
             return false;
         }
-        // On a lattice, and not from look to look: else it would be early each time.
+        // Schedule on a fixed grid; measuring from the last observation would drift earlier each time.
         let next = self.due + interval;
         self.due = if next > started { next } else { started + interval };
         true
     }
 
-    /// Looks at the whole with the next look of a part, whenever that is.
-    pub(crate) fn ask(&mut self) {
+    /// Forces an evaluation at the next observation of a source.
+    pub(crate) fn request_evaluation(&mut self) {
         self.due = MonoTime::ZERO;
     }
 
-    /// What the whole is like at the newest look. `blind` says what is not seen now.
-    pub(crate) fn look(&mut self, blind: Option<String>, owner: &ProbeSettings) -> Observation {
+    /// Evaluates the window as of the newest observation. If `no_data_reason` is set, the result is Unknown.
+    pub(crate) fn evaluate(&mut self, no_data_reason: Option<String>, probe: &ProbeSettings) -> Observation {
         let now = self.newest;
-        self.over.move_to(now);
+        self.over.advance_to(now);
         if let Some((short, long)) = &mut self.burn {
-            short.move_to(now);
-            long.move_to(now);
+            short.advance_to(now);
+            long.advance_to(now);
         }
-        if let Some(blind) = blind {
-            return Observation::unknown(CauseKind::NoData, blind);
+        if let Some(no_data_reason) = no_data_reason {
+            return Observation::unknown(CauseKind::NoData, no_data_reason);
         }
-        let mut judged = Vec::with_capacity(4);
-        judged.extend(self.burn());
-        judged.extend(self.settings.error_ratio.map(|limit| self.errors(limit)));
-        judged.extend(self.settings.latency.iter().map(|limit| self.slowness(*limit)));
-        // Of several limits that are crossed the one counts that is worst in the owner's eyes.
-        let worst = |cause: &&Cause| match owner.causes.get(&cause.kind) {
+        let mut checks = Vec::with_capacity(4);
+        checks.extend(self.check_burn_rate());
+        checks.extend(self.settings.error_ratio.map(|limit| self.check_error_ratio(limit)));
+        checks.extend(self.settings.latency.iter().map(|limit| self.check_latency(*limit)));
+        // If several limits are crossed, report the cause with the worst configured meaning.
+        let worst = |cause: &&Cause| match probe.causes.get(&cause.kind) {
             Some(Meaning::Down) => 0,
             None | Some(Meaning::Degraded) => 1,
             Some(Meaning::Unknown) => 2,
             Some(Meaning::Up) => 3,
         };
-        let crossed = judged.iter().filter_map(|one| match one {
-            Judged::Crossed(cause) => Some(cause),
+        let crossed = checks.iter().filter_map(|check| match check {
+            LimitCheck::Crossed(cause) => Some(cause),
             _ => None,
         });
         let degraded = crossed.min_by_key(worst).cloned();
-        let too_few = judged.iter().find_map(|one| match one {
-            Judged::TooFew { looks, of, within } => Some((*looks, *of, *within)),
+        let too_few = checks.iter().find_map(|check| match check {
+            LimitCheck::TooFew { count, noun, window } => Some((*count, *noun, *window)),
             _ => None,
         });
         match (degraded, too_few) {
-            (None, Some((looks, of, within))) => self.too_few(looks, of, within),
-            (degraded, _) => Observation::Up { latency: self.shown(), facts: Some(Box::new(self.facts())), degraded },
+            (None, Some((count, noun, window))) => self.too_few_observation(count, noun, window),
+            (degraded, _) => {
+                Observation::Up { latency: self.display_latency(), facts: Some(Box::new(self.facts())), degraded }
+            }
         }
     }
 
-    fn too_few(&self, looks: u64, of: &str, within: HumanDuration) -> Observation {
+    fn too_few_observation(&self, count: u64, noun: &str, window: HumanDuration) -> Observation {
         let needed = self.settings.at_least;
-        let detail = format!("{looks} {of} within {within}, at least {needed} are needed");
-        if self.not_before.is_some() && self.first.is_none_or(|first| self.newest.since(first) < within.get()) {
+        let detail = format!("{count} {noun} within {window}, at least {needed} are needed");
+        if self.not_before.is_some() && self.first.is_none_or(|first| self.newest.since(first) < window.get()) {
             return Observation::unknown(CauseKind::Stalled, format!("began anew after we stood still: {detail}"));
         }
         Observation::unknown(CauseKind::NoData, detail)
     }
 
-    fn has_too_few(&self, looks: u64, of: &'static str, within: HumanDuration) -> Option<Judged> {
-        (looks < u64::from(self.settings.at_least)).then_some(Judged::TooFew { looks, of, within })
+    fn check_sample_count(&self, count: u64, noun: &'static str, window: HumanDuration) -> Option<LimitCheck> {
+        (count < u64::from(self.settings.at_least)).then_some(LimitCheck::TooFew { count, noun, window })
     }
 
-    fn slowness(&self, LatencyLimit { percentile, at_most }: LatencyLimit) -> Judged {
-        let (within, found) = (self.settings.over, self.over.percentile(percentile));
-        let (answers, took) = found.unwrap_or_default();
-        if let Some(too_few) = self.has_too_few(answers, "answers", within) {
+    fn check_latency(&self, LatencyLimit { percentile, at_most }: LatencyLimit) -> LimitCheck {
+        let (window, measured) = (self.settings.over, self.over.percentile(percentile));
+        let (answers, took) = measured.unwrap_or_default();
+        if let Some(too_few) = self.check_sample_count(answers, "answers", window) {
             return too_few;
         }
         if took <= at_most.get() {
-            return Judged::Within;
+            return LimitCheck::Within;
         }
         let took = HumanDuration(took);
-        let detail = format!("p{percentile} of {answers} answers within {within} is {took}, more than {at_most}");
-        Judged::Crossed(Cause::new(CauseKind::SlowWindow, detail))
+        let detail = format!("p{percentile} of {answers} answers within {window} is {took}, more than {at_most}");
+        LimitCheck::Crossed(Cause::new(CauseKind::SlowWindow, detail))
     }
 
-    fn errors(&self, limit: f64) -> Judged {
-        let (within, sum) = (self.settings.over, self.over.sum);
-        let (looks, bad) = (sum.looks(), sum.bad);
-        if let Some(too_few) = self.has_too_few(looks, "looks", within) {
+    fn check_error_ratio(&self, limit: f64) -> LimitCheck {
+        let (window, sum) = (self.settings.over, self.over.sum);
+        let (count, bad) = (sum.total(), sum.bad);
+        if let Some(too_few) = self.check_sample_count(count, "looks", window) {
             return too_few;
         }
         if sum.ratio() <= limit {
-            return Judged::Within;
+            return LimitCheck::Within;
         }
-        let (found, limit) = (percent(sum.ratio()), percent(limit));
-        let detail = format!("{bad} of {looks} looks within {within} failed, {found}, more than {limit}");
-        Judged::Crossed(Cause::new(CauseKind::ErrorRatio, detail))
+        let (measured, limit) = (format_percent(sum.ratio()), format_percent(limit));
+        let detail = format!("{bad} of {count} looks within {window} failed, {measured}, more than {limit}");
+        LimitCheck::Crossed(Cause::new(CauseKind::ErrorRatio, detail))
     }
 
-    /// How fast the error budget burned within a length of time. What lies before the first look that
-    /// counts is taken to be free of errors: else a daemon that has just begun would take a bad minute for
-    /// a bad hour.
+    /// Returns the burn rate over `length`. The time before the first counted observation is assumed error-free;
+    /// otherwise a newly started daemon would mistake a bad minute for a bad hour.
     fn rate(&self, burn: &BurnRate, ring: &Ring, length: HumanDuration) -> f64 {
-        let seen = self.first.map_or(Duration::ZERO, |first| self.newest.since(first));
-        let covered = (seen.as_secs_f64() / length.get().as_secs_f64().max(f64::MIN_POSITIVE)).min(1.0);
+        let elapsed = self.first.map_or(Duration::ZERO, |first| self.newest.since(first));
+        let covered = (elapsed.as_secs_f64() / length.get().as_secs_f64().max(f64::MIN_POSITIVE)).min(1.0);
         ring.sum.ratio() * covered / (1.0 - burn.slo).max(f64::MIN_POSITIVE)
     }
 
@@ -345,14 +357,14 @@ impl Window {
         Some((burn, self.rate(&burn, short, burn.short), self.rate(&burn, long, burn.long)))
     }
 
-    fn burn(&self) -> Option<Judged> {
+    fn check_burn_rate(&self) -> Option<LimitCheck> {
         let (burn, in_short, in_long) = self.rates()?;
         let (short, long) = self.burn.as_ref()?;
-        if let Some(too_few) = self.has_too_few(short.sum.looks(), "looks", burn.short) {
+        if let Some(too_few) = self.check_sample_count(short.sum.total(), "looks", burn.short) {
             return Some(too_few);
         }
         if in_short <= burn.above || in_long <= burn.above {
-            return Some(Judged::Within);
+            return Some(LimitCheck::Within);
         }
         let detail = format!(
             "{in_short:.1} within {} and {in_long:.1} within {}, more than {} ({} of {} and {} of {} looks failed, {} may)",
@@ -360,37 +372,37 @@ impl Window {
             burn.long,
             burn.above,
             short.sum.bad,
-            short.sum.looks(),
+            short.sum.total(),
             long.sum.bad,
-            long.sum.looks(),
-            percent(1.0 - burn.slo),
+            long.sum.total(),
+            format_percent(1.0 - burn.slo),
         );
-        Some(Judged::Crossed(Cause::new(CauseKind::BurnRate, detail)))
+        Some(LimitCheck::Crossed(Cause::new(CauseKind::BurnRate, detail)))
     }
 
-    /// The latency that people are shown: the highest percentile that has a limit.
-    fn shown(&self) -> Duration {
+    /// Returns the latency to display: the highest percentile that has a limit.
+    fn display_latency(&self) -> Duration {
         let highest = self.settings.latency.iter().map(|limit| limit.percentile).max();
         highest.and_then(|percentile| self.over.percentile(percentile)).map(|(_, took)| took).unwrap_or_default()
     }
 
     fn facts(&self) -> Facts {
-        let figure = |name: String, value: f64, unit: &str| Figure { name, value, unit: unit.to_owned() };
-        let mut figures = vec![figure("looks".into(), self.over.sum.looks() as f64, "")];
+        let measurement = |name: String, value: f64, unit: &str| Measurement { name, value, unit: unit.to_owned() };
+        let mut figures = vec![measurement("looks".into(), self.over.sum.total() as f64, "")];
         for LatencyLimit { percentile, .. } in &self.settings.latency {
-            let found = self.over.percentile(*percentile);
-            figures.extend(found.map(|(_, took)| figure(format!("p{percentile}"), took.as_secs_f64(), "s")));
+            let measured = self.over.percentile(*percentile);
+            figures.extend(measured.map(|(_, took)| measurement(format!("p{percentile}"), took.as_secs_f64(), "s")));
         }
-        figures.push(figure("error_ratio".into(), self.over.sum.ratio(), ""));
+        figures.push(measurement("error_ratio".into(), self.over.sum.ratio(), ""));
         if let Some((burn, short, long)) = self.rates() {
-            figures.push(figure(format!("burn_rate {}", burn.short), short, ""));
-            figures.push(figure(format!("burn_rate {}", burn.long), long, ""));
+            figures.push(measurement(format!("burn_rate {}", burn.short), short, ""));
+            figures.push(measurement(format!("burn_rate {}", burn.long), long, ""));
         }
         Facts { figures, ..Facts::default() }
     }
 }
 
-fn percent(share: f64) -> String {
+fn format_percent(share: f64) -> String {
     let text = format!("{:.3}", share * 100.0);
     format!("{} %", text.trim_end_matches('0').trim_end_matches('.'))
 }

@@ -1,4 +1,4 @@
-//! What goes into the brain, and what comes out.
+//! The engine's inputs (events and commands) and outputs (effects).
 
 pub mod rights;
 
@@ -9,149 +9,149 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::access::Role;
 use crate::model::{
-    CallId, CallOutcome, Cause, DrillTarget, DutyName, Epoch, FailureDomain, Given, Grade, Health, HumanDuration,
-    IncidentId, Mode, MonoTime, Notice, Observation, PlanHash, PlanName, ProbeName, Record, Resigned, RunId, RunKind,
-    ScenarioName, Settings, Severity, StepCall, StepName, Term, VantageId, WallTime,
+    Arguments, CallId, CallOutcome, Cause, DrillTarget, DutyName, Epoch, FailureDomain, Grade, Health, HumanDuration,
+    IncidentId, Mode, MonoTime, Notice, Observation, PlanHash, PlanName, ProbeName, Record, RunId, RunKind,
+    ScenarioName, Settings, Severity, StepCall, StepDownReason, StepName, Term, VantageId, WallTime,
 };
 
-/// What happened.
+/// An input to the engine.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
-    /// One of our own probes finished an attempt.
+    /// A local probe finished an attempt.
     Observed {
         /// The probe.
         probe: ProbeName,
-        /// When the attempt was started.
+        /// The start time of the attempt.
         started: MonoTime,
-        /// What it saw.
+        /// The result of the attempt.
         observation: Observation,
     },
     /// Another vantage voted.
     PeerVote {
-        /// Who.
+        /// The voting vantage.
         vantage: VantageId,
-        /// Where from.
+        /// The voter's failure domain.
         domain: FailureDomain,
-        /// Of which probe.
+        /// The probe.
         probe: ProbeName,
-        /// What.
+        /// The health that it votes for.
         health: Health,
-        /// The start of the newest observation behind it, on our clock.
+        /// The start time of the newest underlying observation, on the local clock.
         seen: MonoTime,
-        /// The first bad observation behind a Down, on our clock.
+        /// For a Down vote, the first failed observation, on the local clock.
         first_bad: Option<MonoTime>,
-        /// It is Up, but not well.
+        /// True if the target is Up but degraded.
         #[serde(default)]
         degraded: bool,
-        /// Why it is not Up.
+        /// The cause, if the target is not Up.
         cause: Option<Cause>,
     },
-    /// Another vantage has answered with all its votes, and the answer counts ([`super::Juror`]).
+    /// Another vantage sent all its votes, and [`super::BallotValidator`] accepted the ballot.
     Ballot {
-        /// Who.
+        /// The voting vantage.
         vantage: VantageId,
-        /// Where from.
+        /// The voter's failure domain.
         domain: FailureDomain,
-        /// What.
-        votes: Vec<PeerVoteOf>,
+        /// The accepted votes.
+        votes: Vec<ReceivedVote>,
     },
-    /// The time that [`crate::Brain::next_wake`] named has come.
+    /// The time returned by [`crate::Engine::next_wake`] has arrived.
     Tick,
-    /// A call came to an end.
+    /// A call finished.
     Outcome {
-        /// Which.
+        /// The call's ID.
         call: CallId,
-        /// How.
+        /// The call's outcome.
         outcome: CallOutcome,
     },
-    /// An operator wants something. The reply is in the effects of the same `handle`.
+    /// An operator issued a command. The reply is among the effects of the same `handle` call.
     Command {
-        /// Who.
+        /// The operator.
         by: String,
-        /// What they may do. That it is enough is decided here: it depends on what is in force.
+        /// The operator's role. The engine checks it, because the required role depends on the current state.
         #[serde(default, skip_serializing_if = "Role::is_highest")]
         role: Role,
-        /// What.
+        /// The command.
         command: Command,
     },
-    /// Our own loop stood still, or the wall clock jumped against the monotonic one.
+    /// The event loop stalled, or the wall clock jumped relative to the monotonic clock.
     Stalled {
-        /// For how long, or by how much.
+        /// The length of the stall or jump.
         by: Duration,
     },
-    /// A new configuration was loaded; it holds for what is started from now on.
+    /// A new configuration was loaded. It applies to runs started from now on.
     Reload(Box<Settings>),
-    /// Somebody wanted what they may not: written down (S13).
+    /// A request was denied for lack of permission, and is recorded for the audit (S13).
     Refused {
-        /// Who.
+        /// The requester.
         by: String,
-        /// What.
+        /// The denied request.
         what: String,
     },
-    /// The daemon is about to end: nothing new is decided or begun, and what comes of the calls that
-    /// are out is still written down. A call that is out when the daemon is gone is an unknown outcome;
-    /// the next life takes up the run there.
+    /// The daemon is shutting down. Nothing new is decided or started, but outcomes of calls in flight are still
+    /// recorded. A call still in flight at exit has an unknown outcome, and the next incarnation resumes the run from
+    /// there.
     Ending,
-    /// Of several daemons: this one holds the lease now, and has all of the journal.
+    /// Cluster only: this member now holds the lease and has the complete journal.
     Leads {
         /// Its term.
         term: Term,
     },
-    /// Of several daemons: another one leads, or (`None`) nobody as far as is known. Of no consequence to
-    /// one that leads: that ends with [`crate::Brain::step_down`].
+    /// Cluster only: another member leads, or no leader is known. A leader ignores this event; leadership ends with
+    /// [`crate::Engine::step_down`].
     Follows {
-        /// Who leads.
+        /// The leader, if known.
         leader: Option<VantageId>,
     },
     /// Records that the leader wrote.
     Replicated {
-        /// In their order, from the next one on.
+        /// The records in order, starting with the next expected one.
         records: Vec<Record>,
-        /// They were written at most so long ago, whatever the clocks say; `None` where that is not known.
+        /// An upper bound on the records' age that does not depend on wall clocks; `None` if unknown.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         within: Option<Duration>,
     },
-    /// It leads without the cluster from now on, after [`Command::LeadWithoutCluster`] was accepted.
+    /// The member now runs standalone, after [`Command::LeadWithoutCluster`] was accepted.
     LeadsApart {
-        /// Who wanted it.
+        /// The operator who requested it.
         by: String,
     },
-    /// Of several daemons: the store can no longer be reached from here, or (`None`) again.
+    /// Cluster only: the store became unreachable from this member, or reachable again.
     StoreReached {
-        /// Why not.
+        /// The error; `None` if the store is reachable again.
         trouble: Option<String>,
     },
-    /// Of several daemons: the newest format of the journal that each of them reads.
+    /// Cluster only: the newest journal format that every member can read.
     JournalReadable {
-        /// Which. Runs side by side are of the second.
+        /// The format version. Concurrent runs require version 2.
         format: u32,
     },
     /// Storage, lease or clock is in doubt: start nothing new.
     StateInDoubt {
-        /// What.
+        /// A description of the problem.
         what: String,
     },
 }
 
-/// One vote on another vantage's ballot, on our clock.
+/// One vote from another vantage's ballot, with times converted to the local clock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct PeerVoteOf {
-    /// Of which probe.
+pub struct ReceivedVote {
+    /// The probe.
     pub probe: ProbeName,
-    /// What.
+    /// The health that the vantage votes for.
     pub health: Health,
-    /// The start of the newest observation behind it.
+    /// The start time of the newest underlying observation.
     pub seen: MonoTime,
-    /// The first bad observation behind a Down.
+    /// For a Down vote, the first failed observation.
     pub first_bad: Option<MonoTime>,
-    /// It is Up, but not well.
+    /// True if the target is Up but degraded.
     pub degraded: bool,
-    /// Why it is not Up.
+    /// The cause, if the target is not Up.
     pub cause: Option<Cause>,
 }
 
-/// What an operator can ask for.
+/// An operator's command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", tag = "command")]
 pub enum Command {
@@ -159,7 +159,7 @@ pub enum Command {
     Pause,
     /// End the pause.
     Resume,
-    /// Begin no more steps of one run.
+    /// Start no more steps of one run.
     PauseRun {
         /// The run.
         run: RunId,
@@ -169,128 +169,128 @@ pub enum Command {
         /// The run.
         run: RunId,
     },
-    /// Set the mode at run time; `None` gives it back to the configuration.
+    /// Set the mode at run time; `None` restores the configured mode.
     Mode {
         /// The mode.
         mode: Option<Mode>,
     },
-    /// I have seen it.
+    /// Acknowledge an incident.
     Ack {
         /// The incident.
         incident: IncidentId,
     },
-    /// Yes, fail over.
+    /// Approve the failover.
     Approve {
         /// The incident.
         incident: IncidentId,
-        /// The plan that the person was shown; another one now is refused.
+        /// The hash of the plan that the approver was shown. The command is rejected if the plan has changed.
         #[serde(default)]
         plan_hash: Option<PlanHash>,
-        /// The epoch that the person was shown; another one now is refused.
+        /// The epoch that the approver was shown. The command is rejected if the epoch has changed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         epoch: Option<Epoch>,
-        /// So much data may be lost.
+        /// The accepted data loss.
         #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
     },
-    /// The same answer to many questions. What follows from them is decided once, and not after each.
+    /// Respond to several approval requests at once. The engine evaluates once, after applying all responses.
     AnswerMany {
-        /// Yes or no.
+        /// True to approve, false to deny.
         approve: bool,
-        /// Each with the plan and the epoch that the person was shown.
+        /// The requests, each with the plan hash and epoch that the approver was shown.
         questions: Vec<(IncidentId, PlanHash, Epoch)>,
     },
-    /// Something has happened that no probe can see.
+    /// Declare an incident that no probe can detect.
     Declare {
-        /// How bad it is.
+        /// The incident's severity.
         severity: Severity,
-        /// What, in one line.
+        /// A one-line summary.
         what: String,
-        /// When it began; `None`: now.
+        /// The start time; `None` means now.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         since: Option<WallTime>,
-        /// Customers and the status page are told too.
+        /// True to also notify customers and the status page.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         public: bool,
     },
-    /// What a person declared is over.
+    /// Close a declared incident.
     Close {
         /// The incident.
         incident: IncidentId,
-        /// What there is to say of it.
+        /// An optional note.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
-    /// No, do not.
+    /// Deny the failover.
     Deny {
         /// The incident.
         incident: IncidentId,
     },
-    /// Carry out a scenario's plan now.
+    /// Execute a scenario's plan now.
     Failover {
         /// The scenario.
         scenario: ScenarioName,
-        /// So much data may be lost.
+        /// The accepted data loss.
         #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
     },
-    /// Bring a service back to its region.
+    /// Fail a service back to its home region.
     Failback {
         /// The scenario that failed it over.
         scenario: ScenarioName,
-        /// What the old primary has that the new one lacks is given up.
+        /// True to discard writes that only the old primary has.
         #[serde(default)]
         discard: bool,
     },
-    /// Carry out a plan now, with its parameters.
+    /// Execute a plan now, with its parameters.
     Execute {
         /// The plan.
         plan: PlanName,
         /// The values of its parameters.
         #[serde(default)]
-        parameters: Given,
-        /// How it goes about it.
+        parameters: Arguments,
+        /// The kind of run.
         #[serde(default)]
         kind: RunKind,
-        /// So much data may be lost.
+        /// The accepted data loss.
         #[serde(default)]
         allow_data_loss: Option<HumanDuration>,
-        /// For this incident, whose report tells of it.
+        /// The incident whose report includes the run.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         incident: Option<IncidentId>,
-        /// Also where it can be seen beforehand that a step cannot be done.
+        /// True to start even if a step is known in advance to fail.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         anyway: bool,
     },
-    /// Rehearse a plan now.
+    /// Start a drill of a plan now.
     Drill {
         /// The plan.
         plan: PlanName,
-        /// On which of its targets; `None` where it has one.
+        /// The drill target; may be `None` if the plan has only one.
         #[serde(default)]
         target: Option<DrillTarget>,
     },
-    /// Stop a run and undo what was done; refused after the point of no return.
+    /// Stop a run and undo its completed steps. Rejected after the point of no return.
     Abort {
         /// The run; `None` is the active one.
         #[serde(default)]
         run: Option<RunId>,
-        /// All that can be aborted.
+        /// True to abort every run that can be aborted.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         all: bool,
     },
-    /// Try a parked step again.
+    /// Retry a stopped step.
     StepRetry {
         /// The run; `None` is the active one.
         #[serde(default)]
         run: Option<RunId>,
-        /// In each run in which a step of this name is parked.
+        /// True to retry the step in every run in which it is stopped.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         all: bool,
         /// The step.
         step: StepName,
     },
-    /// Go on without a parked step.
+    /// Skip a stopped step.
     StepSkip {
         /// The run; `None` is the active one.
         #[serde(default)]
@@ -298,42 +298,42 @@ pub enum Command {
         /// The step.
         step: StepName,
     },
-    /// A `task` was done; also one that its run left open.
+    /// Mark a `task` step as done, including one that a finished run left open.
     StepDone {
-        /// The run; `None` is the active one, or the one that left it open.
+        /// The run; `None` is the active one, or the one that left the task open.
         #[serde(default)]
         run: Option<RunId>,
         /// The step.
         step: StepName,
-        /// What there is to say of it.
+        /// An optional note.
         #[serde(default)]
         note: Option<String>,
     },
-    /// A duty of an incident was done.
+    /// Mark a duty of an incident as done.
     DutyDone {
         /// The incident.
         incident: IncidentId,
-        /// Which.
+        /// The duty.
         duty: DutyName,
-        /// What there is to say of it.
+        /// An optional note.
         #[serde(default)]
         note: Option<String>,
     },
-    /// Of several daemons: another member shall lead.
+    /// Cluster only: hand leadership over to another member.
     HandOver {
-        /// Which; `None`: whichever comes first.
+        /// The successor; `None` means whichever member acquires the lease first.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         to: Option<VantageId>,
     },
-    /// Let this member lead while etcd cannot be used, for runs that people start.
+    /// Let this member lead while etcd is unavailable, for manually started runs only.
     LeadWithoutCluster,
-    /// What is to be thought of what alert-only mode would have done in an incident that is over.
+    /// Grade what alert-only mode would have done in a closed incident.
     Grade {
         /// The incident.
         incident: IncidentId,
-        /// Would it have been right?
+        /// The grade.
         grade: Grade,
-        /// Why.
+        /// An optional explanation.
         #[serde(default)]
         note: Option<String>,
     },
@@ -341,9 +341,9 @@ pub enum Command {
     TokenCreate {
         /// Its name: letters, digits, `-`, `_` and `.`.
         name: String,
-        /// What it may do; no more than who creates it.
+        /// The token's role, which cannot exceed its creator's.
         role: Role,
-        /// For how long it is valid.
+        /// The token's lifetime.
         expires: HumanDuration,
         /// The SHA-256 of its secret, in hexadecimal.
         hash: String,
@@ -353,7 +353,7 @@ pub enum Command {
         /// Its name.
         name: String,
     },
-    /// Answer an `approval` step with yes.
+    /// Approve an `approval` step.
     StepApprove {
         /// The run; `None` is the active one.
         #[serde(default)]
@@ -364,7 +364,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Its name in the API: a fixed set.
+    /// Returns the command's name in the API, from a fixed set.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Pause => "pause",
@@ -397,57 +397,57 @@ impl Command {
     }
 }
 
-/// The answer to a command.
+/// The reply to a successful command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Answer {
-    /// One line for people.
+    /// A human-readable line.
     pub text: String,
-    /// The run that it began or touched.
+    /// The run that the command started or affected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<RunId>,
 }
 
-/// Why a command was not carried out.
+/// The reason that a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, JsonSchema)]
 #[error("{message}")]
 pub struct Refusal {
-    /// For programs: `not_found`, `not_now`, `guard`, `point_of_no_return`, …
+    /// A machine-readable code: `not_found`, `not_now`, `guard`, `point_of_no_return`, …
     pub code: String,
-    /// What, and what to do.
+    /// The problem and its remedy.
     pub message: String,
 }
 
-/// What the shell has to do, in this order. What changes something outside, and what is told to
-/// anybody, is not begun before those before it are done; [`Effect::Journal`] is done when the
-/// records are on disk (S2). What only looks may be begun before.
+/// Work for the engine's caller, to be done in order. An external change or a notification must not start until the
+/// preceding effects are done; [`Effect::Journal`] is done when the records are on disk (S2). Read-only effects may
+/// start earlier.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
-    /// Make these records durable. Where that fails: stop acting, and exit.
+    /// Make these records durable. If that fails, stop acting and exit.
     Journal(Vec<Record>),
-    /// Carry out a phase of a step, and hand in its outcome.
+    /// Execute a phase of a step and report its outcome.
     Call(Box<StepCall>),
-    /// The outcome of a call is not wanted any more. Never sent for an `Apply`.
+    /// The outcome of a call is no longer needed. Never sent for an `Apply`.
     Cancel(CallId),
-    /// Tell people, through the outbox.
+    /// Send a notice through the outbox.
     Notify(Notice),
-    /// Probe faster, or at the usual pace.
+    /// Switch a probe between its fast and normal interval.
     Pace {
         /// The probe.
         probe: ProbeName,
-        /// Faster?
+        /// True for the fast interval.
         fast: bool,
     },
     /// Probe once, now.
     ProbeNow(ProbeName),
-    /// Give the lead back, and step down.
+    /// Release leadership and step down.
     HandOver {
-        /// Who shall have it; `None`: whoever comes first.
+        /// The successor; `None` means whichever member acquires the lease first.
         to: Option<VantageId>,
-        /// Why.
-        why: Resigned,
+        /// The reason for stepping down.
+        why: StepDownReason,
     },
-    /// To the operator of this event.
+    /// The reply to the operator whose command caused this event.
     Reply(Result<Answer, Refusal>),
 }
 

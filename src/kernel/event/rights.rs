@@ -1,32 +1,37 @@
-//! Who may command what: the one table, and the proofs that it was asked. What depends on the moment is told by the
-//! brain.
+//! The permission table for commands, and proof types that show it was consulted. The engine supplies the conditions
+//! that depend on the current state.
 
 use std::fmt;
 
 use super::{Command, Refusal, refuse};
 use crate::model::access::{Role, is_same_person};
 
-/// What a command takes.
+/// The permissions that a command requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The command, as the API names it.
+    /// The command's name in the API.
     pub command: &'static str,
-    /// Below this role it is always refused.
+    /// The minimum role.
     pub least: Role,
-    /// When it takes an approver all the same; empty: never.
+    /// The condition under which the approver role is required anyway; empty if never.
     pub approver_if: &'static str,
-    /// When it takes as many persons as `approvals` says; empty: never.
+    /// The condition under which `approvals` distinct approvers are required; empty if never.
     pub persons_if: &'static str,
 }
 
-const fn rule(command: &'static str, least: Role, approver_if: &'static str, persons_if: &'static str) -> Rule {
-    Rule { command, least, approver_if, persons_if }
+const fn rule(
+    command: &'static str,
+    min_role: Role,
+    approver_if: &'static str,
+    multi_approval_if: &'static str,
+) -> Rule {
+    Rule { command, least: min_role, approver_if, persons_if: multi_approval_if }
 }
 
-const CHANGES: &str = "it changes what a scenario with `approvals` changes";
+const AFFECTS_GUARDED_SCENARIO: &str = "it changes what a scenario with `approvals` changes";
 
-/// Every command. What holds the daemon back, or says what was done, is for operators; what could lead to an act is
-/// for approvers.
+/// The rules of all commands. Operators may restrain the daemon and report completed work; commands that could lead to
+/// an action require an approver.
 pub const RULES: [Rule; 26] = [
     rule("pause", Role::Operator, "", ""),
     rule(
@@ -49,9 +54,9 @@ pub const RULES: [Rule; 26] = [
     rule("approve", Role::Approver, "", "its scenario has `approvals`, or changes what one with `approvals` changes"),
     rule("answer_many", Role::Approver, "", "as for `approve`"),
     rule("deny", Role::Approver, "", ""),
-    rule("failover", Role::Approver, "", CHANGES),
-    rule("failback", Role::Approver, "", CHANGES),
-    rule("execute", Role::Approver, "", CHANGES),
+    rule("failover", Role::Approver, "", AFFECTS_GUARDED_SCENARIO),
+    rule("failback", Role::Approver, "", AFFECTS_GUARDED_SCENARIO),
+    rule("execute", Role::Approver, "", AFFECTS_GUARDED_SCENARIO),
     rule("drill", Role::Approver, "", ""),
     rule("abort", Role::Operator, "", ""),
     rule("step_retry", Role::Operator, "", ""),
@@ -66,79 +71,85 @@ pub const RULES: [Rule; 26] = [
     rule("token_revoke", Role::Operator, "", ""),
 ];
 
-/// The rule of a command. One that is not in the table is for approvers.
-pub fn rule_of(command: &Command) -> Rule {
+/// Returns the rule for `command`. A command that is not in the table requires an approver.
+pub fn rule_for(command: &Command) -> Rule {
     let name = command.name();
     RULES.into_iter().find(|rule| rule.command == name).unwrap_or(rule(name, Role::Approver, "", ""))
 }
 
-/// Proof that somebody may give a command: what carries one out cannot be called without it.
+/// Proof that a user may issue a command. The functions that execute commands require it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Allowed<'a> {
+pub(crate) struct Authorized<'a> {
     by: &'a str,
     role: Role,
 }
 
-impl<'a> Allowed<'a> {
-    /// Asks the table. `frees`: why the command could lead to an act that nobody approves.
+impl<'a> Authorized<'a> {
+    /// Checks the role against the table. `elevation_reason` is set if the command could lead to an unapproved action,
+    /// which requires an approver.
     ///
     /// # Errors
-    /// Where the role is not enough.
-    pub(crate) fn of((by, role): (&'a str, Role), command: &Command, frees: Option<&str>) -> Result<Self, Refusal> {
-        let needed = if frees.is_some() { Role::Approver } else { rule_of(command).least };
+    /// Fails if the role is insufficient.
+    pub(crate) fn check(
+        (by, role): (&'a str, Role),
+        command: &Command,
+        elevation_reason: Option<&str>,
+    ) -> Result<Self, Refusal> {
+        let needed = if elevation_reason.is_some() { Role::Approver } else { rule_for(command).least };
         if role >= needed {
             return Ok(Self { by, role });
         }
-        let why = frees.map(|why| format!(": {why}")).unwrap_or_default();
+        let reason = elevation_reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         let fix = format!("ask one, or have the name added to `{}` under [control] and reload", needed.list());
-        Err(refuse("role", format!("{by} is {role}; this needs {needed}{why}; {fix}")))
+        Err(refuse("role", format!("{by} is {role}; this needs {needed}{reason}; {fix}")))
     }
 
-    /// Who it is.
+    /// Returns the user's identity.
     pub(crate) fn name(self) -> &'a str {
         self.by
     }
 
-    /// What they may do.
+    /// Returns the user's role.
     pub(crate) fn role(self) -> Role {
         self.role
     }
 }
 
-impl fmt::Display for Allowed<'_> {
+impl fmt::Display for Authorized<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.by)
     }
 }
 
-/// Proof that as many persons want the same as it takes: no run is started by hand without it.
+/// Proof that enough distinct users requested the same action. Every manual run requires it.
 #[derive(Debug)]
-pub(crate) struct Agreed(String);
+pub(crate) struct ApprovalQuorum(String);
 
-impl Agreed {
-    /// `None` where some are missing. `before`: who wanted it before this one; one person counts once.
-    pub(crate) fn of(who: Allowed<'_>, before: &[&str], persons: u32) -> Option<Self> {
-        let mut all: Vec<&str> = Vec::new();
-        for name in before.iter().copied().chain([who.by]) {
-            if !all.iter().any(|known| is_same_person(known, name)) {
-                all.push(name);
+impl ApprovalQuorum {
+    /// Returns `None` if fewer than `required` distinct users agree. `earlier` lists the users who requested the action
+    /// before `user`.
+    pub(crate) fn try_new(user: Authorized<'_>, earlier: &[&str], required: u32) -> Option<Self> {
+        let mut distinct: Vec<&str> = Vec::new();
+        for name in earlier.iter().copied().chain([user.by]) {
+            if !distinct.iter().any(|other| is_same_person(other, name)) {
+                distinct.push(name);
             }
         }
-        (all.len() >= persons as usize).then(|| Self(joined(&all)))
+        (distinct.len() >= required as usize).then(|| Self(join_names(&distinct)))
     }
 
-    /// Who they are, for the journal.
-    pub(crate) fn names(self) -> String {
+    /// Returns the users' names, for the journal.
+    pub(crate) fn into_names(self) -> String {
         self.0
     }
 }
 
-/// `ann`, `ann and bob`, `ann, bob and cid`.
-pub(crate) fn joined(names: &[&str]) -> String {
+/// Formats names as `ann`, `ann and bob` or `ann, bob and cid`.
+pub(crate) fn join_names(names: &[&str]) -> String {
     match names {
         [] => String::new(),
-        [one] => (*one).to_owned(),
-        [all @ .., last] => format!("{} and {last}", all.join(", ")),
+        [name] => (*name).to_owned(),
+        [init @ .., last] => format!("{} and {last}", init.join(", ")),
     }
 }
 
@@ -147,19 +158,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_may_not_gets_no_proof() {
-        let viewer = Allowed::of(("ann", Role::Viewer), &Command::Pause, None);
-        assert!(viewer.is_err_and(|why| why.code == "role" && why.message.contains("`operators`")));
+    fn insufficient_role_is_rejected() {
+        let viewer = Authorized::check(("ann", Role::Viewer), &Command::Pause, None);
+        assert!(viewer.is_err_and(|reason| reason.code == "role" && reason.message.contains("`operators`")));
         let operator = ("ann", Role::Operator);
-        assert!(Allowed::of(operator, &Command::Resume, None).is_ok());
-        let freed = Allowed::of(operator, &Command::Resume, Some("bob paused"));
-        assert!(freed.is_err_and(|why| why.message.contains("needs approver: bob paused")));
+        assert!(Authorized::check(operator, &Command::Resume, None).is_ok());
+        let elevated = Authorized::check(operator, &Command::Resume, Some("bob paused"));
+        assert!(elevated.is_err_and(|reason| reason.message.contains("needs approver: bob paused")));
     }
 
     #[test]
-    fn one_person_agrees_once() {
-        let ann = Allowed::of(("ann (uid 1)", Role::Approver), &Command::Pause, None).expect("she may");
-        assert!(Agreed::of(ann, &["Ann (signed link)"], 2).is_none());
-        assert_eq!(Agreed::of(ann, &["bob"], 2).map(Agreed::names).as_deref(), Some("bob and ann (uid 1)"));
+    fn same_person_counts_once() {
+        let ann = Authorized::check(("ann (uid 1)", Role::Approver), &Command::Pause, None).expect("she may");
+        assert!(ApprovalQuorum::try_new(ann, &["Ann (signed link)"], 2).is_none());
+        assert_eq!(
+            ApprovalQuorum::try_new(ann, &["bob"], 2).map(ApprovalQuorum::into_names).as_deref(),
+            Some("bob and ann (uid 1)")
+        );
     }
 }

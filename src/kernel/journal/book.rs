@@ -1,56 +1,56 @@
-//! The ledger, and what has to leave because of it: records, notices, calls.
+//! The ledger, and the effects that changes to it produce: records, notices and calls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::event::Effect;
 use crate::journal::ledger::Ledger;
-use crate::journal::telling::{Reminders, ScenarioNotices, Telling};
+use crate::journal::telling::{NotificationSchedule, Reminders, ScenarioNotices};
 use crate::journal::times::MonotonicTimes;
 use crate::model::{Entry, Importance, Membership, MonoTime, Notice, NoticeKind, Now, Record, RegionName, Settings};
 use crate::plan::shared_regions;
 
-/// What is durable, and the effects that wait to leave in their order.
+/// The durable state, and the ordered queue of pending effects.
 #[derive(Debug)]
 pub(crate) struct Journal {
     pub(crate) settings: Arc<Settings>,
     pub(crate) ledger: Ledger,
     pub(crate) times: MonotonicTimes,
-    /// Among several daemons.
+    /// This daemon's role in the cluster.
     pub(crate) membership: Membership,
-    /// A member reads no journal with runs side by side.
-    pub(crate) one_at_a_time: bool,
-    /// Why the store of several daemons cannot be reached from here.
-    pub(crate) store_trouble: Option<String>,
-    /// Why nothing new may be started (S11).
+    /// True if some member cannot read a journal with concurrent runs.
+    pub(crate) serial_runs_only: bool,
+    /// The error, if the cluster store is unreachable from this daemon.
+    pub(crate) store_error: Option<String>,
+    /// The reason that nothing new may be started (S11).
     pub(crate) doubt: Option<String>,
-    pub(crate) ending: bool,
-    /// What people were told of each scenario.
+    pub(crate) shutting_down: bool,
+    /// The notices already sent for each scenario.
     pub(crate) notices: Vec<ScenarioNotices>,
-    /// When each open task is told next.
+    /// The next reminder time of each open task.
     pub(crate) reminders: Reminders,
-    /// When people are told of an incident next.
-    pub(crate) telling: Telling,
+    /// The schedule of incident notifications.
+    pub(crate) notification_schedule: NotificationSchedule,
     pub(crate) effects: Vec<Effect>,
-    /// The regions in which more than one service is watched.
+    /// The regions in which more than one service is monitored.
     pub(crate) shared_regions: BTreeSet<RegionName>,
 }
 
 impl Journal {
-    /// Of a life that begins now.
+    /// Creates the journal for a process that starts at `now`.
     pub(crate) fn new(settings: Arc<Settings>, ledger: Ledger, now: Now) -> Self {
         let mut journal = Self {
             notices: vec![ScenarioNotices::default(); settings.scenarios.len()],
             settings,
-            times: MonotonicTimes::of(&ledger, now),
+            times: MonotonicTimes::from_ledger(&ledger, now),
             ledger,
             membership: Membership::Alone,
-            one_at_a_time: false,
-            store_trouble: None,
+            serial_runs_only: false,
+            store_error: None,
             doubt: None,
-            ending: false,
+            shutting_down: false,
             reminders: Reminders::new(),
-            telling: Telling::default(),
+            notification_schedule: NotificationSchedule::default(),
             effects: Vec::new(),
             shared_regions: BTreeSet::new(),
         };
@@ -58,37 +58,37 @@ impl Journal {
         journal
     }
 
-    /// When people have to be told something.
-    pub(crate) fn wakes(&self) -> impl Iterator<Item = MonoTime> {
-        self.reminders.values().copied().chain(self.telling.wake)
+    /// Returns the times at which a notification or reminder is due.
+    pub(crate) fn wakeups(&self) -> impl Iterator<Item = MonoTime> {
+        self.reminders.values().copied().chain(self.notification_schedule.next_due)
     }
 }
 
 impl Journal {
-    /// Does it leave the deciding to others?
-    pub(crate) fn follows(&self) -> bool {
+    /// True if this daemon is a follower and makes no decisions.
+    pub(crate) fn is_follower(&self) -> bool {
         matches!(self.membership, Membership::Follows { .. })
     }
 
-    /// Does it lead without the cluster?
-    pub(crate) fn is_apart(&self) -> bool {
+    /// True if this daemon leads in standalone mode.
+    pub(crate) fn is_standalone(&self) -> bool {
         self.membership == Membership::Apart
     }
 
-    pub(crate) fn set_doubt(&mut self, now: Now, what: String) {
+    pub(crate) fn set_doubt(&mut self, now: Now, reason: String) {
         if self.doubt.is_none() {
-            let subject = format!("state in doubt, starting nothing new: {what}");
-            let notice = Notice::of_daemon(now.wall, NoticeKind::Daemon, Importance::Page, subject);
+            let subject = format!("state in doubt, starting nothing new: {reason}");
+            let notice = Notice::for_daemon(now.wall, NoticeKind::Daemon, Importance::Page, subject);
             self.effects.push(Effect::Notify(notice));
-            self.doubt = Some(what);
+            self.doubt = Some(reason);
         }
     }
 
-    /// Applies an entry to the ledger and hands it to the journal. `false` where it does not
-    /// follow: then the state is in doubt, and what was to come after the record must not.
+    /// Applies an entry to the ledger and queues it for the journal. Returns `false` if the entry is illegal: the state
+    /// is then in doubt, and whatever depends on the record must not happen.
     pub(crate) fn commit(&mut self, now: Now, entry: Entry) -> bool {
-        if self.follows() {
-            // The leader writes. What came here was not asked first whose turn it is.
+        if self.is_follower() {
+            // Only the leader writes. The caller did not check for leadership first.
             return false;
         }
         let record = Record { seq: self.ledger.seq + 1, at: now.wall, entry };
@@ -96,9 +96,9 @@ impl Journal {
             self.set_doubt(now, illegal.to_string());
             return false;
         }
-        self.times.note(now, &record.entry, &self.ledger);
+        self.times.record(now, &record.entry, &self.ledger);
         match self.effects.last_mut() {
-            // One fsync for records that nothing stands between.
+            // Consecutive records share one fsync.
             Some(Effect::Journal(records)) => records.push(record),
             _ => self.effects.push(Effect::Journal(vec![record])),
         }

@@ -1,8 +1,7 @@
-//! Who takes the lease when nobody holds it: one that has watched all the while before one that has just
-//! begun.
+//! Decides which member takes a free lease: long-running members go before members that have just started.
 //!
-//! A member that began in the middle of an outage never saw the primary, and predicts a greater loss than
-//! there is; where it leads, a failover waits for a person although another member could have carried it out.
+//! A member that started during an outage never observed the primary, so it overestimates the data loss. If it leads, a
+//! failover waits for an operator although another member could have executed it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,41 +9,42 @@ use std::time::Duration;
 
 use crate::model::VantageId;
 
-/// May a member ask for the lease, whose time is `ttl`, now? `up_for` is how long it has lived, `free_for` for
-/// how long it has known that nobody holds the lease.
+/// True if a member may campaign now for a lease with the given `ttl`. `up_for` is its uptime, and `free_for` is how
+/// long it has known the lease to be free.
 ///
-/// A leader that died and came back has lived for less than a `ttl` when its old lease ends: it leaves the
-/// others a quarter of one to come first.
+/// A leader that crashed and restarted has been up for less than `ttl` when its old lease expires. It gives the other
+/// members a head start of a quarter of `ttl`.
 pub fn may_campaign(ttl: Duration, up_for: Duration, free_for: Duration) -> bool {
     up_for >= ttl * 2 || free_for >= ttl / 4
 }
 
-/// Why the journal in the cluster may not be the one that the members wrote: nobody leads on it, since the
-/// epochs that it grants may have been granted before.
+/// The reason that the cluster's journal may not be the one that the members wrote. No member leads on such a journal,
+/// because it could grant an epoch twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unproven {
-    /// A member has more of it than there is: it was set back.
+pub enum UnverifiedJournal {
+    /// A member has more records than the cluster: the journal was rolled back.
     SetBack {
-        /// Who.
+        /// The member with the longer copy.
         member: VantageId,
-        /// The records that the member has.
+        /// The number of records in that member's copy.
         records: u64,
-        /// The records in the cluster.
+        /// The number of records in the cluster.
         end: u64,
     },
-    /// There is nothing of it, and some have not said whether they have a copy: it may be new, or wiped.
+    /// The journal is empty, and some members have not reported whether they have a copy. It may be new or wiped.
     Empty {
-        /// Who.
+        /// The members that have not reported.
         silent: Vec<VantageId>,
     },
-    /// It is from a snapshot, and not all have said since whether they have more.
+    /// The journal was restored from a snapshot, and not all members have since reported whether they have more
+    /// records.
     Restored {
-        /// Who has no card in it.
+        /// The members that have not registered in the restored cluster.
         silent: Vec<VantageId>,
     },
 }
 
-impl fmt::Display for Unproven {
+impl fmt::Display for UnverifiedJournal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SetBack { member, records, end } => write!(
@@ -73,22 +73,26 @@ impl fmt::Display for Unproven {
     }
 }
 
-/// May the journal in the cluster, which ends at record `end`, be led on? `members` is who there is by the
-/// configuration, `copies` how many records each has that has said so.
+/// Checks that it is safe to lead on the cluster's journal, which ends at record `end`. `members` are the configured
+/// members, and `copies` holds the record count of each member that has reported one.
 ///
 /// # Errors
-/// [`Unproven`].
-pub fn proven(end: u64, members: &[VantageId], copies: &BTreeMap<VantageId, u64>) -> Result<(), Unproven> {
+/// Returns [`UnverifiedJournal`] if the journal may be incomplete.
+pub fn verify_journal(
+    end: u64,
+    members: &[VantageId],
+    copies: &BTreeMap<VantageId, u64>,
+) -> Result<(), UnverifiedJournal> {
     let longest = copies.iter().max_by_key(|(_, records)| **records);
     if let Some((member, records)) = longest.filter(|(_, records)| **records > end) {
-        return Err(Unproven::SetBack { member: member.clone(), records: *records, end });
+        return Err(UnverifiedJournal::SetBack { member: member.clone(), records: *records, end });
     }
-    let silent = silent(members, copies);
-    if end == 0 && !silent.is_empty() { Err(Unproven::Empty { silent }) } else { Ok(()) }
+    let silent = unreported_members(members, copies);
+    if end == 0 && !silent.is_empty() { Err(UnverifiedJournal::Empty { silent }) } else { Ok(()) }
 }
 
-/// The members that have not said how many records they have.
-pub(super) fn silent(members: &[VantageId], copies: &BTreeMap<VantageId, u64>) -> Vec<VantageId> {
+/// Returns the members that have not reported their record count.
+pub(super) fn unreported_members(members: &[VantageId], copies: &BTreeMap<VantageId, u64>) -> Vec<VantageId> {
     members.iter().filter(|member| !copies.contains_key(member)).cloned().collect()
 }
 
@@ -97,21 +101,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_journal_is_led_on_when_all_have_said_that_theirs_is_empty_too() {
+    fn empty_journal_is_accepted_once_all_members_report_empty_copies() {
         let members: Vec<VantageId> = ["a", "b"].map(VantageId::from).to_vec();
-        let copies = |of: &[(&str, u64)]| of.iter().map(|(name, records)| ((*name).into(), *records)).collect();
-        assert_eq!(proven(0, &members, &copies(&[("a", 0), ("b", 0)])), Ok(()));
-        let silent = Unproven::Empty { silent: vec!["b".into()] };
-        assert_eq!(proven(0, &members, &copies(&[("a", 0)])), Err(silent));
-        let set_back = |records, end| Unproven::SetBack { member: "b".into(), records, end };
-        assert_eq!(proven(0, &members, &copies(&[("a", 0), ("b", 3)])), Err(set_back(3, 0)));
-        // Once it is known to be the journal, a member may be gone.
-        assert_eq!(proven(3, &members, &copies(&[("a", 0)])), Ok(()));
-        assert_eq!(proven(3, &members, &copies(&[("a", 3), ("b", 4)])), Err(set_back(4, 3)));
+        let copies = |counts: &[(&str, u64)]| counts.iter().map(|(name, records)| ((*name).into(), *records)).collect();
+        assert_eq!(verify_journal(0, &members, &copies(&[("a", 0), ("b", 0)])), Ok(()));
+        let silent = UnverifiedJournal::Empty { silent: vec!["b".into()] };
+        assert_eq!(verify_journal(0, &members, &copies(&[("a", 0)])), Err(silent));
+        let rolled_back = |records, end| UnverifiedJournal::SetBack { member: "b".into(), records, end };
+        assert_eq!(verify_journal(0, &members, &copies(&[("a", 0), ("b", 3)])), Err(rolled_back(3, 0)));
+        // Once the journal is verified, a member may be absent.
+        assert_eq!(verify_journal(3, &members, &copies(&[("a", 0)])), Ok(()));
+        assert_eq!(verify_journal(3, &members, &copies(&[("a", 3), ("b", 4)])), Err(rolled_back(4, 3)));
     }
 
     #[test]
-    fn one_that_is_new_comes_after_those_that_have_watched() {
+    fn new_member_campaigns_after_established_members() {
         let (seconds, ttl) = (Duration::from_secs, Duration::from_secs(8));
         assert!(may_campaign(ttl, seconds(16), Duration::ZERO));
         assert!(!may_campaign(ttl, seconds(15), Duration::from_millis(1_999)));
@@ -119,10 +123,10 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_that_is_not_led_on_says_what_to_do() {
-        let set_back = Unproven::SetBack { member: "b".into(), records: 7, end: 3 }.to_string();
-        assert!(set_back.contains("has 3 records, and b has a copy of 7"), "{set_back}");
-        let empty = Unproven::Empty { silent: vec!["b".into(), "c".into()] }.to_string();
+    fn unverified_journal_error_gives_details() {
+        let rolled_back = UnverifiedJournal::SetBack { member: "b".into(), records: 7, end: 3 }.to_string();
+        assert!(rolled_back.contains("has 3 records, and b has a copy of 7"), "{rolled_back}");
+        let empty = UnverifiedJournal::Empty { silent: vec!["b".into(), "c".into()] }.to_string();
         assert!(empty.contains("not yet heard: b, c."), "{empty}");
     }
 }

@@ -1,12 +1,12 @@
-//! What the journal says of drills, and of calls that nobody hears any more.
+//! Journal entries for drill verdicts and for abandoned calls.
 
 use crate::journal::book::Journal;
 use crate::journal::run::StepState;
 use crate::model::{Applied, DrillVerdict, Entry, HumanDuration, Now, RunId};
 
 impl Journal {
-    /// The rehearsed part is over. Always reports progress.
-    pub(crate) fn judge_drill(&mut self, now: Now, id: &RunId, verdict: DrillVerdict) -> bool {
+    /// Records the verdict once the rehearsed part of a drill has finished. Returns true if a record was committed.
+    pub(crate) fn record_drill_verdict(&mut self, now: Now, id: &RunId, verdict: DrillVerdict) -> bool {
         let Some(run) = self.ledger.runs.get(id).filter(|run| run.is_drill() && run.judged.is_none()) else {
             return false;
         };
@@ -14,26 +14,27 @@ impl Journal {
         self.commit(now, Entry::DrillJudged { run: id.clone(), verdict, took })
     }
 
-    /// A scenario began to hold: a drill is stopped at once, and cleans up while it is confirmed.
-    pub(crate) fn stop_drill(&mut self, now: Now, why: &str) {
+    /// Aborts the active drill because a scenario's condition is met. The drill cleans up while the outage is being
+    /// confirmed.
+    pub(crate) fn stop_drill(&mut self, now: Now, reason: &str) {
         let drill = self.ledger.active_drill().filter(|run| run.judged.is_none());
         if let Some(id) = drill.map(|run| run.id.clone()) {
-            self.judge_drill(now, &id, DrillVerdict::Aborted { reason: why.to_owned() });
+            self.record_drill_verdict(now, &id, DrillVerdict::Aborted { reason: reason.to_owned() });
         }
     }
 
-    /// What a run's calls that nobody hears any more came to is not known.
-    pub(crate) fn cut_off(&mut self, now: Now, id: &RunId, why: &str) {
+    /// Records an unknown outcome for each in-flight call of a run, because its result will never be received.
+    pub(crate) fn abandon_calls(&mut self, now: Now, id: &RunId, reason: &str) {
         let Some(run) = self.ledger.runs.get(id) else { return };
-        let out: Vec<_> = run
+        let in_flight: Vec<_> = run
             .steps
             .iter()
             .zip(&run.plan.steps)
             .filter(|(step, _)| step.state == StepState::Intended)
             .map(|(step, definition)| (definition.name.clone(), step.attempts))
             .collect();
-        for (step, attempt) in out {
-            let outcome = Applied::Unknown { reason: why.to_owned() };
+        for (step, attempt) in in_flight {
+            let outcome = Applied::Unknown { reason: reason.to_owned() };
             self.commit(now, Entry::StepApplied { run: id.clone(), step, attempt, outcome });
         }
     }

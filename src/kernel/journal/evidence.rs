@@ -1,5 +1,5 @@
-//! What runs and drills have measured, and what follows from it: how long a plan takes, the chance to
-//! meet the objective, the last moment to decide.
+//! Step durations measured in runs and drills, and the values derived from them: plan duration, probability of meeting
+//! the RTO, and decision deadline.
 
 use std::time::Duration;
 
@@ -10,29 +10,29 @@ use crate::journal::ledger::Ledger;
 use crate::model::{
     ActionKind, HumanDuration, Plan, PlanName, ScenarioName, ScenarioSettings, Settings, Step, StepName,
 };
-use crate::plan::{Paths, critical_path, recovery_budget};
+use crate::plan::{StepGraph, critical_path, recovery_budget};
 
-/// Fewer measured times than this are no evidence.
-pub const ENOUGH: usize = 3;
-/// So many runs are put together out of the measured times of their steps.
-const DRAWS: u32 = 2000;
+/// Minimum number of samples that counts as evidence.
+pub const MIN_SAMPLES: usize = 3;
+/// Number of runs that are simulated from the measured step durations.
+const SIMULATED_RUNS: u32 = 2000;
 
-/// Measured times, by the nearest rank: each is one that was really seen.
+/// Nearest-rank quantiles of measured durations: each value is an actual sample.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Quantiles {
-    /// How many.
+    /// The number of samples.
     pub count: usize,
     /// The median.
     pub p50: HumanDuration,
-    /// The 95th percentile; with few samples the longest one, which is what a deadline wants.
+    /// The 95th percentile. With few samples it is the maximum, which is the safe choice for a deadline.
     pub p95: HumanDuration,
-    /// The longest.
+    /// The maximum.
     pub max: HumanDuration,
 }
 
 impl Quantiles {
-    /// Of these; `None` where there are none.
-    pub fn of(times: &[Duration]) -> Option<Self> {
+    /// Computes the quantiles of `times`. Returns `None` if it is empty.
+    pub fn from_samples(times: &[Duration]) -> Option<Self> {
         let mut sorted = times.to_vec();
         sorted.sort_unstable();
         let rank = |percent: usize| sorted.get((sorted.len() * percent).div_ceil(100).saturating_sub(1)).copied();
@@ -45,7 +45,7 @@ impl Quantiles {
     }
 }
 
-/// Where a figure is from.
+/// The source of a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
@@ -58,7 +58,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// `runs`, `drills`, `estimate`: the metric label.
+    /// Returns the metric label: `runs`, `drills` or `estimate`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Runs => "runs",
@@ -68,7 +68,7 @@ impl Source {
     }
 }
 
-/// The measured times of a step that count: of runs, or of drills where there are not enough.
+/// Returns the measured durations of a step: from runs, or from drills if there are too few runs.
 pub(crate) fn samples<'a>(
     ledger: &'a Ledger,
     plan: &PlanName,
@@ -76,77 +76,79 @@ pub(crate) fn samples<'a>(
     kind: &ActionKind,
 ) -> Option<(Source, &'a [Duration])> {
     let key = (plan.clone(), step.clone(), kind.clone());
-    let enough = |times: &&Vec<Duration>| times.len() >= ENOUGH;
-    let runs = ledger.step_times.get(&key).filter(enough).map(|times| (Source::Runs, times.as_slice()));
-    runs.or_else(|| ledger.drill_times.get(&key).filter(enough).map(|times| (Source::Drills, times.as_slice())))
+    let has_enough = |times: &&Vec<Duration>| times.len() >= MIN_SAMPLES;
+    let runs = ledger.step_times.get(&key).filter(has_enough).map(|times| (Source::Runs, times.as_slice()));
+    runs.or_else(|| ledger.drill_times.get(&key).filter(has_enough).map(|times| (Source::Drills, times.as_slice())))
 }
 
-/// What is known of a step's time.
+/// The measured and expected duration of a step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepEvidence {
-    /// Which.
+    /// The step's name.
     pub step: StepName,
-    /// Of real runs.
+    /// Durations measured in real runs.
     pub runs: Option<Quantiles>,
-    /// Of drills.
+    /// Durations measured in drills.
     pub drills: Option<Quantiles>,
-    /// Which of them counts.
+    /// The source that `expected` is taken from.
     pub source: Source,
-    /// What it is expected to take: the 95th percentile of what counts, or the estimate.
+    /// The expected duration: the 95th percentile of the chosen source, or the estimate.
     pub expected: HumanDuration,
 }
 
-/// How long a plan takes, and whether that is quick enough for one scenario.
+/// The duration of a plan, compared with the RTO of one scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Budget {
-    /// For this scenario.
+    /// The scenario.
     pub scenario: ScenarioName,
     /// The plan.
     pub plan: PlanName,
     /// The recovery-time objective.
     pub rto: HumanDuration,
-    /// Until the plan begins, at most: to detect, to confirm, the last look.
+    /// The maximum time before the plan starts: detection, confirmation and the final check.
     pub before: HumanDuration,
-    /// The plan's critical path by the medians of its steps.
+    /// The length of the plan's critical path, using each step's median.
     pub p50: HumanDuration,
-    /// By their 95th percentiles.
+    /// The length of the critical path, using each step's 95th percentile.
     pub p95: HumanDuration,
-    /// By their longest times.
+    /// The length of the critical path, using each step's maximum.
     pub max: HumanDuration,
-    /// The critical path by the 95th percentiles.
+    /// The steps on the critical path, using the 95th percentiles.
     pub critical: Vec<StepName>,
-    /// `before + p95 × safety`: to be held against the objective.
+    /// `before + p95 × safety`, which is compared with the RTO.
     pub total: HumanDuration,
-    /// Is it within the objective?
+    /// True if `total` is within the RTO.
     pub fits: bool,
-    /// The chance that `before` and the plan stay within the objective, from 0 to 1, from what was
-    /// measured; `None` where nothing was.
+    /// The probability, from 0 to 1, that `before` plus the plan stays within the RTO. `None` if nothing was measured.
     pub chance: Option<f64>,
-    /// So long after the outage began it has to be decided at the latest: `rto − p95 × safety`.
+    /// The decision deadline, relative to the start of the outage: `rto − p95 × safety`.
     pub decide_within: HumanDuration,
     /// The steps.
     pub steps: Vec<StepEvidence>,
 }
 
 impl Budget {
-    /// Was any of its steps measured?
+    /// True if any step has measured durations.
     pub fn is_measured(&self) -> bool {
         self.steps.iter().any(|step| step.source != Source::Estimate)
     }
 }
 
-/// The budget of a scenario's plan; `None` where it has none.
+/// Returns the budget of a scenario's plan, or `None` if it has no plan.
 pub fn budget(settings: &Settings, ledger: &Ledger, scenario: &ScenarioSettings) -> Option<Budget> {
     let plan = settings.plan(scenario.plan.as_ref()?)?;
     let estimated = recovery_budget(settings, scenario)?;
     let before = estimated.total.saturating_sub(estimated.plan_with_safety);
-    let by = |of: fn(&Quantiles) -> HumanDuration| {
+    let path_by = |select: fn(&Quantiles) -> HumanDuration| {
         critical_path(plan, |step| {
             let measured = samples(ledger, &plan.name, &step.name, &step.work.kind());
-            measured.and_then(|(_, times)| Quantiles::of(times)).map_or(step.estimate, |found| of(&found)).get()
+            measured
+                .and_then(|(_, times)| Quantiles::from_samples(times))
+                .map_or(step.estimate, |quantiles| select(&quantiles))
+                .get()
         })
     };
-    let path = by(|found| found.p95);
+    let path = path_by(|quantiles| quantiles.p95);
     let with_safety = path.total.saturating_mul(settings.safety_percent) / 100;
     let total = before.saturating_add(with_safety);
     Some(Budget {
@@ -154,13 +156,13 @@ pub fn budget(settings: &Settings, ledger: &Ledger, scenario: &ScenarioSettings)
         plan: plan.name.clone(),
         rto: scenario.rto,
         before: HumanDuration(before),
-        p50: HumanDuration(by(|found| found.p50).total),
+        p50: HumanDuration(path_by(|quantiles| quantiles.p50).total),
         p95: HumanDuration(path.total),
-        max: HumanDuration(by(|found| found.max).total),
+        max: HumanDuration(path_by(|quantiles| quantiles.max).total),
         critical: path.steps,
         total: HumanDuration(total),
         fits: total <= scenario.rto.get(),
-        chance: chance(ledger, plan, scenario.rto.get().checked_sub(before)),
+        chance: success_probability(ledger, plan, scenario.rto.get().checked_sub(before)),
         decide_within: HumanDuration(scenario.rto.get().saturating_sub(with_safety)),
         steps: plan.steps.iter().map(|step| step_evidence(ledger, plan, step)).collect(),
     })
@@ -168,20 +170,21 @@ pub fn budget(settings: &Settings, ledger: &Ledger, scenario: &ScenarioSettings)
 
 fn step_evidence(ledger: &Ledger, plan: &Plan, step: &Step) -> StepEvidence {
     let key = (plan.name.clone(), step.name.clone(), step.work.kind());
-    let counts = samples(ledger, &plan.name, &step.name, &step.work.kind());
-    let expected = counts.and_then(|(_, times)| Quantiles::of(times)).map_or(step.estimate, |found| found.p95);
+    let chosen = samples(ledger, &plan.name, &step.name, &step.work.kind());
+    let expected =
+        chosen.and_then(|(_, times)| Quantiles::from_samples(times)).map_or(step.estimate, |quantiles| quantiles.p95);
     StepEvidence {
         step: step.name.clone(),
-        runs: ledger.step_times.get(&key).and_then(|times| Quantiles::of(times)),
-        drills: ledger.drill_times.get(&key).and_then(|times| Quantiles::of(times)),
-        source: counts.map_or(Source::Estimate, |(source, _)| source),
+        runs: ledger.step_times.get(&key).and_then(|times| Quantiles::from_samples(times)),
+        drills: ledger.drill_times.get(&key).and_then(|times| Quantiles::from_samples(times)),
+        source: chosen.map_or(Source::Estimate, |(source, _)| source),
         expected,
     }
 }
 
-/// The share of runs, put together out of measured times of their steps, whose plan ends within this.
-/// The draws are the same for the same measurements: two looks at one ledger must not differ.
-fn chance(ledger: &Ledger, plan: &Plan, within: Option<Duration>) -> Option<f64> {
+/// Returns the fraction of simulated runs that finish within `limit`, sampling from the measured step durations. The
+/// sampling is deterministic, so that the same ledger always gives the same result.
+fn success_probability(ledger: &Ledger, plan: &Plan, limit: Option<Duration>) -> Option<f64> {
     let measured: Vec<Option<&[Duration]>> = plan
         .steps
         .iter()
@@ -190,31 +193,31 @@ fn chance(ledger: &Ledger, plan: &Plan, within: Option<Duration>) -> Option<f64>
     if measured.iter().all(Option::is_none) {
         return None;
     }
-    let Some(within) = within else { return Some(0.0) };
-    let paths = Paths::of(plan);
+    let Some(limit) = limit else { return Some(0.0) };
+    let paths = StepGraph::new(plan);
     let mut state = plan
         .name
         .as_str()
         .bytes()
         .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
-    let met = (0..DRAWS).filter(|_| {
-        let longest = paths.longest(|place| match measured[place] {
-            Some(times) => times[draw(&mut state, times.len())],
-            None => plan.steps[place].estimate.get(),
+    let met = (0..SIMULATED_RUNS).filter(|_| {
+        let longest = paths.critical_path_length(|index| match measured[index] {
+            Some(times) => times[next_random(&mut state, times.len())],
+            None => plan.steps[index].estimate.get(),
         });
-        longest <= within
+        longest <= limit
     });
-    Some(met.count() as f64 / f64::from(DRAWS))
+    Some(met.count() as f64 / f64::from(SIMULATED_RUNS))
 }
 
-/// The next number below `below`: SplitMix64.
-fn draw(state: &mut u64, below: usize) -> usize {
+/// Returns the next SplitMix64 number below `bound`.
+fn next_random(state: &mut u64, bound: usize) -> usize {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    let below = u64::try_from(below.max(1)).unwrap_or(u64::MAX);
-    usize::try_from((z ^ (z >> 31)) % below).unwrap_or(0)
+    let bound = u64::try_from(bound.max(1)).unwrap_or(u64::MAX);
+    usize::try_from((z ^ (z >> 31)) % bound).unwrap_or(0)
 }
 
 #[cfg(test)]

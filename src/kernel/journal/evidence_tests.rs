@@ -29,7 +29,7 @@ fn step(name: &str, after: &[&str], estimate: u64) -> Step {
     }
 }
 
-/// a and b side by side, then c.
+/// Steps a and b run in parallel, then c.
 fn plan() -> Plan {
     Plan {
         name: "failover".into(),
@@ -49,20 +49,20 @@ fn key(step: &str) -> (PlanName, StepName, ActionKind) {
 }
 
 #[test]
-fn quantiles_are_times_that_were_seen() {
-    let found = Quantiles::of(&times(&[4, 1, 3, 2])).unwrap();
-    assert_eq!((found.count, found.p50, found.p95), (4, HumanDuration::secs(2), HumanDuration::secs(4)));
+fn quantiles_are_actual_samples() {
+    let quantiles = Quantiles::from_samples(&times(&[4, 1, 3, 2])).unwrap();
+    assert_eq!((quantiles.count, quantiles.p50, quantiles.p95), (4, HumanDuration::secs(2), HumanDuration::secs(4)));
     let hundred: Vec<u64> = (1..=100).collect();
-    let found = Quantiles::of(&times(&hundred)).unwrap();
+    let quantiles = Quantiles::from_samples(&times(&hundred)).unwrap();
     assert_eq!(
-        (found.p50, found.p95, found.max),
+        (quantiles.p50, quantiles.p95, quantiles.max),
         (HumanDuration::secs(50), HumanDuration::secs(95), HumanDuration::secs(100))
     );
-    assert_eq!(Quantiles::of(&[]), None);
+    assert_eq!(Quantiles::from_samples(&[]), None);
 }
 
 #[test]
-fn drills_count_where_there_are_not_enough_runs() {
+fn drills_are_used_when_runs_are_too_few() {
     let mut ledger = Ledger::default();
     fn source(ledger: &Ledger) -> Option<(Source, &[Duration])> {
         samples(ledger, &"failover".into(), &"a".into(), &"test.do".into())
@@ -78,17 +78,18 @@ fn drills_count_where_there_are_not_enough_runs() {
 }
 
 #[test]
-fn the_chance_is_that_of_the_longest_chain_and_the_same_each_time() {
+fn probability_follows_critical_path_and_is_deterministic() {
     let mut ledger = Ledger::default();
-    let within = |ledger: &Ledger, seconds| chance(ledger, &plan(), Some(Duration::from_secs(seconds)));
-    assert_eq!(within(&ledger, 60), None);
+    let probability_within =
+        |ledger: &Ledger, seconds| success_probability(ledger, &plan(), Some(Duration::from_secs(seconds)));
+    assert_eq!(probability_within(&ledger, 60), None);
     // a: one in four takes 40 s; b always 20 s; c: 5 s as estimated.
     ledger.drill_times.insert(key("a"), times(&[10, 10, 10, 40]));
     ledger.step_times.insert(key("b"), times(&[20, 20, 20]));
-    let found = within(&ledger, 25).unwrap();
-    assert!((found - 0.75).abs() < 0.05, "{found}");
-    assert_eq!(within(&ledger, 25), Some(found));
-    assert_eq!(within(&ledger, 45), Some(1.0));
-    assert_eq!(within(&ledger, 24), Some(0.0));
-    assert_eq!(chance(&ledger, &plan(), None), Some(0.0), "the objective is over before the plan begins");
+    let probability = probability_within(&ledger, 25).unwrap();
+    assert!((probability - 0.75).abs() < 0.05, "{probability}");
+    assert_eq!(probability_within(&ledger, 25), Some(probability));
+    assert_eq!(probability_within(&ledger, 45), Some(1.0));
+    assert_eq!(probability_within(&ledger, 24), Some(0.0));
+    assert_eq!(success_probability(&ledger, &plan(), None), Some(0.0), "the objective is over before the plan begins");
 }

@@ -1,6 +1,7 @@
-//! What fell together and was failed over lately: the region that takes a thousand services along is one fall.
+//! Groups recent failovers by outage: a region that takes down a thousand services counts as one failover.
 //!
-//! Found anew only where a run left the window, or counts no longer; each scenario of a region asks for it at each decision.
+//! The groups are cached, because every scenario of a region reads them at every decision. They are recomputed only
+//! when a run leaves the window or stops counting.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,73 +10,73 @@ use crate::journal::ledger::Ledger;
 use crate::journal::run::RunLedger;
 use crate::model::{RunId, ServiceName, WallTime};
 
-/// What began to fail within this time of the first fell together: probes differ in how soon they see it, and
-/// services in how long they live on without what they need.
-pub(crate) const TOGETHER: Duration = Duration::from_secs(600);
+/// Outages that start within this time of the first are grouped. Probes differ in how soon they detect a failure, and
+/// services in how long they survive without their dependencies.
+pub(crate) const GROUPING_WINDOW: Duration = Duration::from_secs(600);
 
-/// What fell together.
+/// The failovers of services that failed together.
 #[derive(Clone, Debug)]
-pub(crate) struct Fall {
-    began: WallTime,
+pub(crate) struct FailoverGroup {
+    outage_start: WallTime,
     services: BTreeSet<ServiceName>,
-    /// When the newest of its runs began, by the monotonic clock.
+    /// The monotonic start time of the group's newest run.
     pub(super) newest: i128,
 }
 
-impl Fall {
-    /// Would a service that began to fail then belong to it?
-    pub(crate) fn takes(&self, service: &ServiceName, outage_start: WallTime) -> bool {
-        let apart = outage_start.since(self.began).max(self.began.since(outage_start));
-        apart <= TOGETHER && !self.services.contains(service)
+impl FailoverGroup {
+    /// True if an outage of `service` that started at `outage_start` belongs to this group.
+    pub(crate) fn accepts(&self, service: &ServiceName, outage_start: WallTime) -> bool {
+        let distance = outage_start.since(self.outage_start).max(self.outage_start.since(outage_start));
+        distance <= GROUPING_WINDOW && !self.services.contains(service)
     }
 }
 
-/// Those of the runs that began within a window.
+/// The failover groups of the runs that started within a time window.
 #[derive(Clone, Debug)]
-pub(super) struct Falls {
+pub(super) struct FailoverWindow {
     window: Duration,
-    /// The oldest run in it.
+    /// The oldest run in the window.
     first: Option<RunId>,
-    pub(super) all: Vec<Fall>,
+    pub(super) groups: Vec<FailoverGroup>,
 }
 
-impl Falls {
-    /// Of these runs, in their order.
-    pub(super) fn of<'r>(
+impl FailoverWindow {
+    /// Groups `runs`, which are in start order.
+    pub(super) fn from_runs<'r>(
         window: Duration,
         first: Option<&RunId>,
         runs: impl Iterator<Item = (&'r RunId, i128)>,
         ledger: &Ledger,
     ) -> Self {
-        let mut falls = Self { window, first: first.cloned(), all: Vec::new() };
-        runs.for_each(|(run, origin)| falls.take(&ledger.runs[run], origin));
-        falls
+        let mut failovers = Self { window, first: first.cloned(), groups: Vec::new() };
+        runs.for_each(|(run, origin)| failovers.add_run(&ledger.runs[run], origin));
+        failovers
     }
 
-    /// Are they still those of this window, which begins with this run?
-    pub(super) fn are_of(&self, window: Duration, first: Option<&RunId>) -> bool {
+    /// True if these groups are still valid for the given window and its oldest run.
+    pub(super) fn is_valid_for(&self, window: Duration, first: Option<&RunId>) -> bool {
         self.window == window && self.first.as_ref() == first
     }
 
-    /// A run began just now.
-    pub(super) fn begin(&mut self, run: &RunLedger, origin: i128) {
+    /// Adds a run that has just started.
+    pub(super) fn record_start(&mut self, run: &RunLedger, origin: i128) {
         if self.window > Duration::ZERO {
             self.first.get_or_insert_with(|| run.id.clone());
-            self.take(run, origin);
+            self.add_run(run, origin);
         }
     }
 
-    fn take(&mut self, run: &RunLedger, origin: i128) {
+    fn add_run(&mut self, run: &RunLedger, origin: i128) {
         if !run.is_failover() || run.finishes_move {
             return;
         }
-        match self.all.iter_mut().rev().find(|fall| fall.takes(&run.service, run.outage_start)) {
-            Some(fall) => {
-                fall.services.insert(run.service.clone());
-                fall.newest = fall.newest.max(origin);
+        match self.groups.iter_mut().rev().find(|group| group.accepts(&run.service, run.outage_start)) {
+            Some(group) => {
+                group.services.insert(run.service.clone());
+                group.newest = group.newest.max(origin);
             }
-            None => self.all.push(Fall {
-                began: run.outage_start,
+            None => self.groups.push(FailoverGroup {
+                outage_start: run.outage_start,
                 services: BTreeSet::from([run.service.clone()]),
                 newest: origin,
             }),

@@ -1,28 +1,28 @@
-//! What alert-only mode would have done in an incident, and what a person thinks of it.
+//! The action that alert-only mode withheld in an incident, and an operator's grade of it.
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::{Grade, Outlook, WallTime};
 
-/// When it would have acted, and what that would have come to.
+/// The time at which the daemon would have acted, and the predicted result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WouldAct {
-    /// When.
+    /// The time at which it would have acted.
     pub at: WallTime,
-    /// What it would have come to.
+    /// The predicted result.
     pub outlook: Option<Outlook>,
 }
 
-/// What a person said of it.
+/// An operator's assessment of the withheld action.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Graded {
-    /// Would it have been right?
+    /// The operator's verdict on whether acting would have been right.
     pub grade: Grade,
-    /// Who says so.
+    /// The operator who gave the grade.
     pub by: String,
-    /// When.
+    /// The time of the grade.
     pub at: WallTime,
-    /// Why.
+    /// The operator's explanation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }

@@ -5,133 +5,134 @@ use serde::{Deserialize, Serialize};
 use crate::journal::grades::{Graded, WouldAct};
 use crate::journal::kept::Keyed;
 use crate::journal::run::RunLedger;
-use crate::journal::told::{NotificationState, outlives};
+use crate::journal::told::{NotificationState, is_allowed_after_close};
 use crate::model::access::is_same_person;
-use crate::model::said::dated;
+use crate::model::said::format_dated;
 use crate::model::{
-    Choice, Decision, Declared, Entry, Epoch, Extent, HumanDuration, IncidentId, LossShown, Objectives, PlanHash,
+    Choice, Decision, Declaration, Entry, Epoch, Extent, HumanDuration, IncidentId, LossShown, Objectives, PlanHash,
     ReplicationEvidence, RunId, ScenarioName, ServiceName, Severity, StepEnd, WallTime,
 };
 
-/// A timeline longer than this is cut in its middle: a flapping target must not fill the memory, and
-/// both how it began and how it ended are asked for.
-const TIMELINE: usize = 500;
-/// So many of the first lines are kept, and as many of the newest.
-const KEPT: usize = TIMELINE / 2;
-const LEFT_OUT: &str = "more was left out here; the journal has it";
+/// A longer timeline is truncated in the middle: a flapping target must not exhaust memory, and readers need both the
+/// start and the end.
+const MAX_TIMELINE_LINES: usize = 500;
+/// Number of lines retained at each end of a truncated timeline.
+const RETAINED_LINES: usize = MAX_TIMELINE_LINES / 2;
+const TRUNCATION_MARKER: &str = "more was left out here; the journal has it";
 
 /// An incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Incident {
-    /// Its id.
+    /// The incident's id.
     pub id: IncidentId,
-    /// Its scenario.
+    /// The scenario that opened it.
     pub scenario: ScenarioName,
     /// Its severity.
     pub severity: Severity,
-    /// The first bad observation.
+    /// The time of the first failed observation.
     pub outage_start: WallTime,
-    /// When the condition began to hold.
+    /// The time at which the condition was first met.
     pub opened: WallTime,
-    /// When it ended.
+    /// The time at which the incident was closed.
     pub closed: Option<WallTime>,
-    /// Who has seen it.
+    /// The operator who acknowledged it.
     pub acknowledged_by: Option<String>,
     /// The newest decision.
     pub decision: Option<Decision>,
-    /// The newest question.
-    pub asked: Option<Asked>,
-    /// The newest answer.
-    pub answered: Option<Answered>,
-    /// The newest yes of each person since the question, or since somebody said no.
+    /// The newest approval request.
+    pub asked: Option<ApprovalRequest>,
+    /// The newest response.
+    pub answered: Option<ApprovalResponse>,
+    /// Each approver's newest approval since the request or the last denial.
     #[serde(default)]
-    pub approvals: Vec<Answered>,
+    pub approvals: Vec<ApprovalResponse>,
     /// Its newest run.
     pub run: Option<RunId>,
-    /// Those before it, the oldest first.
+    /// Its earlier runs, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier_runs: Vec<RunId>,
-    /// What was known of the standbys' data when it opened, or when the primary fell after that.
+    /// The standbys' replication state when the incident opened, or when the primary failed afterwards.
     pub replication: Vec<ReplicationEvidence>,
-    /// When that was; `None` when it opened.
+    /// The time at which `replication` was recorded. `None` if it dates from the opening.
     #[serde(default)]
     pub replication_seen: Option<WallTime>,
-    /// How often it was written down anew.
+    /// The number of times that `replication` was updated.
     #[serde(default)]
     pub replication_changes: u32,
-    /// How far the outage reached at most, as far as the verdicts told.
+    /// The widest extent of the outage, according to the verdicts.
     #[serde(default)]
     pub extent: Option<Extent>,
-    /// Why this scenario may act where others hold at the same time; as of the newest decision to.
+    /// The reason that this scenario may act while other scenarios' conditions are also met, as of the newest decision
+    /// to act.
     #[serde(default)]
     pub choice: Option<Choice>,
-    /// Whom it was told to, who has answered, and what is left to do for it.
+    /// The receivers that were notified, their responses, and the outstanding duties.
     #[serde(default)]
     pub told: NotificationState,
-    /// What it is measured against; `None` in a journal of a version that did not write it down.
+    /// The objectives that the incident is measured against. `None` in journals from versions that did not record them.
     #[serde(default)]
     pub objectives: Option<Objectives>,
-    /// When alert-only mode would have acted, the first time.
+    /// The first time that alert-only mode would have acted.
     #[serde(default)]
     pub would_act: Option<WouldAct>,
-    /// What a person said of that afterwards.
+    /// An operator's later grade of `would_act`.
     #[serde(default)]
     pub grade: Option<Graded>,
-    /// Who declared it, where no condition began to hold.
+    /// The declaration, if an operator opened the incident instead of a condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub declared: Option<Declared>,
-    /// What happened, in order.
+    pub declared: Option<Declaration>,
+    /// The incident's events, in order.
     pub timeline: Vec<(WallTime, String)>,
-    /// The numbers of its first and its newest record, its runs' among them.
+    /// The sequence numbers of its first and newest records, including those of its runs.
     #[serde(default)]
     pub records: (u64, u64),
-    /// The first incident of the same outage, of its service or region, where another one saw it before.
+    /// The first incident of the same service or regional outage, if another incident detected it earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage_of: Option<IncidentId>,
-    /// The run that had failed the service over before, where nobody had brought it back: it was not here.
+    /// The earlier run that failed the service over, if the service had not failed back and so was not in this region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_by: Option<RunId>,
-    /// When the run of another scenario brought the service back.
+    /// The time at which another scenario's run recovered the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) recovered_by_other: Option<WallTime>,
-    /// The outage as it counts for the service's objective, once it is over.
+    /// The finished outage, as counted against the service's SLO.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) outage: Option<Outage>,
 }
 
-/// An outage that is over: of which service, until when, since when.
+/// A finished outage: service, end time, start time.
 pub(super) type Outage = (ServiceName, WallTime, WallTime);
 
-/// A question to a person, bound to what was asked.
+/// An approval request, bound to a plan and an epoch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Asked {
-    /// What would be carried out.
+pub struct ApprovalRequest {
+    /// The hash of the plan that would be executed.
     pub plan_hash: PlanHash,
-    /// Under which epoch.
+    /// The epoch that the run would have.
     pub epoch: Epoch,
-    /// The last moment to answer.
+    /// The deadline for a response.
     pub until: WallTime,
-    /// Was it asked only since there was no quorum?
+    /// True if approval was requested only because there was no quorum.
     #[serde(default)]
     pub for_quorum: bool,
 }
 
-/// An answer, bound to what it was given for.
+/// A response to an approval request, bound to a plan and an epoch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Answered {
-    /// When.
+pub struct ApprovalResponse {
+    /// The time of the response.
     pub at: WallTime,
-    /// Who.
+    /// The approver.
     pub by: String,
-    /// Yes or no.
+    /// True for an approval, false for a denial.
     pub approved: bool,
-    /// For this plan.
+    /// The hash of the plan that the response applies to.
     pub plan_hash: PlanHash,
-    /// Under this epoch.
+    /// The epoch that the response applies to.
     pub epoch: Epoch,
-    /// The loss of data that the person allowed.
+    /// The data loss that the approver accepted.
     pub allow_data_loss: Option<HumanDuration>,
-    /// Was the loss known then?
+    /// Records whether the data loss was known when the approver responded.
     #[serde(default)]
     pub loss_shown: LossShown,
 }
@@ -145,32 +146,34 @@ impl Keyed for Incident {
 }
 
 impl Incident {
-    /// All its runs, the newest first.
+    /// Returns the incident's runs, newest first.
     pub(crate) fn runs(&self) -> impl Iterator<Item = &RunId> {
         self.run.iter().chain(self.earlier_runs.iter().rev())
     }
 
-    /// The first incident of its outage.
+    /// Returns the id of the first incident of the same outage.
     pub(crate) fn outage_id(&self) -> &IncidentId {
         self.outage_of.as_ref().unwrap_or(&self.id)
     }
 
-    /// The first incident of its regional event; its own id where it is the first, or by itself.
+    /// Returns the id of the first incident of the regional event, or this incident's id if it is the first or stands
+    /// alone.
     pub fn event_id(&self) -> &IncidentId {
         self.objectives.as_ref().and_then(|objectives| objectives.event.as_ref()).unwrap_or(&self.id)
     }
 
-    /// The service that was down. A journal of a version that did not write it down has it where there was a run.
+    /// Returns the service that was down. For journals from versions that did not record it, it is taken from the run,
+    /// if any.
     pub(crate) fn service<'a>(&'a self, run: Option<&'a RunLedger>) -> Option<&'a ServiceName> {
         self.objectives.as_ref().map(|objectives| &objectives.service).or_else(|| run.map(|run| &run.service))
     }
 
-    /// When the service was back: recovered by a run, or up again by itself; `None` while it is not.
-    pub(crate) fn back_at(&self, run: Option<&RunLedger>) -> Option<WallTime> {
-        run.and_then(RunLedger::brought_back).into_iter().chain(self.recovered_by_other).chain(self.closed).min()
+    /// Returns the time at which the service recovered, through a run or by itself. `None` while it is still down.
+    pub(crate) fn recovered_at(&self, run: Option<&RunLedger>) -> Option<WallTime> {
+        run.and_then(RunLedger::service_restored_at).into_iter().chain(self.recovered_by_other).chain(self.closed).min()
     }
 
-    /// Opens one from its record.
+    /// Creates an incident from its opening record.
     pub(crate) fn open(at: WallTime, entry: &Entry) -> Result<Self, String> {
         let Entry::IncidentOpened {
             incident,
@@ -186,8 +189,8 @@ impl Incident {
         else {
             return Err("not an opening".into());
         };
-        let first = if declared.is_some() { "it began" } else { "first bad observation" };
-        let mut timeline = vec![(*outage_start, first.to_owned())];
+        let first_line = if declared.is_some() { "it began" } else { "first bad observation" };
+        let mut timeline = vec![(*outage_start, first_line.to_owned())];
         for vote in votes {
             let cause = vote.cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
             timeline.push((at, format!("{} votes {} is {}{cause}", vote.vantage, vote.probe, vote.health)));
@@ -230,11 +233,11 @@ impl Incident {
 
     /// Applies a record of this incident.
     pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
-        if self.closed.is_some() && !outlives(entry) {
+        if self.closed.is_some() && !is_allowed_after_close(entry) {
             return Err(format!("incident {} is closed", self.id));
         }
         if let Some(line) = self.told.apply(at, entry)? {
-            self.note(at, line);
+            self.push_timeline(at, line);
             return Ok(());
         }
         let line = match entry {
@@ -248,30 +251,35 @@ impl Incident {
                 }
                 self.decision = Some(decision.clone());
                 self.choice = choice.clone().or(self.choice.take());
-                let why = choice.as_ref().map(|choice| format!(": {choice}")).unwrap_or_default();
-                format!("decision: {decision}{why}")
+                let reason = choice.as_ref().map(|choice| format!(": {choice}")).unwrap_or_default();
+                format!("decision: {decision}{reason}")
             }
             Entry::ExtentSeen { extent, .. } => {
                 self.extent = Some(extent.clone());
                 format!("extent: {extent}")
             }
             Entry::ApprovalAsked { plan_hash, epoch, until, without_quorum, .. } => {
-                self.asked = Some(Asked {
+                self.asked = Some(ApprovalRequest {
                     plan_hash: plan_hash.clone(),
                     epoch: *epoch,
                     until: *until,
                     for_quorum: without_quorum.is_some(),
                 });
-                // An answer to an earlier question is none to this one.
+                // A response to an earlier request does not apply to this one.
                 self.answered = None;
                 self.approvals.clear();
-                let why = without_quorum.as_ref().map(|why| format!(", without a quorum: {why}")).unwrap_or_default();
-                format!("approval asked for plan {} until {until}{why}", plan_hash.short(), until = dated(*until))
+                let reason =
+                    without_quorum.as_ref().map(|reason| format!(", without a quorum: {reason}")).unwrap_or_default();
+                format!(
+                    "approval asked for plan {} until {until}{reason}",
+                    plan_hash.short(),
+                    until = format_dated(*until)
+                )
             }
             Entry::ApprovalAnswered {
                 by, approved, plan_hash, epoch, allow_data_loss, loss_shown, predicted, ..
             } => {
-                let answered = Answered {
+                let response = ApprovalResponse {
                     at,
                     by: by.clone(),
                     approved: *approved,
@@ -280,16 +288,16 @@ impl Incident {
                     allow_data_loss: *allow_data_loss,
                     loss_shown: *loss_shown,
                 };
-                self.take_answer(answered);
-                let shown = predicted.as_ref().map(|loss| format!(", shown a loss of {loss}")).unwrap_or_default();
+                self.record_response(response);
+                let shown_loss = predicted.as_ref().map(|loss| format!(", shown a loss of {loss}")).unwrap_or_default();
                 let loss = allow_data_loss.map(|loss| format!(", allowing the loss of {loss}")).unwrap_or_default();
-                format!("{} by {by}{shown}{loss}", if *approved { "approved" } else { "denied" })
+                format!("{} by {by}{shown_loss}{loss}", if *approved { "approved" } else { "denied" })
             }
             Entry::ReplicationSeen { replication, .. } => {
                 self.replication = replication.clone();
                 self.replication_seen = Some(at);
                 self.replication_changes += 1;
-                let down = replication.iter().any(|known| known.down_since.is_some());
+                let down = replication.iter().any(|evidence| evidence.down_since.is_some());
                 format!("the replication's primary is {}", if down { "down" } else { "back" })
             }
             Entry::IncidentGraded { grade, by, note, .. } => {
@@ -300,9 +308,9 @@ impl Incident {
                 let note = note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
                 format!("graded {grade} by {by}{note}")
             }
-            Entry::IncidentClosed { why, .. } => {
+            Entry::IncidentClosed { why: reason, .. } => {
                 self.closed = Some(at);
-                format!("incident closed: {why}")
+                format!("incident closed: {reason}")
             }
             Entry::RunStarted { run, trigger, epoch, .. } => {
                 self.recovered_by_other = None;
@@ -311,22 +319,22 @@ impl Incident {
             }
             _ => return Err("not a record of an incident".into()),
         };
-        self.note(at, line);
+        self.push_timeline(at, line);
         Ok(())
     }
 
-    fn take_answer(&mut self, answered: Answered) {
-        if answered.approved {
-            self.approvals.retain(|known| !is_same_person(&known.by, &answered.by));
-            self.approvals.push(answered.clone());
+    fn record_response(&mut self, response: ApprovalResponse) {
+        if response.approved {
+            self.approvals.retain(|approval| !is_same_person(&approval.by, &response.by));
+            self.approvals.push(response.clone());
         } else {
             self.approvals.clear();
         }
-        self.answered = Some(answered);
+        self.answered = Some(response);
     }
 
-    /// Takes a line of its run into the timeline.
-    pub(crate) fn note_run(&mut self, at: WallTime, entry: &Entry) {
+    /// Adds an entry of the incident's run to the timeline.
+    pub(crate) fn log_run_entry(&mut self, at: WallTime, entry: &Entry) {
         let line = match entry {
             Entry::RunAborting { by, .. } => format!("aborting: {by}"),
             Entry::LossMeasured { divergence, .. } => format!("measured: {divergence}"),
@@ -343,14 +351,14 @@ impl Incident {
             Entry::RunEnded { run, result } => format!("run {run} ended: {result}"),
             _ => return,
         };
-        self.note(at, line);
+        self.push_timeline(at, line);
     }
 
-    fn note(&mut self, at: WallTime, line: String) {
-        if self.timeline.len() > TIMELINE {
-            self.timeline.remove(KEPT + 1);
-        } else if self.timeline.len() == TIMELINE {
-            self.timeline[KEPT].1 = LEFT_OUT.to_owned();
+    fn push_timeline(&mut self, at: WallTime, line: String) {
+        if self.timeline.len() > MAX_TIMELINE_LINES {
+            self.timeline.remove(RETAINED_LINES + 1);
+        } else if self.timeline.len() == MAX_TIMELINE_LINES {
+            self.timeline[RETAINED_LINES].1 = TRUNCATION_MARKER.to_owned();
         }
         self.timeline.push((at, line));
     }
@@ -361,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_timeline_keeps_how_it_began_and_how_it_ended() {
+    fn long_timeline_retains_start_and_end() {
         let opened = Entry::IncidentOpened {
             incident: "INC-1".into(),
             scenario: "regional".into(),
@@ -375,12 +383,12 @@ mod tests {
         };
         let mut incident = Incident::open(WallTime(0), &opened).unwrap();
         for number in 0..2_000 {
-            incident.note(WallTime(number), format!("line {number}"));
+            incident.push_timeline(WallTime(number), format!("line {number}"));
         }
         let lines: Vec<&str> = incident.timeline.iter().map(|(_, line)| line.as_str()).collect();
-        assert_eq!(lines.len(), TIMELINE + 1);
-        assert_eq!((lines[0], lines[2], lines[KEPT - 1]), ("first bad observation", "line 0", "line 247"));
-        assert_eq!(lines[KEPT], LEFT_OUT);
-        assert_eq!((lines[KEPT + 1], lines[TIMELINE]), ("line 1750", "line 1999"));
+        assert_eq!(lines.len(), MAX_TIMELINE_LINES + 1);
+        assert_eq!((lines[0], lines[2], lines[RETAINED_LINES - 1]), ("first bad observation", "line 0", "line 247"));
+        assert_eq!(lines[RETAINED_LINES], TRUNCATION_MARKER);
+        assert_eq!((lines[RETAINED_LINES + 1], lines[MAX_TIMELINE_LINES]), ("line 1750", "line 1999"));
     }
 }

@@ -1,146 +1,155 @@
-//! What is asked at each decision and for each view, found without going through years of history.
+//! Indexes that answer the queries of decisions and views without scanning years of history.
 //!
-//! All of it follows from the incidents and runs of the ledger, and changes with the record that changes them.
+//! They are derived from the ledger's incidents and runs, and are updated by the same records.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
 use crate::journal::incident::Incident;
-use crate::journal::numbers::Numbers;
+use crate::journal::numbers::IdCounters;
 use crate::journal::outcome::Outcomes;
 use crate::journal::run::RunLedger;
 use crate::model::{Grade, IncidentId, RunId, RunResult, ScenarioName, ServiceName, Trigger, WallTime};
 
-/// So many of the newest runs are known by when they began: more than any limit counts.
-pub(super) const BEGUN: usize = 10_000;
+/// Number of recent runs whose start time is indexed. It exceeds the count of any limit.
+pub(super) const MAX_RECENT_RUNS: usize = 10_000;
 
-/// A scenario's incidents of one grade; the grade is `None` where nobody gave one.
-type Graded = (ScenarioName, Option<Grade>);
+/// A scenario and a grade. The grade is `None` for ungraded incidents.
+type GradeKey = (ScenarioName, Option<Grade>);
 
-/// The newest runs of a service that ended, with when.
+/// The most recently finished runs of a service, with their end times.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Ended {
-    /// Of any.
+pub struct LastFinished {
+    /// The newest run of any kind.
     pub(super) any: (WallTime, RunId),
-    /// Of a failover.
-    pub(super) counted: Option<(WallTime, RunId)>,
+    /// The newest failover.
+    #[serde(rename = "counted")]
+    pub(super) failover: Option<(WallTime, RunId)>,
 }
 
-/// See above.
+/// The indexes over the ledger's incidents and runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Index {
-    /// The next number of each day.
-    pub(super) numbers: Numbers,
-    /// What the runs of each plan came to.
+    /// The next id number of each day.
+    pub(super) numbers: IdCounters,
+    /// The run outcomes of each plan.
     pub(crate) outcomes: Outcomes,
-    /// The newest runs, with when they began, in that order.
-    begun: VecDeque<(RunId, WallTime)>,
-    /// What ended last of each service.
-    ended: BTreeMap<ServiceName, Ended>,
-    /// The newest run of each scenario that counts and was done.
-    done: BTreeMap<ScenarioName, RunId>,
+    /// The newest runs with their start times, in start order.
+    #[serde(rename = "begun")]
+    recent_runs: VecDeque<(RunId, WallTime)>,
+    /// The most recently finished runs of each service.
+    #[serde(rename = "ended")]
+    last_finished: BTreeMap<ServiceName, LastFinished>,
+    /// The newest successful run of each scenario that counts as a move.
+    #[serde(rename = "done")]
+    last_moves: BTreeMap<ScenarioName, RunId>,
     /// The incidents in which alert-only mode would have acted.
     would_act: BTreeSet<IncidentId>,
-    /// How many of these have which grade.
+    /// The number of those incidents per scenario and grade.
     #[serde(with = "super::ledger::pairs")]
-    grades: BTreeMap<Graded, u64>,
-    /// The runs that left tasks to people.
+    grades: BTreeMap<GradeKey, u64>,
+    /// The runs with open operator tasks.
     with_tasks: BTreeSet<RunId>,
-    /// The incidents that left duties to people.
+    /// The incidents with open operator duties.
     with_duties: BTreeSet<IncidentId>,
-    /// The outages of each service that are over.
+    /// The finished outages of each service.
     outages: BTreeMap<ServiceName, Outages>,
-    /// Which version of the daemon wrote the records from this one on.
+    /// The daemon version that wrote the records, keyed by its first sequence number.
     versions: BTreeMap<u64, String>,
 }
 
-/// How many there were from when to when, by their ends and beginnings.
+/// Outage counts, keyed by end time and start time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Outages(#[serde(with = "super::ledger::pairs")] BTreeMap<(WallTime, WallTime), u32>);
 
-/// What an incident counts as in the scorecard.
-pub(super) fn graded(incident: &Incident) -> Option<Graded> {
+/// Returns the key under which an incident is counted in the scorecard.
+pub(super) fn grade_key(incident: &Incident) -> Option<GradeKey> {
     incident.would_act.as_ref()?;
-    Some((incident.scenario.clone(), incident.grade.as_ref().map(|given| given.grade)))
+    Some((incident.scenario.clone(), incident.grade.as_ref().map(|graded| graded.grade)))
 }
 
 impl Index {
-    /// A daemon began with this record.
-    pub(super) fn note_start(&mut self, seq: u64, version: &str) {
-        if self.versions.values().next_back().is_none_or(|known| known != version) {
+    /// Records that a daemon started at record `seq`.
+    pub(super) fn record_daemon_start(&mut self, seq: u64, version: &str) {
+        if self.versions.values().next_back().is_none_or(|latest| latest != version) {
             self.versions.insert(seq, version.to_owned());
         }
     }
 
-    /// A record changed this incident. `before`: what it counted as until then.
-    pub(super) fn note_incident(&mut self, incident: &mut Incident, run: Option<&RunLedger>, before: Option<Graded>) {
-        let now = graded(incident);
-        if now != before {
+    /// Updates the indexes after a record changed `incident`. `before` is its previous scorecard key.
+    pub(super) fn update_incident(
+        &mut self,
+        incident: &mut Incident,
+        run: Option<&RunLedger>,
+        before: Option<GradeKey>,
+    ) {
+        let current = grade_key(incident);
+        if current != before {
             if let Some(count) = before.as_ref().and_then(|before| self.grades.get_mut(before)) {
                 *count -= 1;
             }
             self.grades.retain(|_, count| *count > 0);
-            *now.map_or(&mut 0, |now| self.grades.entry(now).or_default()) += 1;
+            *current.map_or(&mut 0, |current| self.grades.entry(current).or_default()) += 1;
             self.would_act.insert(incident.id.clone());
         }
-        if incident.told.duties.iter().any(|known| known.done.is_none()) {
+        if incident.told.duties.iter().any(|duty| duty.done.is_none()) {
             self.with_duties.insert(incident.id.clone());
         } else {
             self.with_duties.remove(&incident.id);
         }
-        self.note_outage(incident, run);
+        self.update_outage(incident, run);
     }
 
-    /// The outage of an incident that was closed, until whatever ended it first.
-    fn note_outage(&mut self, incident: &mut Incident, run: Option<&RunLedger>) {
+    /// Indexes the outage of a closed incident. The outage lasts until the earliest recovery.
+    fn update_outage(&mut self, incident: &mut Incident, run: Option<&RunLedger>) {
         if incident.left_by.is_some() {
-            // The service was elsewhere.
+            // The service was running in another region.
             return;
         }
         let (Some(service), Some(closed)) = (incident.service(run).cloned(), incident.closed) else { return };
-        let end = incident.back_at(run).unwrap_or(closed);
+        let end = incident.recovered_at(run).unwrap_or(closed);
         let outage = (service, end, incident.outage_start);
         if incident.outage.as_ref() == Some(&outage) {
             return;
         }
-        // A run may end after its incident was closed, and say then that the service was back earlier.
+        // A run may finish after its incident was closed and report an earlier recovery time.
         if let Some((service, end, start)) = incident.outage.take()
-            && let Some(Outages(known)) = self.outages.get_mut(&service)
-            && let Some(count) = known.get_mut(&(end, start))
+            && let Some(Outages(counts)) = self.outages.get_mut(&service)
+            && let Some(count) = counts.get_mut(&(end, start))
         {
             *count -= 1;
             if *count == 0 {
-                known.remove(&(end, start));
+                counts.remove(&(end, start));
             }
         }
         *self.outages.entry(outage.0.clone()).or_default().0.entry((outage.1, outage.2)).or_default() += 1;
         incident.outage = Some(outage);
     }
 
-    pub(super) fn begin_run(&mut self, run: &RunLedger) {
-        self.numbers.note(run.id.as_str());
-        self.begun.push_back((run.id.clone(), run.started));
-        if self.begun.len() > BEGUN {
-            self.begun.pop_front();
+    pub(super) fn record_run_start(&mut self, run: &RunLedger) {
+        self.numbers.record(run.id.as_str());
+        self.recent_runs.push_back((run.id.clone(), run.started));
+        if self.recent_runs.len() > MAX_RECENT_RUNS {
+            self.recent_runs.pop_front();
         }
-        self.outcomes.note(run);
+        self.outcomes.record(run);
     }
 
-    /// A record changed this run, which has ended.
-    pub(super) fn note_end(&mut self, run: &RunLedger, incident: Option<&mut Incident>) {
-        let brings_back = matches!(run.trigger, Trigger::Failback { .. });
-        if run.counts() && matches!(run.ended, Some((RunResult::Done, _))) && (brings_back || run.moves()) {
-            let newest = self.done.entry(run.scenario.clone()).or_insert_with(|| run.id.clone());
+    /// Updates the indexes after a record changed a finished run.
+    pub(super) fn record_run_end(&mut self, run: &RunLedger, incident: Option<&mut Incident>) {
+        let is_failback = matches!(run.trigger, Trigger::Failback { .. });
+        if run.counts() && matches!(run.ended, Some((RunResult::Done, _))) && (is_failback || run.moves()) {
+            let newest = self.last_moves.entry(run.scenario.clone()).or_insert_with(|| run.id.clone());
             *newest = run.id.clone().max(newest.clone());
         }
         if let Some((_, at)) = run.ended {
             let end = (at, run.id.clone());
-            let known = self.ended.entry(run.service.clone());
-            let newest = known.or_insert_with(|| Ended { any: end.clone(), counted: None });
+            let entry = self.last_finished.entry(run.service.clone());
+            let newest = entry.or_insert_with(|| LastFinished { any: end.clone(), failover: None });
             newest.any = end.clone().max(newest.any.clone());
             if run.is_failover() {
-                newest.counted = newest.counted.take().max(Some(end));
+                newest.failover = newest.failover.take().max(Some(end));
             }
         }
         if run.open_tasks().next().is_some() {
@@ -149,74 +158,74 @@ impl Index {
             self.with_tasks.remove(&run.id);
         }
         if let Some(incident) = incident.filter(|incident| incident.run.as_ref() == Some(&run.id)) {
-            self.note_outage(incident, Some(run));
+            self.update_outage(incident, Some(run));
         }
     }
 
-    /// Is a run that is over still asked for at decisions?
+    /// True if decisions still need this finished run.
     pub(super) fn needs_run(&self, run: &RunLedger) -> bool {
-        self.with_tasks.contains(&run.id) || self.done.get(&run.scenario) == Some(&run.id)
+        self.with_tasks.contains(&run.id) || self.last_moves.get(&run.scenario) == Some(&run.id)
     }
 
-    /// Is something left to do for an incident that is over?
+    /// True if this closed incident has open duties.
     pub(super) fn needs_incident(&self, incident: &Incident) -> bool {
         self.with_duties.contains(&incident.id)
     }
 
-    /// The newest runs, with when they began.
-    pub(super) fn begun(&self) -> impl Iterator<Item = &(RunId, WallTime)> {
-        self.begun.iter()
+    /// Returns the newest runs with their start times.
+    pub(super) fn recent_runs(&self) -> impl Iterator<Item = &(RunId, WallTime)> {
+        self.recent_runs.iter()
     }
 
-    /// What ended last of each service.
-    pub(super) fn ended(&self) -> impl Iterator<Item = (&ServiceName, &Ended)> {
-        self.ended.iter()
+    /// Returns the most recently finished runs of each service.
+    pub(super) fn last_finished(&self) -> impl Iterator<Item = (&ServiceName, &LastFinished)> {
+        self.last_finished.iter()
     }
 
-    /// The newest run of a scenario that moved its service away, or back.
-    pub(crate) fn done(&self, scenario: &ScenarioName) -> Option<&RunId> {
-        self.done.get(scenario)
+    /// Returns the newest run of a scenario that failed its service over or back.
+    pub(crate) fn last_move(&self, scenario: &ScenarioName) -> Option<&RunId> {
+        self.last_moves.get(scenario)
     }
 
-    /// The service of this scenario is at home again.
+    /// Records that the scenario's service is back in its home region.
     pub(super) fn forget_move(&mut self, scenario: &ScenarioName) {
-        self.done.remove(scenario);
+        self.last_moves.remove(scenario);
     }
 
-    /// The newest failover of a service that has ended.
+    /// Returns the newest finished failover of a service.
     pub(super) fn newest_failover(&self, service: &ServiceName) -> Option<&RunId> {
-        self.ended.get(service)?.counted.as_ref().map(|(_, run)| run)
+        self.last_finished.get(service)?.failover.as_ref().map(|(_, run)| run)
     }
 
-    /// The newest move of each scenario, away or back.
-    pub(crate) fn all_done(&self) -> impl Iterator<Item = &RunId> {
-        self.done.values()
+    /// Returns the newest failover or failback of each scenario.
+    pub(crate) fn last_moves(&self) -> impl Iterator<Item = &RunId> {
+        self.last_moves.values()
     }
 
-    /// The incidents in which alert-only mode would have acted, the oldest first.
+    /// Returns the incidents in which alert-only mode would have acted, oldest first.
     pub(crate) fn would_act(&self) -> &BTreeSet<IncidentId> {
         &self.would_act
     }
 
-    pub(crate) fn grades(&self) -> &BTreeMap<Graded, u64> {
+    pub(crate) fn grades(&self) -> &BTreeMap<GradeKey, u64> {
         &self.grades
     }
 
-    pub(crate) fn with_tasks(&self) -> impl Iterator<Item = &RunId> {
+    pub(crate) fn runs_with_tasks(&self) -> impl Iterator<Item = &RunId> {
         self.with_tasks.iter()
     }
 
-    pub(crate) fn with_duties(&self) -> impl Iterator<Item = &IncidentId> {
+    pub(crate) fn incidents_with_duties(&self) -> impl Iterator<Item = &IncidentId> {
         self.with_duties.iter()
     }
 
-    /// The outages of a service that ended at this moment or later: their beginnings and ends.
+    /// Returns the start and end of each outage of `service` that ended at or after `from`.
     pub(crate) fn outages(&self, service: &ServiceName, from: WallTime) -> impl Iterator<Item = (WallTime, WallTime)> {
-        let of_service = self.outages.get(service).map(|Outages(known)| known.range((from, WallTime(i64::MIN))..));
-        of_service.into_iter().flatten().map(|((end, start), _)| (*start, *end))
+        let in_range = self.outages.get(service).map(|Outages(counts)| counts.range((from, WallTime(i64::MIN))..));
+        in_range.into_iter().flatten().map(|((end, start), _)| (*start, *end))
     }
 
-    /// The version of the daemon that wrote a record.
+    /// Returns the version of the daemon that wrote a record.
     pub(crate) fn version(&self, seq: u64) -> Option<&String> {
         self.versions.range(..seq).next_back().map(|(_, version)| version)
     }

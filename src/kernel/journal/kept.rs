@@ -1,8 +1,8 @@
-//! Years of incidents and runs, of which few are asked for: the newest, and those that something still depends on, stay
-//! as they are; the others are packed, many together, and unpacked where somebody asks.
+//! An ordered map for years of incidents and runs, few of which are ever read. The newest values and those still in use
+//! stay uncompressed. The rest are compressed in packs and decompressed on demand.
 //!
-//! Packed, an incident takes a fraction of its size. Nothing is lost by it, and nothing that is decided depends on which of
-//! them are packed.
+//! A packed incident takes a fraction of its size. Packing is lossless, and no decision depends on which values are
+//! packed.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,23 +16,23 @@ use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// So many are packed together: what they have in common is kept once. The simulator packs early, so that its seeds
-/// come to know what is packed.
-const TOGETHER: usize = if cfg!(feature = "sabotage") { 2 } else { 64 };
+/// Number of values per pack. They are compressed together, so shared content is stored once. The simulator packs
+/// early, so that its seeds exercise packed values.
+const PACK_SIZE: usize = if cfg!(feature = "sabotage") { 2 } else { 64 };
 
-/// What can be kept so.
+/// A value that can be stored in a compacted map.
 pub trait Keyed: Clone + PartialEq + Serialize + DeserializeOwned {
-    /// Sorts them by their time.
+    /// The key, which sorts values chronologically.
     type Key: Clone + Debug + Ord + Serialize + DeserializeOwned;
-    /// Its own.
+    /// Returns the value's key.
     fn key(&self) -> &Self::Key;
 }
 
-/// See above.
+/// An ordered map that compresses its old values.
 #[derive(Clone, Debug)]
-pub struct Kept<V: Keyed> {
-    loose: BTreeMap<V::Key, V>,
-    /// By their first keys. No two overlap.
+pub struct CompactedMap<V: Keyed> {
+    unpacked: BTreeMap<V::Key, V>,
+    /// The packs, by first key. Their key ranges do not overlap.
     packs: BTreeMap<V::Key, Pack<V>>,
 }
 
@@ -40,150 +40,157 @@ pub struct Kept<V: Keyed> {
 struct Pack<V: Keyed> {
     last: V::Key,
     packed: Box<[u8]>,
-    /// Unpacked, since somebody asked, until the next [`Kept::pack`].
-    open: OnceLock<Vec<V>>,
+    /// The decompressed values, cached from the first read until the next [`CompactedMap::pack`].
+    cache: OnceLock<Vec<V>>,
 }
 
 impl<V: Keyed> Pack<V> {
-    /// `None` where these would not come out as they went in: they stay as they are.
-    fn of(values: &[V]) -> Option<Self> {
+    /// Compresses `values`. Returns `None` if they do not survive a round trip; they then stay uncompressed.
+    fn compress(values: &[V]) -> Option<Self> {
         let text = serde_json::to_vec(values).ok()?;
-        serde_json::from_slice::<Vec<V>>(&text).ok().filter(|read| read == values)?;
+        serde_json::from_slice::<Vec<V>>(&text).ok().filter(|decoded| decoded == values)?;
         let packed = lz4_flex::compress_prepend_size(&text).into_boxed_slice();
-        Some(Self { last: values.last()?.key().clone(), packed, open: OnceLock::new() })
+        Some(Self { last: values.last()?.key().clone(), packed, cache: OnceLock::new() })
     }
 
-    /// As it was written down. Each is read once here, so that a damaged one is found now.
-    fn read(text: &str) -> Result<(V::Key, Self), String> {
+    /// Decodes a stored pack. It is fully parsed once here, so that corruption is detected at load time.
+    fn decode(text: &str) -> Result<(V::Key, Self), String> {
         let packed = BASE64.decode(text).map_err(|error| error.to_string())?.into_boxed_slice();
         let text = lz4_flex::decompress_size_prepended(&packed).map_err(|error| error.to_string())?;
         let values: Vec<V> = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
         let (Some(first), Some(last)) = (values.first(), values.last()) else { return Err("it is empty".to_owned()) };
-        Ok((first.key().clone(), Self { last: last.key().clone(), packed, open: OnceLock::new() }))
+        Ok((first.key().clone(), Self { last: last.key().clone(), packed, cache: OnceLock::new() }))
     }
 
-    /// The oldest first.
+    /// Returns the values, oldest first.
     fn unpack(&self) -> Vec<V> {
         let text = lz4_flex::decompress_size_prepended(&self.packed).expect("packed by `of`, or read by `read`");
         serde_json::from_slice(&text).expect("read once by either")
     }
 
-    fn open(&self) -> &[V] {
-        self.open.get_or_init(|| self.unpack())
+    fn cached_values(&self) -> &[V] {
+        self.cache.get_or_init(|| self.unpack())
     }
 }
 
-impl<V: Keyed> Kept<V> {
-    /// The one of this key.
+impl<V: Keyed> CompactedMap<V> {
+    /// Returns the value for `key`.
     pub fn get(&self, key: &V::Key) -> Option<&V> {
-        self.loose.get(key).or_else(|| {
-            let values = self.pack_around(key)?.1.open();
-            values.binary_search_by(|value| value.key().cmp(key)).ok().map(|place| &values[place])
+        self.unpacked.get(key).or_else(|| {
+            let values = self.covering_pack(key)?.1.cached_values();
+            values.binary_search_by(|value| value.key().cmp(key)).ok().map(|index| &values[index])
         })
     }
 
-    /// Is there one of this key?
+    /// True if there is a value for `key`.
     pub fn contains_key(&self, key: &V::Key) -> bool {
         self.get(key).is_some()
     }
 
-    /// The same, to be changed.
+    /// Returns a mutable reference to the value for `key`.
     pub fn get_mut(&mut self, key: &V::Key) -> Option<&mut V> {
-        if !self.loose.contains_key(key) {
+        if !self.unpacked.contains_key(key) {
             self.get(key)?;
-            let first = self.pack_around(key)?.0.clone();
-            self.loosen(&first);
+            let first = self.covering_pack(key)?.0.clone();
+            self.dissolve_pack(&first);
         }
-        self.loose.get_mut(key)
+        self.unpacked.get_mut(key)
     }
 
-    /// Takes a new one.
+    /// Inserts a new value.
     pub fn insert(&mut self, value: V) {
-        self.loose.insert(value.key().clone(), value);
+        self.unpacked.insert(value.key().clone(), value);
     }
 
-    /// All of them, the oldest first. Unpacks them all: for what is small, or seldom.
+    /// Returns all values, oldest first. This decompresses every pack, so use it only on small maps or rarely.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
-        let mut all: Vec<&V> = self.loose.values().chain(self.packs.values().flat_map(Pack::open)).collect();
-        all.sort_unstable_by_key(|value| value.key());
-        all.into_iter()
+        let mut values: Vec<&V> =
+            self.unpacked.values().chain(self.packs.values().flat_map(Pack::cached_values)).collect();
+        values.sort_unstable_by_key(|value| value.key());
+        values.into_iter()
     }
 
-    /// Those before this key, the newest first, unpacked as one gets to them.
+    /// Returns the values before the given key, newest first, decompressing packs lazily.
     pub fn newest(&self, before: Option<V::Key>) -> impl Iterator<Item = Cow<'_, V>> {
-        let until = || before.clone().map_or(Unbounded, Excluded);
-        let mut loose = self.loose.range((Unbounded, until())).rev().peekable();
-        let mut packs = self.packs.range((Unbounded, until())).rev().peekable();
-        let mut opened: Vec<V> = Vec::new();
+        let upper_bound = || before.clone().map_or(Unbounded, Excluded);
+        let mut unpacked = self.unpacked.range((Unbounded, upper_bound())).rev().peekable();
+        let mut packs = self.packs.range((Unbounded, upper_bound())).rev().peekable();
+        let mut pending: Vec<V> = Vec::new();
         std::iter::from_fn(move || {
-            while opened.is_empty()
+            while pending.is_empty()
                 && let Some((_, pack)) =
-                    packs.next_if(|(_, pack)| loose.peek().is_none_or(|(key, _)| **key < pack.last))
+                    packs.next_if(|(_, pack)| unpacked.peek().is_none_or(|(key, _)| **key < pack.last))
             {
-                opened = pack.unpack();
-                opened.retain(|value| before.as_ref().is_none_or(|before| value.key() < before));
+                pending = pack.unpack();
+                pending.retain(|value| before.as_ref().is_none_or(|before| value.key() < before));
             }
-            let is_packed = opened.last().is_some_and(|value| loose.peek().is_none_or(|(key, _)| *key < value.key()));
-            if is_packed { opened.pop().map(Cow::Owned) } else { loose.next().map(|(_, value)| Cow::Borrowed(value)) }
+            let is_packed =
+                pending.last().is_some_and(|value| unpacked.peek().is_none_or(|(key, _)| *key < value.key()));
+            if is_packed {
+                pending.pop().map(Cow::Owned)
+            } else {
+                unpacked.next().map(|(_, value)| Cow::Borrowed(value))
+            }
         })
     }
 
-    /// Packs what is not needed, but for so many of the newest, and closes what was unpacked to be looked at.
+    /// Packs the values that are not needed, except for the `newest` most recent, and drops the cache of decompressed
+    /// packs.
     pub fn pack(&mut self, newest: usize, is_needed: impl Fn(&V) -> bool) {
-        self.packs.values_mut().for_each(|pack| drop(pack.open.take()));
-        let older = self.loose.len().saturating_sub(newest);
-        let unneeded = self.loose.iter().take(older).filter(|(_, value)| !is_needed(value));
+        self.packs.values_mut().for_each(|pack| drop(pack.cache.take()));
+        let older = self.unpacked.len().saturating_sub(newest);
+        let unneeded = self.unpacked.iter().take(older).filter(|(_, value)| !is_needed(value));
         let mut keys: BTreeSet<V::Key> = unneeded.map(|(key, _)| key.clone()).collect();
-        if keys.len() < TOGETHER {
+        if keys.len() < PACK_SIZE {
             return;
         }
-        // One that comes late joins those that were packed around it.
+        // A late value is merged into the pack whose range covers its key.
         for key in keys.clone() {
-            if let Some(first) = self.pack_around(&key).map(|(first, _)| first.clone()) {
-                keys.extend(self.loosen(&first));
+            if let Some(first) = self.covering_pack(&key).map(|(first, _)| first.clone()) {
+                keys.extend(self.dissolve_pack(&first));
             }
         }
-        let mut together: Vec<V> = Vec::with_capacity(TOGETHER);
+        let mut batch: Vec<V> = Vec::with_capacity(PACK_SIZE);
         for key in keys {
-            let is_beyond = together
+            let crosses_pack = batch
                 .first()
                 .is_some_and(|first| self.packs.range((Included(first.key()), Included(&key))).next().is_some());
-            if is_beyond || together.len() == TOGETHER {
-                self.put(std::mem::take(&mut together));
+            if crosses_pack || batch.len() == PACK_SIZE {
+                self.store_pack(std::mem::take(&mut batch));
             }
-            together.extend(self.loose.remove(&key));
+            batch.extend(self.unpacked.remove(&key));
         }
-        self.put(together);
+        self.store_pack(batch);
     }
 
-    fn put(&mut self, values: Vec<V>) {
-        match (values.first(), Pack::of(&values)) {
+    fn store_pack(&mut self, values: Vec<V>) {
+        match (values.first(), Pack::compress(&values)) {
             (Some(first), Some(pack)) => drop(self.packs.insert(first.key().clone(), pack)),
-            _ => self.loose.extend(values.into_iter().map(|value| (value.key().clone(), value))),
+            _ => self.unpacked.extend(values.into_iter().map(|value| (value.key().clone(), value))),
         }
     }
 
-    /// The pack that may hold this key, with its first one.
-    fn pack_around(&self, key: &V::Key) -> Option<(&V::Key, &Pack<V>)> {
+    /// Returns the pack whose range covers `key`, with its first key.
+    fn covering_pack(&self, key: &V::Key) -> Option<(&V::Key, &Pack<V>)> {
         self.packs.range(..=key).next_back().filter(|(_, pack)| *key <= pack.last)
     }
 
-    /// Unpacks a pack for good; the keys of what was in it.
-    fn loosen(&mut self, first: &V::Key) -> Vec<V::Key> {
+    /// Moves a pack's values back to the uncompressed map and returns their keys.
+    fn dissolve_pack(&mut self, first: &V::Key) -> Vec<V::Key> {
         let values = self.packs.remove(first).map(|pack| pack.unpack()).unwrap_or_default();
         let keys = values.iter().map(|value| value.key().clone()).collect();
-        self.loose.extend(values.into_iter().map(|value| (value.key().clone(), value)));
+        self.unpacked.extend(values.into_iter().map(|value| (value.key().clone(), value)));
         keys
     }
 }
 
-impl<V: Keyed> Default for Kept<V> {
+impl<V: Keyed> Default for CompactedMap<V> {
     fn default() -> Self {
-        Self { loose: BTreeMap::new(), packs: BTreeMap::new() }
+        Self { unpacked: BTreeMap::new(), packs: BTreeMap::new() }
     }
 }
 
-impl<V: Keyed> Index<&V::Key> for Kept<V> {
+impl<V: Keyed> Index<&V::Key> for CompactedMap<V> {
     type Output = V;
 
     fn index(&self, key: &V::Key) -> &V {
@@ -191,37 +198,37 @@ impl<V: Keyed> Index<&V::Key> for Kept<V> {
     }
 }
 
-impl<V: Keyed> PartialEq for Kept<V> {
+impl<V: Keyed> PartialEq for CompactedMap<V> {
     fn eq(&self, other: &Self) -> bool {
         self.values().eq(other.values())
     }
 }
 
-/// As it is in memory: what is packed stays packed, in Base64.
-impl<V: Keyed> Serialize for Kept<V> {
+/// Serializes the in-memory layout: packs stay compressed and are encoded as Base64.
+impl<V: Keyed> Serialize for CompactedMap<V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        struct Packs<'a, V: Keyed>(&'a Kept<V>);
+        struct Packs<'a, V: Keyed>(&'a CompactedMap<V>);
         impl<V: Keyed> Serialize for Packs<'_, V> {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.collect_seq(self.0.packs.values().map(|pack| BASE64.encode(&pack.packed)))
             }
         }
-        struct Loose<'a, V: Keyed>(&'a Kept<V>);
-        impl<V: Keyed> Serialize for Loose<'_, V> {
+        struct Unpacked<'a, V: Keyed>(&'a CompactedMap<V>);
+        impl<V: Keyed> Serialize for Unpacked<'_, V> {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_seq(self.0.loose.values())
+                serializer.collect_seq(self.0.unpacked.values())
             }
         }
-        (Loose(self), Packs(self)).serialize(serializer)
+        (Unpacked(self), Packs(self)).serialize(serializer)
     }
 }
 
-impl<'de, V: Keyed> Deserialize<'de> for Kept<V> {
+impl<'de, V: Keyed> Deserialize<'de> for CompactedMap<V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (loose, packs) = <(Vec<V>, Vec<String>)>::deserialize(deserializer)?;
-        let loose = loose.into_iter().map(|value| (value.key().clone(), value)).collect();
-        let packs = packs.iter().map(|text| Pack::read(text)).collect::<Result<_, _>>().map_err(D::Error::custom)?;
-        Ok(Self { loose, packs })
+        let (unpacked, packs) = <(Vec<V>, Vec<String>)>::deserialize(deserializer)?;
+        let unpacked = unpacked.into_iter().map(|value| (value.key().clone(), value)).collect();
+        let packs = packs.iter().map(|text| Pack::decode(text)).collect::<Result<_, _>>().map_err(D::Error::custom)?;
+        Ok(Self { unpacked, packs })
     }
 }
 
@@ -234,13 +241,13 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    struct Thing {
+    struct Item {
         id: u32,
         text: String,
         is_needed: bool,
     }
 
-    impl Keyed for Thing {
+    impl Keyed for Item {
         type Key = u32;
 
         fn key(&self) -> &u32 {
@@ -248,8 +255,8 @@ mod tests {
         }
     }
 
-    fn thing(id: u32, is_needed: bool) -> Thing {
-        Thing { id, text: format!("what thing {id} says"), is_needed }
+    fn item(id: u32, is_needed: bool) -> Item {
+        Item { id, text: format!("what thing {id} says"), is_needed }
     }
 
     #[derive(Clone, Debug)]
@@ -271,55 +278,56 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
-        /// Whatever is packed meanwhile, it is a map.
+        /// The map behaves like a `BTreeMap`, whatever is packed in between.
         #[test]
-        fn it_holds_what_a_map_holds(steps in steps(), before in 0_u32..2_000) {
-            let (mut kept, mut map) = (Kept::default(), BTreeMap::new());
+        fn behaves_like_btree_map(steps in steps(), before in 0_u32..2_000) {
+            let (mut compacted, mut map) = (CompactedMap::default(), BTreeMap::new());
             for step in steps {
                 match step {
                     Step::Insert(id, is_needed) => {
-                        prop_assert_eq!(kept.contains_key(&id), map.contains_key(&id));
-                        // An id is given once.
-                        if let Entry::Vacant(place) = map.entry(id) {
-                            kept.insert(place.insert(thing(id, is_needed)).clone());
+                        prop_assert_eq!(compacted.contains_key(&id), map.contains_key(&id));
+                        // Each id is assigned once.
+                        if let Entry::Vacant(vacant) = map.entry(id) {
+                            compacted.insert(vacant.insert(item(id, is_needed)).clone());
                         }
                     }
                     Step::Change(id) => {
-                        let (own, known) = (kept.get_mut(&id), map.get_mut(&id));
-                        prop_assert_eq!(&own, &known);
-                        own.into_iter().chain(known).for_each(|thing| {
-                            thing.text.push('!');
-                            thing.is_needed = false;
+                        let (actual, expected) = (compacted.get_mut(&id), map.get_mut(&id));
+                        prop_assert_eq!(&actual, &expected);
+                        actual.into_iter().chain(expected).for_each(|value| {
+                            value.text.push('!');
+                            value.is_needed = false;
                         });
                     }
-                    Step::Pack(newest) => kept.pack(newest, |thing| thing.is_needed),
+                    Step::Pack(newest) => compacted.pack(newest, |value| value.is_needed),
                 }
             }
-            prop_assert!(kept.values().eq(map.values()));
-            prop_assert!(map.keys().all(|id| kept.get(id) == map.get(id)));
-            let older: Vec<Thing> = kept.newest(Some(before)).map(Cow::into_owned).collect();
-            prop_assert!(older.iter().eq(map.range(..before).rev().map(|(_, thing)| thing)));
-            prop_assert!(kept.newest(None).map(Cow::into_owned).eq(map.values().rev().cloned()));
-            let text = serde_json::to_string(&kept).expect("JSON");
-            prop_assert!(serde_json::from_str::<Kept<Thing>>(&text).expect("the same") == kept);
+            prop_assert!(compacted.values().eq(map.values()));
+            prop_assert!(map.keys().all(|id| compacted.get(id) == map.get(id)));
+            let older: Vec<Item> = compacted.newest(Some(before)).map(Cow::into_owned).collect();
+            prop_assert!(older.iter().eq(map.range(..before).rev().map(|(_, value)| value)));
+            prop_assert!(compacted.newest(None).map(Cow::into_owned).eq(map.values().rev().cloned()));
+            let text = serde_json::to_string(&compacted).expect("JSON");
+            prop_assert!(serde_json::from_str::<CompactedMap<Item>>(&text).expect("the same") == compacted);
         }
     }
 
     #[test]
     #[cfg(not(feature = "sabotage"))]
-    fn what_nothing_needs_is_packed_and_takes_little() {
-        let mut kept = Kept::default();
-        (0..10_000).for_each(|id| kept.insert(thing(id, id == 7)));
-        kept.pack(100, |thing| thing.is_needed);
-        assert_eq!(kept.loose.len(), 101, "the newest, and one that is needed");
-        let packed: usize = kept.packs.values().map(|pack| pack.packed.len()).sum();
-        let plain = serde_json::to_vec(&kept.values().collect::<Vec<_>>()).expect("JSON").len();
+    fn unneeded_values_are_compressed() {
+        let mut compacted = CompactedMap::default();
+        (0..10_000).for_each(|id| compacted.insert(thing(id, id == 7)));
+        compacted.pack(100, |value| value.is_needed);
+        assert_eq!(compacted.loose.len(), 101, "the newest, and one that is needed");
+        let packed: usize = compacted.packs.values().map(|pack| pack.packed.len()).sum();
+        let plain = serde_json::to_vec(&compacted.values().collect::<Vec<_>>()).expect("JSON").len();
         assert!(packed * 4 < plain, "{packed} of {plain} bytes");
-        kept.pack(100, |thing| thing.is_needed);
-        assert_eq!(kept[&5_000], thing(5_000, false));
-        let open = |kept: &Kept<Thing>| kept.packs.values().filter(|pack| pack.open.get().is_some()).count();
-        assert_eq!(open(&kept), 1, "only what was asked for");
-        kept.pack(100, |thing| thing.is_needed);
-        assert_eq!(open(&kept), 0);
+        compacted.pack(100, |value| value.is_needed);
+        assert_eq!(compacted[&5_000], thing(5_000, false));
+        let cached_packs =
+            |compacted: &CompactedMap<Item>| compacted.packs.values().filter(|pack| pack.open.get().is_some()).count();
+        assert_eq!(cached_packs(&compacted), 1, "only what was asked for");
+        compacted.pack(100, |value| value.is_needed);
+        assert_eq!(cached_packs(&compacted), 0);
     }
 }

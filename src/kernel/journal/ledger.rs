@@ -1,18 +1,18 @@
-//! The durable state: what the journal replays to (S12).
+//! The durable state that the journal replays to (S12).
 //!
-//! The brain changes it only by applying the record that it hands to the journal, and a restart
-//! applies the same records again; so that there is no second way to get to a state. A record that
-//! does not follow from the state is an error, not a surprise.
+//! The engine changes it only by applying the records that it writes to the journal, and a restart applies the same
+//! records again, so there is only one way to reach a state. A record that is invalid in the current state is reported
+//! as an error.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::journal::falls::TOGETHER;
+use crate::journal::falls::GROUPING_WINDOW;
 use crate::journal::incident::Incident;
 use crate::journal::index::{self, Index};
-use crate::journal::kept::Kept;
+use crate::journal::kept::CompactedMap;
 use crate::journal::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::token::{Token, TokenChange};
@@ -21,79 +21,82 @@ use crate::model::{
     StepEnd, StepName, Term, Trigger, VantageId, WallTime,
 };
 
-/// How many measured times are kept for each step.
-const KEPT_TIMES: usize = 100;
+/// Maximum number of measured durations retained per step.
+const MAX_STEP_SAMPLES: usize = 100;
 
-/// So many of the newest incidents, and of the newest runs, are kept at hand; few in the simulator.
-const AT_HAND: usize = if cfg!(feature = "sabotage") { 1 } else { 256 };
-/// After so many records it is looked which are no longer needed at hand.
-const TIDIED_EVERY: u64 = if cfg!(feature = "sabotage") { 16 } else { 1_024 };
+/// Number of newest incidents, and of newest runs, that stay uncompressed. It is small in the simulator.
+const UNPACKED_COUNT: usize = if cfg!(feature = "sabotage") { 1 } else { 256 };
+/// Number of records between compactions.
+const COMPACTION_INTERVAL: u64 = if cfg!(feature = "sabotage") { 16 } else { 1_024 };
 
-/// A record that does not follow from the state.
+/// A record that is invalid in the current state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("record {seq} ({entry}) does not follow: {reason}")]
 pub struct IllegalRecord {
-    /// Which.
+    /// The record's sequence number.
     pub seq: u64,
-    /// What kind.
+    /// The name of the entry's variant.
     pub entry: String,
-    /// Why not.
+    /// The reason that it is invalid.
     pub reason: String,
 }
 
 /// The durable state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Ledger {
-    /// The last record's number.
+    /// The sequence number of the last record.
     pub seq: u64,
     /// The highest epoch granted.
     pub epoch: Epoch,
-    /// Of several daemons, who leads.
+    /// The cluster's leader and its term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<(VantageId, Term)>,
-    /// The mode set at run time, and by whom.
+    /// The mode set at run time, and the operator who set it.
     pub mode: Option<(Mode, String)>,
-    /// Was it set by somebody who may only make it more careful?
+    /// True if the mode was set by an operator who may only make it more conservative.
     #[serde(default)]
     pub mode_is_bound: bool,
-    /// Who paused the daemon.
+    /// The operator who paused the daemon.
     pub paused: Option<String>,
     /// All incidents, the oldest first.
-    pub incidents: Kept<Incident>,
+    pub incidents: CompactedMap<Incident>,
     /// All runs, the oldest first.
-    pub runs: Kept<RunLedger>,
-    /// How long each step took where it was really done, the newest last.
+    pub runs: CompactedMap<RunLedger>,
+    /// The durations of each step in runs that really executed it, newest last.
     #[serde(with = "pairs")]
     pub step_times: BTreeMap<(PlanName, StepName, ActionKind), Vec<Duration>>,
-    /// The same of drills, kept apart.
+    /// The durations of each step in drills, newest last.
     #[serde(default, with = "pairs")]
     pub drill_times: BTreeMap<(PlanName, StepName, ActionKind), Vec<Duration>>,
-    /// The newest drill of each plan and target that was due and not begun: when, and why not.
+    /// The newest missed drill of each plan and target: its due time and the reason that it did not start.
     #[serde(default, with = "pairs")]
     pub missed_drills: BTreeMap<(PlanName, DrillTarget), (WallTime, String)>,
-    /// The scenarios whose plan fits into their objective no longer.
+    /// The scenarios whose plan no longer fits their RTO.
     #[serde(default)]
     pub out_of_reach: BTreeSet<ScenarioName>,
-    /// The API tokens that were not revoked, by their names.
+    /// The API tokens that have not been revoked, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tokens: BTreeMap<String, Token>,
-    /// The runs that have not ended, those that gave way among them.
-    under_way: BTreeSet<RunId>,
-    /// The run that moves each service now.
-    moving: BTreeMap<ServiceName, RunId>,
+    /// The unfinished runs, including preempted drills.
+    #[serde(rename = "under_way")]
+    unfinished: BTreeSet<RunId>,
+    /// The active run of each service.
+    #[serde(rename = "moving")]
+    active_by_service: BTreeMap<ServiceName, RunId>,
     /// The open incident of each scenario.
-    open: BTreeMap<ScenarioName, IncidentId>,
-    /// The highest epoch that a run of each service was granted.
+    #[serde(rename = "open")]
+    open_by_scenario: BTreeMap<ScenarioName, IncidentId>,
+    /// The highest epoch granted to a run of each service.
     fences: BTreeMap<ServiceName, Epoch>,
-    /// What is asked all the time of all that was.
+    /// Indexes for frequent queries over the history.
     pub(crate) index: Index,
 }
 
 impl Ledger {
-    /// The state after all records.
+    /// Returns the state after applying all records.
     ///
     /// # Errors
-    /// [`IllegalRecord`] for the first one that does not follow.
+    /// Returns [`IllegalRecord`] for the first invalid record.
     pub fn replay<'a>(records: impl IntoIterator<Item = &'a Record>) -> Result<Self, IllegalRecord> {
         let mut ledger = Self::default();
         for record in records {
@@ -105,7 +108,7 @@ impl Ledger {
     /// Applies one record.
     ///
     /// # Errors
-    /// [`IllegalRecord`] where it does not follow; the state is then unchanged.
+    /// Returns [`IllegalRecord`] if the record is invalid in the current state, which is then unchanged.
     pub fn apply(&mut self, record: &Record) -> Result<(), IllegalRecord> {
         let illegal = |reason: String| IllegalRecord {
             seq: record.seq,
@@ -117,81 +120,82 @@ impl Ledger {
         }
         self.apply_entry(record.at, &record.entry).map_err(illegal)?;
         self.seq = record.seq;
-        if self.seq.is_multiple_of(TIDIED_EVERY) {
-            self.tidy();
+        if self.seq.is_multiple_of(COMPACTION_INTERVAL) {
+            self.compact();
         }
         Ok(())
     }
 
-    /// Packs the incidents and runs that are over and that nothing asks for.
-    fn tidy(&mut self) {
-        let Self { incidents, runs, index, open, .. } = self;
-        let is_of_open = |run: &RunLedger| run.incident.is_some() && open.get(&run.scenario) == run.incident.as_ref();
-        runs.pack(AT_HAND, |run| run.ended.is_none() || is_of_open(run) || index.needs_run(run));
-        incidents.pack(AT_HAND, |incident| incident.closed.is_none() || index.needs_incident(incident));
+    /// Packs the finished incidents and runs that are no longer needed.
+    fn compact(&mut self) {
+        let Self { incidents, runs, index, open_by_scenario: open, .. } = self;
+        let has_open_incident =
+            |run: &RunLedger| run.incident.is_some() && open.get(&run.scenario) == run.incident.as_ref();
+        runs.pack(UNPACKED_COUNT, |run| run.ended.is_none() || has_open_incident(run) || index.needs_run(run));
+        incidents.pack(UNPACKED_COUNT, |incident| incident.closed.is_none() || index.needs_incident(incident));
     }
 
-    /// The runs that are under way and were not set aside, the oldest first: at most one of each service, and a
-    /// drill only by itself.
+    /// Returns the unfinished runs that are not preempted, oldest first. There is at most one per service, and a drill
+    /// only runs alone.
     pub fn active_runs(&self) -> impl Iterator<Item = &RunLedger> {
-        self.under_way.iter().map(|id| &self.runs[id]).filter(|run| run.set_aside.is_none())
+        self.unfinished.iter().map(|id| &self.runs[id]).filter(|run| run.set_aside.is_none())
     }
 
-    /// Is it one of them?
+    /// True if the run is unfinished and not preempted.
     pub fn is_active(&self, run: &RunId) -> bool {
-        self.under_way.contains(run) && self.runs[run].set_aside.is_none()
+        self.unfinished.contains(run) && self.runs[run].set_aside.is_none()
     }
 
-    /// The run that moves a service now.
+    /// Returns the active run of a service.
     pub fn active_run_of(&self, service: &ServiceName) -> Option<&RunLedger> {
-        self.moving.get(service).map(|run| &self.runs[run])
+        self.active_by_service.get(service).map(|run| &self.runs[run])
     }
 
-    /// The drill that is under way and did not give way.
+    /// Returns the drill that is running and not preempted.
     pub fn active_drill(&self) -> Option<&RunLedger> {
-        // It is by itself: the first is one, or none is.
+        // A drill runs alone, so only the first run can be one.
         self.active_runs().next().filter(|run| run.is_drill())
     }
 
-    /// The drill that gave way and has not cleaned up.
+    /// Returns the preempted drill that has yet to clean up.
     pub fn waiting_drill(&self) -> Option<&RunLedger> {
-        self.under_way.iter().rev().map(|id| &self.runs[id]).find(|run| run.set_aside.is_some())
+        self.unfinished.iter().rev().map(|id| &self.runs[id]).find(|run| run.set_aside.is_some())
     }
 
     /// The open incident of a scenario.
     pub fn open_incident(&self, scenario: &ScenarioName) -> Option<&Incident> {
-        self.open.get(scenario).map(|id| &self.incidents[id])
+        self.open_by_scenario.get(scenario).map(|id| &self.incidents[id])
     }
 
     /// All open incidents.
     pub fn open_incidents(&self) -> impl Iterator<Item = &Incident> {
-        self.open.values().map(|id| &self.incidents[id])
+        self.open_by_scenario.values().map(|id| &self.incidents[id])
     }
 
-    /// Has no run of the service begun since this epoch was the next to be granted?
-    pub fn is_next_of(&self, service: &ServiceName, epoch: Epoch) -> bool {
+    /// True if no run of the service has started since `epoch` was the next to be granted.
+    pub fn is_epoch_current(&self, service: &ServiceName, epoch: Epoch) -> bool {
         epoch <= self.epoch.next() && self.fences.get(service).copied().unwrap_or_default() < epoch
     }
 
-    /// The runs of an incident, the newest first.
+    /// Returns the runs of an incident, newest first.
     pub(crate) fn runs_of(&self, incident: &IncidentId) -> impl Iterator<Item = &RunLedger> {
         let incident = self.incidents.get(incident);
         incident.into_iter().flat_map(Incident::runs).map(|run| &self.runs[run])
     }
 
-    /// The 95th percentile of the measured times of a step, once there are three: of runs, or of drills
-    /// where there are not that many.
-    pub fn measured(&self, plan: &PlanName, step: &StepName, kind: &ActionKind) -> Option<Duration> {
+    /// Returns the 95th percentile of a step's measured durations, once there are three samples: from runs, or from
+    /// drills if there are too few runs.
+    pub fn measured_p95(&self, plan: &PlanName, step: &StepName, kind: &ActionKind) -> Option<Duration> {
         let (_, times) = crate::journal::evidence::samples(self, plan, step, kind)?;
-        crate::journal::evidence::Quantiles::of(times).map(|quantiles| quantiles.p95.get())
+        crate::journal::evidence::Quantiles::from_samples(times).map(|quantiles| quantiles.p95.get())
     }
 
-    /// The next incident id of a day.
+    /// Returns the next incident id for the day of `at`.
     pub fn next_incident(&self, at: WallTime) -> IncidentId {
         IncidentId::new(self.index.numbers.next(&format!("INC-{}-", at.date())))
     }
 
-    /// The next run id of a day.
+    /// Returns the next run id for the day of `at`.
     pub fn next_run(&self, at: WallTime) -> RunId {
         RunId::new(self.index.numbers.next(&format!("RUN-{}-", at.date())))
     }
@@ -200,13 +204,13 @@ impl Ledger {
         let seq = self.seq + 1;
         match entry {
             Entry::DaemonStarted { version } => {
-                self.index.note_start(seq, version);
+                self.index.record_daemon_start(seq, version);
                 Ok(())
             }
             Entry::Command { command, result, .. } => {
-                match TokenChange::read(command, result) {
+                match TokenChange::from_command(command, result) {
                     Some(TokenChange::Created(token)) => {
-                        self.tokens.retain(|_, known| at < known.expires);
+                        self.tokens.retain(|_, existing| at < existing.expires);
                         self.tokens.insert(token.name.clone(), token);
                     }
                     Some(TokenChange::Revoked(name)) => drop(self.tokens.remove(&name)),
@@ -214,7 +218,9 @@ impl Ledger {
                 }
                 Ok(())
             }
-            Entry::LeaderChanged { member, term, epoch, more } => self.change_leader(member, *term, (*epoch, *more)),
+            Entry::LeaderChanged { member, term, epoch, more: extra_epochs } => {
+                self.change_leader(member, *term, (*epoch, *extra_epochs))
+            }
             Entry::ModeSet { mode, by, bound } => {
                 self.mode_is_bound = *bound;
                 self.mode = mode.map(|mode| (mode, by.clone()));
@@ -236,10 +242,10 @@ impl Ledger {
                     return Err(format!("incident {incident} exists"));
                 }
                 let opened = Incident { records: (seq, seq), ..Incident::open(at, entry)? };
-                let (outage_of, left_by) = (self.outage_seen_before(&opened), self.left_by(&opened));
+                let (outage_of, left_by) = (self.first_incident_of_outage(&opened), self.unreverted_failover(&opened));
                 self.incidents.insert(Incident { outage_of, left_by, ..opened });
-                self.index.numbers.note(incident.as_str());
-                self.open.insert(scenario.clone(), incident.clone());
+                self.index.numbers.record(incident.as_str());
+                self.open_by_scenario.insert(scenario.clone(), incident.clone());
                 Ok(())
             }
             Entry::IncidentAcknowledged { incident, .. }
@@ -256,14 +262,14 @@ impl Ledger {
             | Entry::DutyDone { incident, .. }
             | Entry::IncidentGraded { incident, .. }
             | Entry::IncidentClosed { incident, .. } => {
-                let known = self.incidents.get_mut(incident).ok_or(format!("there is no incident {incident}"))?;
-                let before = index::graded(known);
-                known.apply(at, entry)?;
-                known.records.1 = seq;
-                let run = known.run.as_ref().and_then(|run| self.runs.get(run));
-                self.index.note_incident(known, run, before);
-                if known.closed.is_some() && self.open.get(&known.scenario) == Some(incident) {
-                    self.open.remove(&known.scenario);
+                let target = self.incidents.get_mut(incident).ok_or(format!("there is no incident {incident}"))?;
+                let before = index::grade_key(target);
+                target.apply(at, entry)?;
+                target.records.1 = seq;
+                let run = target.run.as_ref().and_then(|run| self.runs.get(run));
+                self.index.update_incident(target, run, before);
+                if target.closed.is_some() && self.open_by_scenario.get(&target.scenario) == Some(incident) {
+                    self.open_by_scenario.remove(&target.scenario);
                 }
                 self.end_covered_downtime(entry);
                 Ok(())
@@ -283,9 +289,9 @@ impl Ledger {
             | Entry::RunPaused { run, .. }
             | Entry::RunResumed { run, .. }
             | Entry::RunEnded { run, .. } => self.apply_to_run(at, run, entry),
-            Entry::RunTakenUp { run, epoch } => self.take_up(run, *epoch),
-            Entry::DrillMissed { plan, target, due, why } => {
-                self.missed_drills.insert((plan.clone(), target.clone()), (*due, why.clone()));
+            Entry::RunTakenUp { run, epoch } => self.resume_drill(run, *epoch),
+            Entry::DrillMissed { plan, target, due, why: reason } => {
+                self.missed_drills.insert((plan.clone(), target.clone()), (*due, reason.clone()));
                 Ok(())
             }
             Entry::BudgetChanged { scenario, fits, .. } => {
@@ -299,56 +305,63 @@ impl Ledger {
         }
     }
 
-    /// The first incident of the outage that a new one is of too: of its service, or of its region at the same time.
-    fn outage_seen_before(&self, incident: &Incident) -> Option<IncidentId> {
-        let own = incident.objectives.as_ref()?;
+    /// Returns the first incident of the outage that a new incident belongs to: one of the same service, or of the same
+    /// region at about the same time.
+    fn first_incident_of_outage(&self, incident: &Incident) -> Option<IncidentId> {
+        let objectives = incident.objectives.as_ref()?;
         let is_same = |other: &&Incident| {
-            let theirs = other.objectives.as_ref();
+            let other_objectives = other.objectives.as_ref();
             other.left_by.is_none()
-                && theirs.is_some_and(|theirs| {
-                    let is_near = own.region.is_some() && own.region == theirs.region;
-                    own.service == theirs.service || (is_near && incident.opened.since(other.opened) <= TOGETHER)
+                && other_objectives.is_some_and(|other_objectives| {
+                    let same_region = objectives.region.is_some() && objectives.region == other_objectives.region;
+                    objectives.service == other_objectives.service
+                        || (same_region && incident.opened.since(other.opened) <= GROUPING_WINDOW)
                 })
         };
         self.open_incidents().filter(is_same).map(Incident::outage_id).min().cloned()
     }
 
-    /// The run that moved the service away from what an incident is about, and that nobody has taken back: one of its own
-    /// scenario, or one that led the traffic out of the same region.
-    fn left_by(&self, incident: &Incident) -> Option<RunId> {
-        let moved = |run: &RunId| !matches!(self.runs[run].trigger, Trigger::Failback { .. });
-        if let Some(newest) = self.index.done(&incident.scenario) {
-            return moved(newest).then(|| newest.clone());
+    /// Returns the run that moved the service away from the incident's subject, if it has not been failed back. That is
+    /// a run of the same scenario, or one that routed traffic out of the same region.
+    fn unreverted_failover(&self, incident: &Incident) -> Option<RunId> {
+        let is_failover = |run: &RunId| !matches!(self.runs[run].trigger, Trigger::Failback { .. });
+        if let Some(newest) = self.index.last_move(&incident.scenario) {
+            return is_failover(newest).then(|| newest.clone());
         }
-        let own = incident.objectives.as_ref().filter(|own| own.region.is_some())?;
-        let is_of_region = |run: &RunLedger| {
-            let of = run.incident.as_ref().and_then(|id| self.incidents.get(id)?.objectives.as_ref());
-            run.service == own.service && run.reroutes() && of.is_some_and(|of| of.region == own.region)
+        let objectives = incident.objectives.as_ref().filter(|objectives| objectives.region.is_some())?;
+        let left_same_region = |run: &RunLedger| {
+            let run_objectives = run.incident.as_ref().and_then(|id| self.incidents.get(id)?.objectives.as_ref());
+            run.service == objectives.service
+                && run.reroutes()
+                && run_objectives.is_some_and(|run_objectives| run_objectives.region == objectives.region)
         };
-        self.index.all_done().filter(|run| moved(run) && is_of_region(&self.runs[*run])).max().cloned()
+        self.index.last_moves().filter(|run| is_failover(run) && left_same_region(&self.runs[*run])).max().cloned()
     }
 
-    /// Another member leads. The runs that are active go on under epochs of their own, in their order, of which
-    /// the first is told: what the former leader still has out is refused wherever the target holds the epoch.
+    /// Applies a change of leader. The active runs continue under new consecutive epochs, in their order; the record
+    /// holds the first. Targets that store the epoch then reject the former leader's in-flight calls.
     fn change_leader(
         &mut self,
         member: &VantageId,
         term: Term,
-        (epoch, more): (Option<Epoch>, u64),
+        (epoch, extra_epochs): (Option<Epoch>, u64),
     ) -> Result<(), String> {
-        if let Some((leader, known)) = self.leader.as_ref().filter(|(_, known)| term <= *known) {
-            return Err(format!("term {term} does not follow term {known} of {leader}"));
+        if let Some((leader, current_term)) = self.leader.as_ref().filter(|(_, current_term)| term <= *current_term) {
+            return Err(format!("term {term} does not follow term {current_term} of {leader}"));
         }
         let mut active: Vec<(Epoch, RunId)> = self.active_runs().map(|run| (run.epoch, run.id.clone())).collect();
         active.sort_unstable();
-        if more != active.len().saturating_sub(1) as u64 {
-            return Err(format!("{} runs are active, and {more} epochs more than one are granted", active.len()));
+        if extra_epochs != active.len().saturating_sub(1) as u64 {
+            return Err(format!(
+                "{} runs are active, and {extra_epochs} epochs more than one are granted",
+                active.len()
+            ));
         }
         match (active.first().map(|(_, run)| run), epoch) {
             (None, None) => {}
             (Some(_), None) if is_broken(Sabotage::OldEpochAtTakeOver) => {}
             (Some(_), Some(epoch)) if epoch == self.epoch.next() => {
-                active.iter().for_each(|(_, run)| self.grant(run));
+                active.iter().for_each(|(_, run)| self.grant_epoch(run));
             }
             (Some(run), epoch) => {
                 let granted = epoch.map_or("none".to_owned(), |epoch| epoch.to_string());
@@ -361,7 +374,7 @@ impl Ledger {
     }
 
     /// Grants a run the next epoch.
-    fn grant(&mut self, run: &RunId) {
+    fn grant_epoch(&mut self, run: &RunId) {
         self.epoch = self.epoch.next();
         if let Some(run) = self.runs.get_mut(run) {
             run.epoch = self.epoch;
@@ -369,8 +382,8 @@ impl Ledger {
         }
     }
 
-    /// Grants a drill that gave way the next epoch.
-    fn take_up(&mut self, id: &RunId, epoch: Epoch) -> Result<(), String> {
+    /// Resumes a preempted drill under the next epoch.
+    fn resume_drill(&mut self, id: &RunId, epoch: Epoch) -> Result<(), String> {
         if let Some(active) = self.active_runs().next() {
             return Err(format!("run {} is active", active.id));
         }
@@ -381,19 +394,20 @@ impl Ledger {
         if run.ended.is_some() || run.set_aside.take().is_none() {
             return Err(format!("run {id} was not set aside"));
         }
-        self.grant(id);
+        self.grant_epoch(id);
         Ok(())
     }
 
-    /// S1: at most one run of a service at a time. A drill is by itself, and gives way before another run begins.
+    /// Enforces S1: at most one run per service at a time. A drill runs alone and is preempted before another run
+    /// starts.
     fn start_run(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
         let Entry::RunStarted { run, incident, epoch, .. } = entry else { return Err("not a start".into()) };
         let mut ledger = RunLedger::start(at, entry)?;
-        let in_its_way = match ledger.is_drill() {
+        let conflicting = match ledger.is_drill() {
             true => self.active_runs().next(),
             false => self.active_run_of(&ledger.service).or_else(|| self.active_drill()),
         };
-        if let Some(active) = in_its_way {
+        if let Some(active) = conflicting {
             return Err(format!("run {} is active", active.id));
         }
         if *epoch != self.epoch.next() {
@@ -411,22 +425,22 @@ impl Ledger {
         let probes: Vec<_> = ledger.votes.iter().map(|vote| &vote.probe).collect();
         ledger.finishes_move = self.finishes_move((&ledger.service, &ledger.scenario), &ledger.plan, &probes);
         if !ledger.is_drill() {
-            self.moving.insert(ledger.service.clone(), run.clone());
+            self.active_by_service.insert(ledger.service.clone(), run.clone());
         }
-        self.index.begin_run(&ledger);
+        self.index.record_run_start(&ledger);
         self.runs.insert(ledger);
-        self.under_way.insert(run.clone());
-        self.grant(run);
+        self.unfinished.insert(run.clone());
+        self.grant_epoch(run);
         Ok(())
     }
 
     fn apply_to_run(&mut self, at: WallTime, id: &RunId, entry: &Entry) -> Result<(), String> {
-        let brought_back = self.also_brought_back(id, entry);
+        let reverted = self.also_reverted(id, entry);
         let was_recovered = self.runs.get(id).is_some_and(RunLedger::is_recovered);
         self.update_run(at, id, entry)?;
-        brought_back.iter().for_each(|scenario| self.index.forget_move(scenario));
+        reverted.iter().for_each(|scenario| self.index.forget_move(scenario));
         if !was_recovered {
-            self.end_downtime_with(id);
+            self.end_downtime_after_run(id);
         }
         Ok(())
     }
@@ -436,17 +450,17 @@ impl Ledger {
         run.apply(at, entry)?;
         let mut incident = run.incident.as_ref().and_then(|id| self.incidents.get_mut(id));
         if let Some(incident) = &mut incident {
-            incident.note_run(at, entry);
+            incident.log_run_entry(at, entry);
             incident.records.1 = self.seq + 1;
         }
         if run.ended.is_some() {
-            self.under_way.remove(id);
-            if self.moving.get(&run.service) == Some(id) {
-                self.moving.remove(&run.service);
+            self.unfinished.remove(id);
+            if self.active_by_service.get(&run.service) == Some(id) {
+                self.active_by_service.remove(&run.service);
             }
-            self.index.note_end(run, incident);
+            self.index.record_run_end(run, incident);
         }
-        self.index.outcomes.note(run);
+        self.index.outcomes.record(run);
         if let Entry::StepEnded { step, end: StepEnd::Done { already: false, .. }, took, .. } = entry
             && let Some(definition) = run.plan.step(step)
         {
@@ -457,7 +471,7 @@ impl Ledger {
             let times = if run.is_drill() { &mut self.drill_times } else { &mut self.step_times };
             let times = times.entry(key).or_default();
             times.push(*took);
-            if times.len() > KEPT_TIMES {
+            if times.len() > MAX_STEP_SAMPLES {
                 times.remove(0);
             }
         }
@@ -465,7 +479,7 @@ impl Ledger {
     }
 }
 
-/// JSON has no maps with compound keys: written as a list of pairs.
+/// Serializes a map as a list of pairs, because JSON has no maps with compound keys.
 pub(crate) mod pairs {
     use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What the records replay to, and who may write the next one.
+//! The state that journal records replay to, and the rules for who may append the next record.
 
 pub mod adopt;
 pub(crate) mod book;

@@ -1,4 +1,4 @@
-//! What the runs in the ledger say about where a service runs.
+//! Derives where a service runs from the runs in the ledger.
 
 use crate::journal::incident::Incident;
 use crate::journal::ledger::Ledger;
@@ -15,13 +15,13 @@ impl RunLedger {
         matches!(self.trigger, Trigger::Failback { .. })
     }
 
-    /// True for a move away from an outage. Only these start the cool-down and count for the limit (S10).
+    /// True for a move away from an outage. Only these start the cool-down and count toward the limit (S10).
     pub(crate) fn is_failover(&self) -> bool {
         let is_move_away = self.incident.is_some() && !self.is_failback() && moves(&self.plan).next().is_some();
         self.counts() && (is_move_away || is_broken(Sabotage::EveryRunCounts))
     }
 
-    /// True if the step's change stands or may stand.
+    /// True if the step's change is or may be in effect.
     pub(crate) fn may_have_changed(&self, index: usize) -> bool {
         match &self.steps[index].state {
             StepState::Intended
@@ -35,12 +35,12 @@ impl RunLedger {
         }
     }
 
-    /// The places of the steps with this effect.
-    pub(crate) fn steps_with(&self, wanted: EffectKind) -> impl Iterator<Item = usize> {
-        (0..self.steps.len()).filter(move |index| effect(&self.plan.steps[*index]) == Some(wanted))
+    /// Returns the indexes of the steps with this effect.
+    pub(crate) fn steps_with(&self, kind: EffectKind) -> impl Iterator<Item = usize> {
+        (0..self.steps.len()).filter(move |index| effect(&self.plan.steps[*index]) == Some(kind))
     }
 
-    /// The places of the steps that promote a server at another address.
+    /// Returns the indexes of the steps that promote a server at another address.
     pub(crate) fn promotions(&self) -> impl Iterator<Item = usize> {
         self.steps_with(EffectKind::Promote).filter(|index| self.plan.steps[*index].work.action().is_some_and(is_move))
     }
@@ -55,13 +55,13 @@ impl RunLedger {
 }
 
 impl Ledger {
-    /// The newest run that failed this scenario over, unless the service was brought back since.
+    /// Returns the newest failover of this scenario, unless the service has failed back since.
     pub(crate) fn last_failover(&self, scenario: &ScenarioName) -> Option<&RunLedger> {
-        Some(&self.runs[self.index.done(scenario)?]).filter(|newest| !newest.is_failback())
+        Some(&self.runs[self.index.last_move(scenario)?]).filter(|newest| !newest.is_failback())
     }
 
-    /// True if a run of this scenario would finish a move that a narrower scenario of the service began: it
-    /// watches more probes, or its plan makes more moves. `probes` are those of its condition.
+    /// True if a run of this scenario would finish a move that a narrower scenario of the service started: it watches
+    /// more probes, or its plan makes more moves. `probes` are the probes of its condition.
     pub(crate) fn finishes_move(
         &self,
         (service, scenario): (&ServiceName, &ScenarioName),
@@ -69,8 +69,8 @@ impl Ledger {
         probes: &[&ProbeName],
     ) -> bool {
         let Some(first) = self.index.newest_failover(service).map(|run| &self.runs[run]) else { return false };
-        let stands = self.last_failover(&first.scenario).is_some_and(|newest| newest.id == first.id);
-        if !stands || self.last_failover(scenario).is_some() {
+        let in_effect = self.last_failover(&first.scenario).is_some_and(|newest| newest.id == first.id);
+        if !in_effect || self.last_failover(scenario).is_some() {
             return false;
         }
         let was_watched = |probe: &&ProbeName| first.votes.iter().any(|vote| vote.probe == **probe);
@@ -79,39 +79,47 @@ impl Ledger {
         watches_more || (includes_moves(plan, &first.plan) && !includes_moves(&first.plan, plan))
     }
 
-    /// The other scenarios whose failovers this failback takes back with that of its own.
-    pub(super) fn also_brought_back(&self, run: &RunId, entry: &Entry) -> Vec<ScenarioName> {
-        let ends = matches!(entry, Entry::RunEnded { result: RunResult::Done, .. });
-        let failback = self.runs.get(run).filter(|run| ends && run.is_failback());
-        let Some(own) = failback.and_then(|run| self.last_failover(&run.scenario)) else { return Vec::new() };
-        let others = self.index.all_done().map(|run| &self.runs[run]);
-        let others = others.filter(|other| other.id != own.id && other.service == own.service && !other.is_failback());
-        others.filter(|other| includes_moves(&own.plan, &other.plan)).map(|other| other.scenario.clone()).collect()
+    /// Returns the other scenarios whose failovers this failback also reverts.
+    pub(super) fn also_reverted(&self, run: &RunId, entry: &Entry) -> Vec<ScenarioName> {
+        let is_success = matches!(entry, Entry::RunEnded { result: RunResult::Done, .. });
+        let failback = self.runs.get(run).filter(|run| is_success && run.is_failback());
+        let Some(failover) = failback.and_then(|run| self.last_failover(&run.scenario)) else { return Vec::new() };
+        let others = self.index.last_moves().map(|run| &self.runs[run]);
+        let others =
+            others.filter(|other| other.id != failover.id && other.service == failover.service && !other.is_failback());
+        others.filter(|other| includes_moves(&failover.plan, &other.plan)).map(|other| other.scenario.clone()).collect()
     }
 
-    /// A run has led the traffic out of a region: that ends the downtime of the service's other incidents there.
-    pub(super) fn end_downtime_with(&mut self, run: &RunId) {
+    /// Ends the downtime of the service's other incidents in a region once a run has routed traffic out of that region.
+    pub(super) fn end_downtime_after_run(&mut self, run: &RunId) {
         let run = &self.runs[run];
-        let own = run.incident.as_ref().and_then(|id| self.incidents.get(id)?.objectives.as_ref());
-        let (Some(back), Some(own), true) = (run.brought_back(), own, run.reroutes()) else { return };
-        let is_left = |other: &&Incident| {
-            let is_there =
-                |theirs: &crate::model::Objectives| theirs.service == own.service && theirs.region == own.region;
-            other.run.is_none() && other.outage_start <= run.started && other.objectives.as_ref().is_some_and(is_there)
+        let objectives = run.incident.as_ref().and_then(|id| self.incidents.get(id)?.objectives.as_ref());
+        let (Some(recovered_at), Some(objectives), true) = (run.service_restored_at(), objectives, run.reroutes())
+        else {
+            return;
         };
-        let left: Vec<IncidentId> = self.open_incidents().filter(is_left).map(|other| other.id.clone()).collect();
-        left.iter().for_each(|incident| self.end_downtime(incident, back));
+        let is_evacuated = |other: &&Incident| {
+            let same_location = |other_objectives: &crate::model::Objectives| {
+                other_objectives.service == objectives.service && other_objectives.region == objectives.region
+            };
+            other.run.is_none()
+                && other.outage_start <= run.started
+                && other.objectives.as_ref().is_some_and(same_location)
+        };
+        let evacuated: Vec<IncidentId> =
+            self.open_incidents().filter(is_evacuated).map(|other| other.id.clone()).collect();
+        evacuated.iter().for_each(|incident| self.end_downtime(incident, recovered_at));
     }
 
-    /// The same for an incident that a recovered scenario covers.
+    /// Ends the downtime of an incident that is covered by a recovered scenario.
     pub(super) fn end_covered_downtime(&mut self, entry: &Entry) {
         let Entry::Decided { incident, decision: Decision::Hold(HoldReason::ExplainedBy { scenario, .. }), .. } = entry
         else {
             return;
         };
         let run = self.open_incident(scenario).and_then(|covering| self.runs.get(covering.run.as_ref()?));
-        if let Some(back) = run.and_then(RunLedger::brought_back) {
-            self.end_downtime(incident, back);
+        if let Some(recovered_at) = run.and_then(RunLedger::service_restored_at) {
+            self.end_downtime(incident, recovered_at);
         }
     }
 

@@ -1,40 +1,40 @@
-//! Which number the next incident, or run, of a day has.
+//! Per-day counters for incident and run ids.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// By all of an id but its number.
+/// The next number for each id prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Numbers(BTreeMap<String, u64>);
+pub struct IdCounters(BTreeMap<String, u64>);
 
-impl Numbers {
-    /// This id was given.
-    pub(super) fn note(&mut self, id: &str) {
-        let Some((before, number)) = id.rsplit_once('-') else { return };
-        // None comes after the highest number that there is, so an id that has it is passed over.
+impl IdCounters {
+    /// Records that `id` has been assigned.
+    pub(super) fn record(&mut self, id: &str) {
+        let Some((prefix, number)) = id.rsplit_once('-') else { return };
+        // `u64::MAX` has no successor, so an id with that number is ignored.
         if let Some(next) = number.parse::<u64>().ok().and_then(|number| number.checked_add(1)) {
-            let known = self.0.entry(format!("{before}-")).or_default();
-            *known = next.max(*known);
+            let counter = self.0.entry(format!("{prefix}-")).or_default();
+            *counter = next.max(*counter);
         }
     }
 
-    /// The id that comes next.
-    pub(super) fn next(&self, before: &str) -> String {
-        format!("{before}{:03}", self.0.get(before).copied().unwrap_or(1))
+    /// Returns the next id with this prefix.
+    pub(super) fn next(&self, prefix: &str) -> String {
+        format!("{prefix}{:03}", self.0.get(prefix).copied().unwrap_or(1))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Numbers;
+    use super::IdCounters;
 
     #[test]
-    fn the_next_id_follows_the_highest_of_its_day() {
+    fn next_id_follows_highest_of_same_day() {
         let next = |ids: &[&str]| {
-            let mut numbers = Numbers::default();
-            ids.iter().for_each(|id| numbers.note(id));
-            numbers.next("INC-20260730-")
+            let mut counters = IdCounters::default();
+            ids.iter().for_each(|id| counters.record(id));
+            counters.next("INC-20260730-")
         };
         assert_eq!(next(&[]), "INC-20260730-001");
         assert_eq!(next(&["INC-20260730-002", "INC-20260730-001", "INC-20260731-009"]), "INC-20260730-003");

@@ -1,40 +1,42 @@
-//! What a run came to, as far as it is evidence for its plan.
+//! Run outcomes, retained as evidence for their plans.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::journal::run::{Judged, RunLedger};
+use crate::journal::run::{DrillResult, RunLedger};
 use crate::model::{DrillTarget, DrillVerdict, HumanDuration, PlanName, RunId, RunResult, ScenarioName};
 
-/// So many of the newest runs of a plan are evidence for it.
-const KEPT: usize = 1_000;
+/// Maximum number of outcomes retained per plan.
+const MAX_OUTCOMES_PER_PLAN: usize = 1_000;
 
-/// See above.
+/// The outcome of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// The scenario that began it.
+    /// The scenario that started the run.
     pub scenario: ScenarioName,
-    /// Where, if it is a drill.
+    /// The drill's target, if the run is a drill.
     pub drill: Option<DrillTarget>,
-    /// Does it count as a failover?
+    /// True if the run counts as a failover.
     pub counts: bool,
-    /// How long the outage lasted that it ended.
+    /// The duration of the outage that the run ended.
     pub recovered: Option<Duration>,
-    /// The most that was lost, as measured afterwards, or else as predicted.
+    /// The largest data loss measured afterwards, or else the predicted loss.
     pub loss: Option<HumanDuration>,
-    /// What came of a drill.
-    pub judged: Option<Judged>,
-    /// Has it ended, its cleanup too?
+    /// The result, if the run is a drill.
+    pub judged: Option<DrillResult>,
+    /// True if the run has finished, including its cleanup.
     pub is_over: bool,
 }
 
 impl Outcome {
-    fn of(run: &RunLedger) -> Self {
+    fn from_run(run: &RunLedger) -> Self {
         let is_done = run.incident.is_some() && run.ended.is_some_and(|(result, _)| result == RunResult::Done);
-        let measured =
-            run.measured.iter().filter_map(|seen| if seen.is_none() { Some(HumanDuration::ZERO) } else { seen.time });
+        let measured = run
+            .measured
+            .iter()
+            .filter_map(|divergence| if divergence.is_none() { Some(HumanDuration::ZERO) } else { divergence.time });
         Self {
             scenario: run.scenario.clone(),
             drill: run.drill().map(|terms| terms.target.clone()),
@@ -46,28 +48,28 @@ impl Outcome {
         }
     }
 
-    /// Is it a drill that passed?
+    /// True if the run is a drill that passed.
     pub fn is_passed(&self) -> bool {
-        self.judged.as_ref().is_some_and(|judged| judged.verdict == DrillVerdict::Passed)
+        self.judged.as_ref().is_some_and(|result| result.verdict == DrillVerdict::Passed)
     }
 }
 
-/// The newest of each plan.
+/// The newest outcomes of each plan.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outcomes(BTreeMap<PlanName, BTreeMap<RunId, Outcome>>);
 
 impl Outcomes {
-    /// A record changed this run.
-    pub(super) fn note(&mut self, run: &RunLedger) {
-        let of_plan = self.0.entry(run.plan.name.clone()).or_default();
-        of_plan.insert(run.id.clone(), Outcome::of(run));
-        if of_plan.len() > KEPT {
-            of_plan.pop_first();
+    /// Updates the outcome after a record changed `run`.
+    pub(super) fn record(&mut self, run: &RunLedger) {
+        let outcomes = self.0.entry(run.plan.name.clone()).or_default();
+        outcomes.insert(run.id.clone(), Outcome::from_run(run));
+        if outcomes.len() > MAX_OUTCOMES_PER_PLAN {
+            outcomes.pop_first();
         }
     }
 
-    /// Of a plan, the oldest first.
-    pub fn of_plan(&self, plan: &PlanName) -> impl DoubleEndedIterator<Item = (&RunId, &Outcome)> {
+    /// Returns the outcomes of a plan, oldest first.
+    pub fn for_plan(&self, plan: &PlanName) -> impl DoubleEndedIterator<Item = (&RunId, &Outcome)> {
         self.0.get(plan).into_iter().flatten()
     }
 }

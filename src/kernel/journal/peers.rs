@@ -1,183 +1,199 @@
-//! What members know of each other without the store: who leads without the cluster, and whose clock is wrong.
+//! Peer state exchanged without the store: which member leads without the cluster, and which clocks are skewed.
 //!
-//! A member that leads without the cluster is *apart*. While it is heard, nobody else leads. If it falls silent before the
-//! cluster has its records, the next leader begins paused: what may have happened is asked, not assumed.
+//! A member that leads without the cluster is *standalone*. While it is reachable, no other member leads. If it becomes
+//! unreachable before the cluster has its records, the next leader starts paused, so that an operator establishes what
+//! happened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::said::span;
+use crate::model::said::format_span;
 use crate::model::{Entry, MonoTime, Now, Record, VantageId, WallTime};
 
-/// Who pauses, in the journal, where it is not known what a member did without the cluster.
+/// The actor recorded for the pause when a standalone member's actions are unknown.
 pub const PAUSED_BY: &str = "the cluster (a member led without it)";
-/// Clocks that differ by more milliseconds disagree. Well above the time that an answer may take.
-const CLOCKS_AGREE: u64 = 5_000;
-/// The clock of a silent member counts for so long: its successor is chosen in that time.
-const CLOCK_COUNTS: Duration = Duration::from_secs(600);
+/// Clocks that differ by more than this many milliseconds disagree. It is well above the time that a response may take.
+const MAX_CLOCK_SKEW_MS: u64 = 5_000;
+/// An unreachable member's last clock reading stays valid for this long, which covers the election of its successor.
+const CLOCK_READING_TTL: Duration = Duration::from_secs(600);
 
-/// What a member says of itself to the others.
+/// The status that a member reports to its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
-    /// Its wall clock.
+pub struct PeerStatus {
+    /// The member's wall clock.
     pub wall: WallTime,
-    /// So many records of the cluster's journal are in its copy.
+    /// The number of the cluster's journal records in its local copy.
     pub records: u64,
-    /// It can use the store: it leads, or could.
+    /// True if it can use the store, so it leads or could lead.
     pub can_lead: bool,
-    /// It has records that the cluster has not.
+    /// True if it has records that the cluster lacks.
     pub apart: bool,
-    /// Whom it has heard to be apart, and still waits for.
+    /// The standalone members whose records it still waits for.
     pub awaited: BTreeSet<VantageId>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Peer {
-    /// When the newest question that has come to an end was sent.
-    asked: Option<MonoTime>,
-    standing: Option<Standing>,
+    /// The time at which the newest completed poll was sent.
+    polled_at: Option<MonoTime>,
+    status: Option<PeerStatus>,
     clock: Option<(MonoTime, WallTime)>,
 }
 
-/// The other members, as one of them has heard them.
+/// One member's view of the other members.
 #[derive(Clone, Debug)]
 pub struct Peers {
-    own: VantageId,
+    local_id: VantageId,
     others: BTreeMap<VantageId, Peer>,
-    /// Who was apart; once it is back, the record up to which the journal holds what it did.
+    /// The members that were standalone. Once one has rejoined, the value is the record up to which the journal holds
+    /// its actions.
     awaited: BTreeMap<VantageId, Option<u64>>,
 }
 
 impl Peers {
-    /// `awaited`: what [`Self::awaited`] last said, before a restart.
-    pub fn new(own: VantageId, members: &[VantageId], awaited: BTreeSet<VantageId>) -> Self {
-        let others = members.iter().filter(|name| **name != own).map(|name| (name.clone(), Peer::default())).collect();
-        Self { own, others, awaited: awaited.into_iter().map(|name| (name, None)).collect() }
+    /// Creates the view. `awaited` is the last value of [`Self::awaited`] before a restart.
+    pub fn new(local_id: VantageId, members: &[VantageId], awaited: BTreeSet<VantageId>) -> Self {
+        let others =
+            members.iter().filter(|name| **name != local_id).map(|name| (name.clone(), Peer::default())).collect();
+        Self { local_id, others, awaited: awaited.into_iter().map(|name| (name, None)).collect() }
     }
 
-    /// Takes the answer to a question that was sent at `asked`, or that there was none.
-    pub fn heard(&mut self, name: &VantageId, (asked, now): (MonoTime, MonoTime), standing: Option<Standing>) {
+    /// Records the response to a poll sent at `sent_at`, or `None` if there was no response.
+    pub fn record_response(
+        &mut self,
+        name: &VantageId,
+        (sent_at, now): (MonoTime, MonoTime),
+        status: Option<PeerStatus>,
+    ) {
         let peer = self.others.entry(name.clone()).or_default();
-        if let Some(standing) = &standing {
-            peer.clock = Some((now.minus(now.since(asked) / 2), standing.wall));
-            if standing.apart {
+        if let Some(status) = &status {
+            peer.clock = Some((now.minus(now.since(sent_at) / 2), status.wall));
+            if status.apart {
                 self.awaited.insert(name.clone(), None);
-            } else if let Some(until) = self.awaited.get_mut(name) {
-                until.get_or_insert(standing.records);
+            } else if let Some(last_record) = self.awaited.get_mut(name) {
+                last_record.get_or_insert(status.records);
             }
         }
-        (peer.asked, peer.standing) = (Some(asked), standing);
+        (peer.polled_at, peer.status) = (Some(sent_at), status);
     }
 
-    /// The others were taken out of the configuration: nobody waits for their answers.
-    pub fn only(&mut self, is_asked: impl Fn(&VantageId) -> bool) {
-        self.others.retain(|name, _| is_asked(name));
+    /// Drops the peers that were removed from the configuration, so that nothing waits for their responses.
+    pub fn retain(&mut self, keep: impl Fn(&VantageId) -> bool) {
+        self.others.retain(|name, _| keep(name));
     }
 
-    /// This member's copy has so many records now, of which these are new.
-    pub fn copied(&mut self, records: u64, new: &[Record]) {
-        let is_asked = new.iter().any(|record| matches!(&record.entry, Entry::Paused { by } if by == PAUSED_BY));
-        self.awaited.retain(|_, until| !is_asked && until.is_none_or(|until| records < until));
+    /// Records that the local copy now has `records` records, of which `new` were just added.
+    pub fn on_copied(&mut self, records: u64, new: &[Record]) {
+        let was_paused = new.iter().any(|record| matches!(&record.entry, Entry::Paused { by } if by == PAUSED_BY));
+        self.awaited
+            .retain(|_, last_record| !was_paused && last_record.is_none_or(|last_record| records < last_record));
     }
 
-    /// Whose records this member waits for. It has to outlive a restart.
+    /// Returns the members whose records this member waits for. The caller must persist the set across restarts.
     pub fn awaited(&self) -> BTreeSet<VantageId> {
         self.awaited.keys().cloned().collect()
     }
 
-    /// Those that answered the last question.
-    pub fn answering(&self) -> impl Iterator<Item = (&VantageId, &Standing)> {
-        self.others.iter().filter_map(|(name, peer)| Some((name, peer.standing.as_ref()?)))
+    /// Returns the peers that responded to the last poll.
+    pub fn responding(&self) -> impl Iterator<Item = (&VantageId, &PeerStatus)> {
+        self.others.iter().filter_map(|(name, peer)| Some((name, peer.status.as_ref()?)))
     }
 
-    /// Was each asked since then?
-    pub fn are_asked_since(&self, since: MonoTime) -> bool {
-        self.others.values().all(|peer| peer.asked.is_some_and(|asked| asked >= since))
+    /// True if every peer has been polled since `since`.
+    pub fn all_polled_since(&self, since: MonoTime) -> bool {
+        self.others.values().all(|peer| peer.polled_at.is_some_and(|sent_at| sent_at >= since))
     }
 
-    /// Another member that is apart now.
-    pub fn apart(&self) -> Option<&VantageId> {
-        self.answering().find(|(_, standing)| standing.apart).map(|(name, _)| name)
+    /// Returns another member that is currently standalone.
+    pub fn standalone_peer(&self) -> Option<&VantageId> {
+        self.responding().find(|(_, status)| status.apart).map(|(name, _)| name)
     }
 
-    /// Does each that answers know that this member is apart?
-    pub fn all_know(&self) -> bool {
-        self.answering().all(|(_, standing)| standing.awaited.contains(&self.own))
+    /// True if every responding peer knows that this member is standalone.
+    pub fn all_aware(&self) -> bool {
+        self.responding().all(|(_, status)| status.awaited.contains(&self.local_id))
     }
 
-    /// Those that have not said that they know it.
+    /// Returns the peers that have not confirmed that this member is standalone.
     pub fn unaware(&self) -> impl Iterator<Item = &VantageId> {
         let unaware = self
             .others
             .iter()
-            .filter(|(_, peer)| peer.standing.as_ref().is_none_or(|standing| !standing.awaited.contains(&self.own)));
+            .filter(|(_, peer)| peer.status.as_ref().is_none_or(|status| !status.awaited.contains(&self.local_id)));
         unaware.map(|(name, _)| name)
     }
 
-    /// Who may have done what the journal does not say. Whoever takes the lead then pauses first.
+    /// Returns the members whose actions may be missing from the journal. If there are any, a new leader pauses first.
     pub fn unaccounted(&self) -> BTreeSet<VantageId> {
-        let told = self.answering().flat_map(|(_, standing)| &standing.awaited);
-        let silent = told.filter(|name| **name != self.own && self.answering().all(|(other, _)| other != *name));
+        let reported = self.responding().flat_map(|(_, status)| &status.awaited);
+        let silent =
+            reported.filter(|name| **name != self.local_id && self.responding().all(|(other, _)| other != *name));
         self.awaited.keys().chain(silent).cloned().collect()
     }
 
-    /// Why this member must not lead without the cluster. Of two that are apart already, the first by name may.
-    pub fn objection(&self, records: u64, is_apart: bool) -> Option<String> {
-        if let Some(name) = self.apart().filter(|name| !is_apart || **name < self.own) {
+    /// Returns the reason that this member must not lead standalone. Of two members that are already standalone, the
+    /// first by name may.
+    pub fn objection(&self, records: u64, is_standalone: bool) -> Option<String> {
+        if let Some(name) = self.standalone_peer().filter(|name| !is_standalone || **name < self.local_id) {
             return Some(format!("{name} leads without the cluster already: give the command there"));
         }
-        if is_apart {
+        if is_standalone {
             return None;
         }
-        if let Some((name, _)) = self.answering().find(|(_, standing)| standing.can_lead) {
+        if let Some((name, _)) = self.responding().find(|(_, status)| status.can_lead) {
             return Some(format!("{name} can still use etcd: give the command there"));
         }
-        let (name, newest) = self.answering().max_by_key(|(_, standing)| standing.records)?;
+        let (name, newest) = self.responding().max_by_key(|(_, status)| status.records)?;
         (newest.records > records).then(|| format!("{name} has a newer copy of the journal: give the command there"))
     }
 
-    /// How many milliseconds each clock is ahead of this member's.
-    fn clocks(&self, now: Now) -> BTreeMap<&VantageId, i64> {
+    /// Returns each clock's offset from this member's, in milliseconds; positive means ahead.
+    fn clock_offsets(&self, now: Now) -> BTreeMap<&VantageId, i64> {
         let others = self.others.iter().filter_map(|(name, peer)| {
-            let (at, wall) = peer.clock.filter(|(at, _)| now.mono.since(*at) < CLOCK_COUNTS)?;
+            let (at, wall) = peer.clock.filter(|(at, _)| now.mono.since(*at) < CLOCK_READING_TTL)?;
             Some((name, wall.0.saturating_sub(now.wall_of(at).0)))
         });
-        others.chain([(&self.own, 0)]).collect()
+        others.chain([(&self.local_id, 0)]).collect()
     }
 
-    /// How a member's clock differs from those of a majority that agrees.
-    pub fn wrong_clock(&self, name: &VantageId, now: Now) -> Option<String> {
-        let clocks = self.clocks(now);
-        let its = *clocks.get(name)?;
-        let far = || clocks.values().copied().filter(|other| other.abs_diff(its) > CLOCKS_AGREE);
-        let agree = |one: i64| far().filter(|other| other.abs_diff(one) <= CLOCKS_AGREE).count();
-        let right = far().find(|one| 2 * agree(*one) > self.others.len() + 1)?;
-        Some(differs(name, its.saturating_sub(right), "those of the other members"))
+    /// Describes a member's clock skew relative to a majority of clocks that agree.
+    pub fn clock_skew(&self, name: &VantageId, now: Now) -> Option<String> {
+        let clocks = self.clock_offsets(now);
+        let offset = *clocks.get(name)?;
+        let distant = || clocks.values().copied().filter(|other| other.abs_diff(offset) > MAX_CLOCK_SKEW_MS);
+        let count_agreeing =
+            |candidate: i64| distant().filter(|other| other.abs_diff(candidate) <= MAX_CLOCK_SKEW_MS).count();
+        let majority_offset = distant().find(|candidate| 2 * count_agreeing(*candidate) > self.others.len() + 1)?;
+        Some(describe_skew(name, offset.saturating_sub(majority_offset), "those of the other members"))
     }
 
-    /// Why this member leaves the lead to another. A leader with a wrong clock is better than none.
-    pub fn yields(&self, now: Now) -> Option<String> {
-        let is_needless =
-            self.answering().any(|(name, standing)| standing.can_lead && self.wrong_clock(name, now).is_none());
-        self.wrong_clock(&self.own, now).filter(|_| is_needless)
+    /// Returns the reason that this member leaves leadership to another. A leader with a skewed clock is better than
+    /// none.
+    pub fn yield_reason(&self, now: Now) -> Option<String> {
+        let has_better_candidate =
+            self.responding().any(|(name, status)| status.can_lead && self.clock_skew(name, now).is_none());
+        self.clock_skew(&self.local_id, now).filter(|_| has_better_candidate)
     }
 
-    /// What people are told about the clocks, by member. Without a majority it is only known that they differ.
+    /// Returns the clock warnings for operators, by member. Without a majority, a warning can only state that clocks
+    /// differ.
     pub fn clock_warnings(&self, now: Now) -> BTreeMap<VantageId, String> {
-        let clocks = self.clocks(now);
-        let wrong: BTreeMap<_, _> =
-            clocks.keys().filter_map(|name| Some(((*name).clone(), self.wrong_clock(name, now)?))).collect();
-        if !wrong.is_empty() {
-            return wrong;
+        let clocks = self.clock_offsets(now);
+        let skewed: BTreeMap<_, _> =
+            clocks.keys().filter_map(|name| Some(((*name).clone(), self.clock_skew(name, now)?))).collect();
+        if !skewed.is_empty() {
+            return skewed;
         }
-        let far = clocks.into_iter().filter(|(_, ahead)| ahead.unsigned_abs() > CLOCKS_AGREE);
-        far.map(|(name, ahead)| (name.clone(), differs(name, ahead, &format!("that of {}", self.own)))).collect()
+        let distant = clocks.into_iter().filter(|(_, ahead)| ahead.unsigned_abs() > MAX_CLOCK_SKEW_MS);
+        distant
+            .map(|(name, ahead)| (name.clone(), describe_skew(name, ahead, &format!("that of {}", self.local_id))))
+            .collect()
     }
 }
 
-fn differs(name: &VantageId, ahead: i64, from: &str) -> String {
-    let by = span(Duration::from_secs((ahead.unsigned_abs() + 500) / 1000));
-    format!("the clock of {name} is {by} {} {from}", if ahead > 0 { "ahead of" } else { "behind" })
+fn describe_skew(name: &VantageId, ahead: i64, reference: &str) -> String {
+    let amount = format_span(Duration::from_secs((ahead.unsigned_abs() + 500) / 1000));
+    format!("the clock of {name} is {amount} {} {reference}", if ahead > 0 { "ahead of" } else { "behind" })
 }

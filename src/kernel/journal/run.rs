@@ -1,4 +1,4 @@
-//! One run in the ledger: `match (state, record)`, and every other pair is an error.
+//! The state machine of one run in the ledger. Any pair of state and record that is not listed is an error.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::model::{
     ServiceName, StepEnd, StepName, StopReason, Trigger, VoteEvidence, WallTime, Writes,
 };
 
-/// A run.
+/// The durable state of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunLedger {
     /// Its id.
     pub id: RunId,
     /// Its incident.
     pub incident: Option<IncidentId>,
-    /// When that opened.
+    /// The time at which its incident opened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opened: Option<WallTime>,
     /// Its scenario.
@@ -28,121 +28,121 @@ pub struct RunLedger {
     pub service: ServiceName,
     /// Its epoch.
     pub epoch: Epoch,
-    /// What started it.
+    /// The trigger that started it.
     pub trigger: Trigger,
-    /// The votes at that instant.
+    /// The votes at its start.
     pub votes: Vec<VoteEvidence>,
-    /// The first bad observation.
+    /// The time of the first failed observation.
     pub outage_start: WallTime,
     /// The recovery-time objective.
     pub rto: HumanDuration,
-    /// The loss of data predicted at that instant.
+    /// The data loss predicted at its start.
     pub predicted_loss: Option<HumanDuration>,
-    /// How much that is.
+    /// The amount of writes in the predicted loss.
     #[serde(default)]
     pub predicted_writes: Writes,
-    /// What that is from.
+    /// The replication state that the prediction is based on.
     #[serde(default)]
     pub replication: Vec<ReplicationEvidence>,
-    /// What was really lost, as the old primaries told when they were seen again.
+    /// The actual data loss, measured on the old primaries once they were reachable again.
     #[serde(default)]
     pub measured: Vec<Divergence>,
     /// The hash of its plan.
     pub plan_hash: PlanHash,
     /// Its plan, pinned (S9).
     pub plan: Plan,
-    /// How it goes about it.
+    /// The kind of run.
     pub kind: RunKind,
-    /// When it began.
+    /// The start time.
     pub started: WallTime,
     /// Its steps, in the order of the plan.
     pub steps: Vec<StepLedger>,
-    /// The steps whose apply was intended, in that order; undone in the reverse one.
+    /// The indexes of the steps with a recorded intent, in that order. Compensation goes in reverse.
     pub intended: Vec<usize>,
-    /// Who or what aborts it, and whether what was done is undone.
+    /// The actor or cause of the abort, and whether completed steps are compensated.
     pub aborting: Option<(String, bool)>,
-    /// How and when it ended.
+    /// The result and the end time.
     pub ended: Option<(RunResult, WallTime)>,
-    /// Who paused it, and nothing else.
+    /// The operator who paused this run alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<String>,
-    /// Of a drill whose rehearsed part is over: what came of it, when, and how long the recovery took.
+    /// The drill's result, once its rehearsed part has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub judged: Option<Judged>,
-    /// Of a drill that gave way to another run: to what.
+    pub judged: Option<DrillResult>,
+    /// The run that preempted this drill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
-    /// True if it finishes a move that a narrower scenario began: both count as one failover.
+    /// True if it finishes a move that a narrower scenario started. Both count as one failover.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) finishes_move: bool,
-    /// The steps that a guard has stopped, by their places.
+    /// The steps that a guard has stopped, by index.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) stops: Vec<(usize, GuardStop)>,
-    /// The parked steps that ran out of time, with the phase that is repeated for each.
+    /// The stopped steps that timed out, each with the phase to repeat.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rechecks: Vec<(usize, crate::model::Phase)>,
     /// True once a guard has found writes that only the old primary has.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_stranded: bool,
-    /// The stops that a person has overruled.
+    /// The guard stops that an operator has overruled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) accepted: Vec<GuardStop>,
 }
 
-/// What came of a drill.
+/// The result of a drill.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Judged {
-    /// What.
+pub struct DrillResult {
+    /// The verdict.
     pub verdict: DrillVerdict,
-    /// When.
+    /// The time of the verdict.
     pub at: WallTime,
-    /// From its start to the end of what belongs to the recovery.
+    /// The time from the drill's start to the end of its recovery steps.
     pub took: Option<HumanDuration>,
 }
 
 /// A step of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StepLedger {
-    /// Where it stands.
+    /// The step's state.
     pub state: StepState,
-    /// How many applies were intended.
+    /// The number of recorded intents.
     pub attempts: u32,
-    /// How many of these were before the newest `retry` of a person.
+    /// The number of those attempts that preceded an operator's newest `retry`.
     pub forgiven: u32,
-    /// What stood before the first apply.
+    /// The target's state before the first apply.
     pub before: Value,
-    /// When the newest record of it was written.
+    /// The time of the step's newest record.
     pub changed: Option<WallTime>,
-    /// From its start to its end.
+    /// The step's duration.
     pub took: Option<Duration>,
 }
 
-/// Where a step stands, durably.
+/// The durable state of a step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StepState {
-    /// Nothing was done.
+    /// Nothing has been done.
     Pending,
-    /// The outside may have been changed.
+    /// The intent is recorded, so the external system may have changed.
     Intended,
-    /// The apply came to this.
+    /// The apply returned this outcome.
     Applied(Applied),
-    /// It waits for a person.
+    /// The step is stopped and waits for an operator.
     Parked {
-        /// Why.
+        /// The reason that it stopped.
         reason: String,
     },
-    /// It is over.
+    /// The step has finished.
     Ended(StepEnd),
-    /// It is being undone.
+    /// The step is being compensated.
     Undoing,
-    /// Undoing it came to this.
+    /// The compensation returned this outcome.
     Undone(Applied),
 }
 
 impl StepLedger {
-    /// Is it over, so that those after it may start?
-    pub fn is_over(&self) -> bool {
+    /// True if the step has finished, so that its successors may start.
+    pub fn is_finished(&self) -> bool {
         matches!(self.state, StepState::Ended(_))
     }
 }
@@ -156,7 +156,7 @@ impl Keyed for RunLedger {
 }
 
 impl RunLedger {
-    /// Starts one from its record.
+    /// Creates a run from its start record.
     pub(crate) fn start(at: WallTime, entry: &Entry) -> Result<Self, String> {
         let Entry::RunStarted {
             run,
@@ -181,7 +181,7 @@ impl RunLedger {
         if plan.hash() != *plan_hash {
             return Err(format!("the plan's hash is not {plan_hash}"));
         }
-        let blank = StepLedger {
+        let pending = StepLedger {
             state: StepState::Pending,
             attempts: 0,
             forgiven: 0,
@@ -205,7 +205,7 @@ impl RunLedger {
             replication: replication.clone(),
             measured: Vec::new(),
             plan_hash: plan_hash.clone(),
-            steps: vec![blank; plan.steps.len()],
+            steps: vec![pending; plan.steps.len()],
             plan: (**plan).clone(),
             kind: *run_kind,
             started: at,
@@ -223,46 +223,46 @@ impl RunLedger {
         })
     }
 
-    /// The place of a step in the plan.
+    /// Returns the index of a step in the plan.
     pub fn index(&self, step: &StepName) -> Option<usize> {
         self.plan.steps.iter().position(|candidate| candidate.name == *step)
     }
 
-    /// Was any change intended, messages aside?
-    pub fn changed(&self) -> bool {
+    /// True if an intent was recorded for any step other than a notification or verification.
+    pub fn has_changes(&self) -> bool {
         self.intended.iter().any(|index| {
             let effect = self.plan.steps[*index].work.action().map(|spec| spec.effect);
             !matches!(effect, Some(EffectKind::Notify | EffectKind::Verify))
         })
     }
 
-    /// True if it is the one run of its incident. All are but those that a pre-failover check ended before anything
-    /// was changed, drills, and what fences an old primary. One that a person aborted is: it must not begin again by
-    /// itself.
+    /// True if this run counts as the one run of its incident. Drills, runs that fence an old primary, and runs that a
+    /// precheck ended before any change do not count. A run that an operator aborted counts, so that it does not
+    /// restart automatically.
     pub fn counts(&self) -> bool {
-        let ended_by_a_look = self.aborting.as_ref().is_some_and(|(_, compensate)| !*compensate);
+        let ended_by_precheck = self.aborting.as_ref().is_some_and(|(_, compensate)| !*compensate);
         let fences = matches!(self.trigger, Trigger::TwoPrimaries { .. });
-        !self.is_drill() && !fences && (self.changed() || !ended_by_a_look)
+        !self.is_drill() && !fences && (self.has_changes() || !ended_by_precheck)
     }
 
-    /// Does its service run elsewhere after it? A restart, or a restore behind the same address, moves nothing: the next
-    /// fault there is an outage like any other.
+    /// True if the service runs elsewhere after this run. A restart, or a restore behind the same address, moves
+    /// nothing: the next failure there is an ordinary outage.
     pub(crate) fn moves(&self) -> bool {
-        self.done().any(crate::plan::moves::is_move)
+        self.done_actions().any(crate::plan::moves::is_move)
     }
 
-    /// Did it lead the traffic elsewhere?
+    /// True if the run rerouted traffic.
     pub(crate) fn reroutes(&self) -> bool {
-        self.done().any(|spec| spec.effect == EffectKind::Route)
+        self.done_actions().any(|spec| spec.effect == EffectKind::Route)
     }
 
-    fn done(&self) -> impl Iterator<Item = &ActionSpec> {
+    fn done_actions(&self) -> impl Iterator<Item = &ActionSpec> {
         let done = self.steps.iter().zip(&self.plan.steps);
         let done = done.filter(|(step, _)| matches!(step.state, StepState::Ended(StepEnd::Done { .. })));
         done.filter_map(|(_, step)| step.work.action())
     }
 
-    /// What it is bound to, where it is a drill.
+    /// Returns the drill's terms, if the run is a drill.
     pub fn drill(&self) -> Option<&DrillTerms> {
         match &self.trigger {
             Trigger::Drill { terms, .. } => Some(terms),
@@ -275,108 +275,113 @@ impl RunLedger {
         }
     }
 
-    /// Is it a rehearsal?
+    /// True if the run is a drill.
     pub fn is_drill(&self) -> bool {
         self.drill().is_some()
     }
 
-    /// Does the step clean up after a drill?
+    /// True if the step cleans up after a drill.
     pub(crate) fn is_cleanup(&self, index: usize) -> bool {
         self.plan.steps[index].terms.drill == DrillPart::Cleanup
     }
 
-    /// Is nothing more begun of this step? What its calls still come to is written down.
+    /// True if no new call may start for this step. The outcomes of in-flight calls are still recorded.
     pub(crate) fn is_stopped(&self, index: usize) -> bool {
         self.aborting.is_some() || (self.judged.is_some() && !self.is_cleanup(index))
     }
 
-    /// How the journal signs an abort that the failure of a step began.
-    pub(crate) fn by_failure(&self, index: usize, reason: &str) -> String {
+    /// Returns the actor that is recorded for an abort caused by a failed step.
+    pub(crate) fn failure_actor(&self, index: usize, reason: &str) -> String {
         format!("step {} failed: {reason}", self.plan.steps[index].name)
     }
 
-    /// Did the failure of a step begin the abort, and no person?
-    pub(crate) fn aborts_by_failure(&self) -> bool {
-        let signed = |by: &str| (0..self.plan.steps.len()).any(|index| by.starts_with(&self.by_failure(index, "")));
-        self.aborting.as_ref().is_some_and(|(by, _)| signed(by))
+    /// True if a failed step, not an operator, caused the abort.
+    pub(crate) fn is_aborted_by_failure(&self) -> bool {
+        let is_failure_actor =
+            |by: &str| (0..self.plan.steps.len()).any(|index| by.starts_with(&self.failure_actor(index, "")));
+        self.aborting.as_ref().is_some_and(|(by, _)| is_failure_actor(by))
     }
 
-    /// Was the point of no return intended, or found to be behind us (somebody promoted by hand)?
+    /// True if the point of no return has a recorded intent or was found already done (for example after a manual
+    /// promotion).
     pub fn past_no_return(&self) -> bool {
         self.plan.point_of_no_return.as_ref().and_then(|step| self.index(step)).is_some_and(|index| {
             self.intended.contains(&index) || matches!(self.steps[index].state, StepState::Ended(StepEnd::Done { .. }))
         })
     }
 
-    /// The guard that has stopped this step, if one has.
-    pub(crate) fn stop_of(&self, index: usize) -> Option<GuardStop> {
+    /// Returns the guard stop of this step, if any.
+    pub(crate) fn guard_stop(&self, index: usize) -> Option<GuardStop> {
         self.stops.iter().find(|(step, _)| *step == index).map(|(_, stop)| *stop)
     }
 
-    /// What is repeated for a parked step that may go on by itself.
-    pub(crate) fn recheck_of(&self, index: usize) -> Option<crate::model::Phase> {
+    /// Returns the phase to repeat for a stopped step that may resume automatically.
+    pub(crate) fn recheck_phase(&self, index: usize) -> Option<crate::model::Phase> {
         self.rechecks.iter().find(|(step, _)| *step == index).map(|(_, phase)| *phase)
     }
 
-    /// Have all steps before this one ended? For one that comes after the recovery, also all that
-    /// belong to it.
+    /// True if all predecessors of this step have finished. A post-recovery step also waits for all recovery steps.
     pub fn is_ready(&self, index: usize) -> bool {
         let step = &self.plan.steps[index];
         if self.judged.is_some() || self.is_cleanup(index) {
-            // A drill cleans up whatever became of what it rehearsed, in the order of its cleanup.
-            let waits = |before: usize| self.is_cleanup(before) && !self.steps[before].is_over();
+            // A drill runs its cleanup steps in their own order, whatever happened to the rehearsed steps.
+            let is_blocking =
+                |predecessor: usize| self.is_cleanup(predecessor) && !self.steps[predecessor].is_finished();
             return self.judged.is_some()
                 && self.is_cleanup(index)
-                && !step.after.iter().filter_map(|before| self.index(before)).any(waits);
+                && !step.after.iter().filter_map(|predecessor| self.index(predecessor)).any(is_blocking);
         }
-        step.after.iter().all(|before| self.index(before).is_some_and(|before| self.steps[before].is_over()))
+        step.after
+            .iter()
+            .all(|predecessor| self.index(predecessor).is_some_and(|predecessor| self.steps[predecessor].is_finished()))
             && (!step.terms.post_recovery || self.is_recovered())
     }
 
-    /// Has all ended that belongs to the recovery?
+    /// True if all recovery steps have finished.
     pub fn is_recovered(&self) -> bool {
-        self.plan.steps.iter().zip(&self.steps).all(|(step, ledger)| step.terms.post_recovery || ledger.is_over())
+        self.plan.steps.iter().zip(&self.steps).all(|(step, ledger)| step.terms.post_recovery || ledger.is_finished())
     }
 
-    /// Were enough of these steps done? What was left out is not missed. All that they hand on is handed
-    /// on; of what several hand on under one name, the last.
-    pub(crate) fn gathered(&self, of: &[StepName], minimum: usize) -> Result<StepEnd, String> {
+    /// Succeeds if at least `minimum` of these steps are done; skipped steps do not count against it. Their outputs are
+    /// merged, and the last value wins for a duplicate name.
+    pub(crate) fn gather(&self, members: &[StepName], minimum: usize) -> Result<StepEnd, String> {
         let (mut done, mut outputs, mut failed) = (0, Outputs::new(), Vec::new());
-        for name in of {
+        for name in members {
             match self.index(name).map(|index| &self.steps[index].state) {
-                Some(StepState::Ended(StepEnd::Done { outputs: own, .. })) => {
+                Some(StepState::Ended(StepEnd::Done { outputs: step_outputs, .. })) => {
                     done += 1;
-                    outputs.extend(own.clone());
+                    outputs.extend(step_outputs.clone());
                 }
                 Some(StepState::Ended(StepEnd::Skipped { .. })) => {}
                 _ => failed.push(name.as_str()),
             }
         }
-        let evidence = if of.is_empty() { "it holds".into() } else { format!("{done} of {} done", of.len()) };
+        let evidence = if members.is_empty() { "it holds".into() } else { format!("{done} of {} done", members.len()) };
         if done >= minimum.min(done + failed.len()) {
             return Ok(StepEnd::Done { evidence, already: false, outputs });
         }
         Err(format!("{evidence}, and {minimum} are needed; not done: {}", failed.join(", ")))
     }
 
-    /// When the recovery was over: the end of its last step.
+    /// Returns the time at which the last recovery step finished.
     pub fn recovered_at(&self) -> Option<WallTime> {
-        let of_recovery = self.plan.steps.iter().zip(&self.steps).filter(|(step, _)| !step.terms.post_recovery);
-        of_recovery.map(|(_, ledger)| ledger.changed).max().flatten().filter(|_| self.is_recovered())
+        let recovery_steps = self.plan.steps.iter().zip(&self.steps).filter(|(step, _)| !step.terms.post_recovery);
+        recovery_steps.map(|(_, ledger)| ledger.changed).max().flatten().filter(|_| self.is_recovered())
     }
 
-    /// When it brought the service back, and nobody ended that: what follows the recovery does not take it away.
-    pub fn brought_back(&self) -> Option<WallTime> {
+    /// Returns the time at which the run restored the service, unless it was aborted. Post-recovery steps do not affect
+    /// it.
+    pub fn service_restored_at(&self) -> Option<WallTime> {
         let is_aborted = self.aborting.is_some() || matches!(self.ended, Some((RunResult::Aborted, _)));
         self.recovered_at().filter(|_| !is_aborted)
     }
 
     /// Applies a record of this run.
     pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
-        let of_task = |step: &StepName| self.index(step).is_some_and(|index| self.is_standing_task(index));
+        let is_task = |step: &StepName| self.index(step).is_some_and(|index| self.is_follow_up_task(index));
         match (&self.ended, entry) {
             (None, _) => {}
-            (Some((RunResult::Done, _)), Entry::StepEnded { step, .. }) if of_task(step) => {}
+            (Some((RunResult::Done, _)), Entry::StepEnded { step, .. }) if is_task(step) => {}
             (Some((RunResult::Done, _)), Entry::LossMeasured { .. }) => {}
             (Some(_), _) => return Err(format!("run {} has ended", self.id)),
         }
@@ -397,9 +402,10 @@ impl RunLedger {
                 if self.aborting.is_some() {
                     return Err("it is aborting already".into());
                 }
-                // What a drill has passed is a stand-in's. A run that a guard stopped can be given up as it stands.
-                let is_given_up = !self.stops.is_empty() && !*compensate;
-                if self.past_no_return() && !self.is_drill() && !is_given_up {
+                // A drill passes the point of no return only on a substitute. A run that a guard stopped can be
+                // abandoned without compensation.
+                let is_abandoned = !self.stops.is_empty() && !*compensate;
+                if self.past_no_return() && !self.is_drill() && !is_abandoned {
                     return Err("it is past its point of no return".into());
                 }
                 self.aborting = Some((by.clone(), *compensate));
@@ -408,7 +414,7 @@ impl RunLedger {
             Entry::RunEnded { result, .. } => {
                 match (result, &self.aborting) {
                     _ if self.is_drill() && self.drill_result() == Some(*result) => {}
-                    (RunResult::Done, None) if self.is_through() => {}
+                    (RunResult::Done, None) if self.is_complete() => {}
                     (RunResult::Aborted, Some(_)) => {}
                     _ => return Err(format!("it cannot end as {result} now")),
                 }
@@ -419,8 +425,8 @@ impl RunLedger {
                 if self.ended.is_none() {
                     return Err("it has not ended".into());
                 }
-                // Of the same pair the newest word counts: an old primary that still takes writes has more.
-                self.measured.retain(|known| (&known.old, &known.new) != (&divergence.old, &divergence.new));
+                // The newest measurement of a pair wins: an old primary that still accepts writes diverges further.
+                self.measured.retain(|existing| (&existing.old, &existing.new) != (&divergence.old, &divergence.new));
                 self.measured.push(divergence.clone());
                 Ok(())
             }
@@ -529,7 +535,7 @@ impl RunLedger {
         step.state = next;
         step.changed = Some(at);
         if let Entry::StepUnparked { accepted: true, .. } = entry {
-            self.accepted.extend(self.stop_of(index));
+            self.accepted.extend(self.guard_stop(index));
         }
         self.stops.retain(|(step, _)| *step != index);
         self.rechecks.retain(|(step, _)| *step != index);

@@ -1,4 +1,4 @@
-//! What people were told in this life of the daemon, beside what the journal says of it.
+//! In-memory notification state of this process, which supplements the journal.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,36 +7,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MonoTime, RunId, StepName};
 
-/// When each open task is told next.
+/// The next reminder time of each open task.
 pub(crate) type Reminders = BTreeMap<(RunId, StepName), MonoTime>;
 
-/// When somebody has to be told of an incident next.
+/// The time of the next incident notification.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
-pub(crate) struct Telling {
-    /// The journal's last record when this was worked out; with another one it may be different.
-    pub(crate) seen: Option<u64>,
-    pub(crate) wake: Option<MonoTime>,
-    /// The same, of the tasks that are open.
-    #[serde(default)]
-    pub(crate) reminded: Option<u64>,
+pub(crate) struct NotificationSchedule {
+    /// The journal's last sequence number when `next_due` was computed. A newer record may change it.
+    #[serde(rename = "seen")]
+    pub(crate) computed_at_seq: Option<u64>,
+    #[serde(rename = "wake")]
+    pub(crate) next_due: Option<MonoTime>,
+    /// The journal's last sequence number when the task reminders were computed.
+    #[serde(rename = "reminded", default)]
+    pub(crate) reminders_computed_at_seq: Option<u64>,
 }
 
-/// What people were told of one scenario, so that nobody is told twice.
+/// The notices already sent for one scenario, used to suppress duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ScenarioNotices {
-    /// It waits for a probe that flaps.
+    /// The scenario is waiting for a flapping probe.
     pub(crate) is_flapping: bool,
-    /// It cannot be told whether its condition is met.
-    pub(crate) is_blind: bool,
-    /// Two servers take writes.
+    /// The scenario's condition cannot be evaluated.
+    pub(crate) is_unevaluable: bool,
+    /// Two servers accept writes.
     pub(crate) has_two_primaries: bool,
-    /// The old primaries that were paged about since then.
+    /// The old primaries that have since been reported in a page.
     pub(crate) second_primaries: Vec<crate::model::ProbeName>,
-    /// `fence_returned` was started for these two.
+    /// `fence_returned` was started for this pair of primaries.
     pub(crate) is_fence_started: bool,
-    /// The reasons for not acting, in this incident: two that take turns are told once each, and not at
-    /// every turn.
+    /// The reasons for not acting that were reported in this incident. Two alternating reasons are reported once each.
     pub(crate) reasons: BTreeSet<Cow<'static, str>>,
-    /// How many runs in a row a pre-failover check has ended.
+    /// The number of consecutive runs that a precheck has ended.
     pub(crate) failed_prechecks: u32,
 }

@@ -1,8 +1,8 @@
-//! How old the durable things are, by the monotonic clock.
+//! The ages of durable events, on the monotonic clock.
 //!
-//! The journal has wall times, and the wall clock may jump: a cool-down or a last moment to decide
-//! must not jump with it. So the wall clock is asked once, when a life begins or a record is written;
-//! from there on only the monotonic clock counts.
+//! The journal stores wall times, and the wall clock may jump. A cool-down or a decision deadline must not jump with
+//! it. The wall clock is therefore read once, at process start or when a record is written, and only the monotonic
+//! clock is used afterwards.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::journal::falls::{Fall, Falls};
-use crate::journal::index::BEGUN;
+use crate::journal::falls::{FailoverGroup, FailoverWindow};
+use crate::journal::index::MAX_RECENT_RUNS;
 use crate::journal::ledger::Ledger;
-use crate::model::access::person;
+use crate::model::access::user_name;
 use crate::model::{Entry, IncidentId, MonoTime, Now, RunId, ServiceName, StepName, WallTime, Work};
 
-/// So old was it at that time.
+/// An event's age at a monotonic instant.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Mark {
     at: MonoTime,
@@ -24,9 +24,9 @@ struct Mark {
 }
 
 impl Mark {
-    /// What happened at a wall time. What lies in the future by our clock is as if it happened now:
-    /// it makes every wait the longest one, and none longer than that.
-    fn of(now: Now, wall: WallTime) -> Self {
+    /// Marks an event that happened at `wall`. A future time is treated as now, so a wait lasts its full length but no
+    /// longer.
+    fn new(now: Now, wall: WallTime) -> Self {
         Self { at: now.mono, age: now.wall.since(wall) }
     }
 
@@ -34,150 +34,153 @@ impl Mark {
         self.age + now.since(self.at)
     }
 
-    /// When it happened, by a clock that may begin later: two of them compare as their ages do, at any time.
+    /// Returns the event's monotonic time, which may precede the clock's start. Origins order events the same way as
+    /// their ages.
     fn origin(&self) -> i128 {
         let age = i128::try_from(self.age.as_nanos()).unwrap_or(i128::MAX);
         i128::from(self.at.0).saturating_sub(age)
     }
 }
 
-/// How long ago something was of which the origin is known.
+/// Returns the time elapsed since `origin`.
 fn since(origin: i128, now: MonoTime) -> Duration {
     let nanos = i128::from(now.0).saturating_sub(origin);
     Duration::from_nanos(u64::try_from(nanos.max(0)).unwrap_or(u64::MAX))
 }
 
-/// The marks of everything whose age decides something.
+/// The marks of all events whose age affects a decision.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MonotonicTimes {
-    /// Of the newest runs.
+    /// The starts of the newest runs.
     starts: HashMap<RunId, Mark>,
-    /// Of the runs that ended last of their services.
+    /// The ends of each service's most recently finished runs.
     ends: HashMap<RunId, Mark>,
     outages: HashMap<IncidentId, Mark>,
-    /// Of each person.
-    answers: HashMap<IncidentId, HashMap<String, Mark>>,
-    /// Since when the `wait` steps of active runs have had their turn.
+    /// Each approver's newest response.
+    #[serde(rename = "answers")]
+    responses: HashMap<IncidentId, HashMap<String, Mark>>,
+    /// The time at which each `wait` step of an active run became ready.
     #[serde(default, skip_serializing_if = "HashMap::is_empty")]
     waits: HashMap<RunId, BTreeMap<StepName, MonoTime>>,
-    /// The runs in the order in which they began.
+    /// The runs in start order.
     #[serde(skip)]
-    begun: BTreeSet<(i128, RunId)>,
+    start_order: BTreeSet<(i128, RunId)>,
     #[serde(skip)]
-    ended: HashMap<ServiceName, Ended>,
-    /// What was failed over within the window that was asked for last.
+    last_finished: HashMap<ServiceName, LastFinished>,
+    /// The cached failover groups of the most recently queried window.
     #[serde(skip)]
-    falls: RefCell<Option<Falls>>,
+    failovers: RefCell<Option<FailoverWindow>>,
 }
 
-/// What ended last of a service.
+/// The most recently finished runs of a service.
 #[derive(Clone, Debug)]
-struct Ended {
+struct LastFinished {
     any: (i128, RunId),
-    /// Of the runs that count.
-    counted: Option<(i128, RunId)>,
+    /// The newest failover.
+    failover: Option<(i128, RunId)>,
 }
 
 impl MonotonicTimes {
-    /// What former lives left.
-    pub(crate) fn of(ledger: &Ledger, now: Now) -> Self {
+    /// Builds the marks from the ledger that earlier processes left.
+    pub(crate) fn from_ledger(ledger: &Ledger, now: Now) -> Self {
         let mut marks = Self::default();
-        for (id, started) in ledger.index.begun() {
-            marks.begin(id, Mark::of(now, *started));
+        for (id, started) in ledger.index.recent_runs() {
+            marks.record_start(id, Mark::new(now, *started));
         }
-        for (service, ended) in ledger.index.ended() {
-            let counted = ended.counted.iter().map(|(at, run)| (at, run, true));
-            for (at, run, counts) in [(&ended.any.0, &ended.any.1, false)].into_iter().chain(counted) {
-                marks.end(service, run, counts, Mark::of(now, *at));
+        for (service, ended) in ledger.index.last_finished() {
+            let counted = ended.failover.iter().map(|(at, run)| (at, run, true));
+            for (at, run, is_failover) in [(&ended.any.0, &ended.any.1, false)].into_iter().chain(counted) {
+                marks.record_end(service, run, is_failover, Mark::new(now, *at));
             }
         }
         for incident in ledger.open_incidents() {
-            marks.outages.insert(incident.id.clone(), Mark::of(now, incident.outage_start));
-            for answer in &incident.approvals {
-                let of = marks.answers.entry(incident.id.clone()).or_default();
-                of.insert(person(&answer.by).to_owned(), Mark::of(now, answer.at));
+            marks.outages.insert(incident.id.clone(), Mark::new(now, incident.outage_start));
+            for approval in &incident.approvals {
+                let by_approver = marks.responses.entry(incident.id.clone()).or_default();
+                by_approver.insert(user_name(&approval.by).to_owned(), Mark::new(now, approval.at));
             }
         }
         marks
     }
 
-    /// Finds anew what is sorted: a recording holds only the marks.
-    pub(crate) fn sort(&mut self, ledger: &Ledger) {
-        self.begun = self.starts.iter().map(|(run, mark)| (mark.origin(), run.clone())).collect();
-        self.ended.clear();
+    /// Rebuilds the sorted indexes, because a recording holds only the marks.
+    pub(crate) fn rebuild_indexes(&mut self, ledger: &Ledger) {
+        self.start_order = self.starts.iter().map(|(run, mark)| (mark.origin(), run.clone())).collect();
+        self.last_finished.clear();
         for (id, mark) in std::mem::take(&mut self.ends) {
             if let Some(run) = ledger.runs.get(&id) {
-                self.end(&run.service, &id, run.is_failover(), mark);
+                self.record_end(&run.service, &id, run.is_failover(), mark);
             }
         }
     }
 
-    fn begin(&mut self, run: &RunId, mark: Mark) {
+    fn record_start(&mut self, run: &RunId, mark: Mark) {
         self.starts.insert(run.clone(), mark);
-        self.begun.insert((mark.origin(), run.clone()));
-        if self.begun.len() > BEGUN
-            && let Some((_, oldest)) = self.begun.pop_first()
+        self.start_order.insert((mark.origin(), run.clone()));
+        if self.start_order.len() > MAX_RECENT_RUNS
+            && let Some((_, oldest)) = self.start_order.pop_first()
         {
             self.starts.remove(&oldest);
         }
     }
 
-    /// Only the newest of each service is asked for.
-    fn end(&mut self, service: &ServiceName, run: &RunId, counts: bool, mark: Mark) {
+    /// Records the end of a run. Only the newest of each service are retained.
+    fn record_end(&mut self, service: &ServiceName, run: &RunId, is_failover: bool, mark: Mark) {
         let end = (mark.origin(), run.clone());
-        let known = self.ended.entry(service.clone());
-        let newest = known.or_insert_with(|| Ended { any: end.clone(), counted: None });
+        let entry = self.last_finished.entry(service.clone());
+        let newest = entry.or_insert_with(|| LastFinished { any: end.clone(), failover: None });
         let former = newest.clone();
         newest.any = end.clone().max(newest.any.clone());
-        if counts {
-            newest.counted = newest.counted.take().max(Some(end));
+        if is_failover {
+            newest.failover = newest.failover.take().max(Some(end));
         }
         self.ends.insert(run.clone(), mark);
-        let is_asked_for =
-            |run: &RunId| newest.any.1 == *run || newest.counted.as_ref().is_some_and(|(_, of)| of == run);
-        for (_, run) in [former.any].into_iter().chain(former.counted).chain([(0, run.clone())]) {
-            if !is_asked_for(&run) {
+        let is_retained = |run: &RunId| {
+            newest.any.1 == *run || newest.failover.as_ref().is_some_and(|(_, failover_id)| failover_id == run)
+        };
+        for (_, run) in [former.any].into_iter().chain(former.failover).chain([(0, run.clone())]) {
+            if !is_retained(&run) {
                 self.ends.remove(&run);
             }
         }
     }
 
-    /// A record of this life, which the ledger has.
-    pub(crate) fn note(&mut self, now: Now, entry: &Entry, ledger: &Ledger) {
+    /// Updates the marks for a record that this process has just applied to the ledger.
+    pub(crate) fn record(&mut self, now: Now, entry: &Entry, ledger: &Ledger) {
         match entry {
             Entry::RunStarted { run, .. } => {
-                let mark = Mark::of(now, now.wall);
-                self.begin(run, mark);
-                self.note_waits(now.mono, run, ledger);
-                if let (Some(falls), Some(run)) = (self.falls.get_mut(), ledger.runs.get(run)) {
-                    falls.begin(run, mark.origin());
+                let mark = Mark::new(now, now.wall);
+                self.record_start(run, mark);
+                self.record_waits(now.mono, run, ledger);
+                if let (Some(failovers), Some(run)) = (self.failovers.get_mut(), ledger.runs.get(run)) {
+                    failovers.record_start(run, mark.origin());
                 }
             }
-            // It may count no longer.
-            Entry::RunAborting { .. } => *self.falls.get_mut() = None,
-            Entry::StepEnded { run, .. } => self.note_waits(now.mono, run, ledger),
+            // The run may no longer count as a failover.
+            Entry::RunAborting { .. } => *self.failovers.get_mut() = None,
+            Entry::StepEnded { run, .. } => self.record_waits(now.mono, run, ledger),
             Entry::RunEnded { run, .. } => {
                 self.waits.remove(run);
                 if let Some(ended) = ledger.runs.get(run) {
-                    self.end(&ended.service, run, ended.is_failover(), Mark::of(now, now.wall));
+                    self.record_end(&ended.service, run, ended.is_failover(), Mark::new(now, now.wall));
                 }
             }
             Entry::IncidentOpened { incident, outage_start, .. } => {
-                self.outages.insert(incident.clone(), Mark::of(now, *outage_start));
+                self.outages.insert(incident.clone(), Mark::new(now, *outage_start));
             }
             Entry::ApprovalAnswered { incident, by, .. } => {
-                let of = self.answers.entry(incident.clone()).or_default();
-                of.insert(person(by).to_owned(), Mark::of(now, now.wall));
+                let by_approver = self.responses.entry(incident.clone()).or_default();
+                by_approver.insert(user_name(by).to_owned(), Mark::new(now, now.wall));
             }
             Entry::IncidentClosed { incident, .. } => {
                 self.outages.remove(incident);
-                self.answers.remove(incident);
+                self.responses.remove(incident);
             }
             _ => {}
         }
     }
 
-    fn note_waits(&mut self, now: MonoTime, id: &RunId, ledger: &Ledger) {
+    fn record_waits(&mut self, now: MonoTime, id: &RunId, ledger: &Ledger) {
         let Some(run) = ledger.runs.get(id).filter(|run| run.ended.is_none()) else { return };
         for (index, step) in run.plan.steps.iter().enumerate() {
             if matches!(step.work, Work::Wait { .. }) && run.is_ready(index) {
@@ -186,54 +189,55 @@ impl MonotonicTimes {
         }
     }
 
-    /// Since when this life has known that a `wait` has its turn.
+    /// Returns the time at which this process first saw that a `wait` step was ready.
     pub(crate) fn waits_since(&self, run: &RunId, step: &StepName) -> Option<MonoTime> {
         self.waits.get(run)?.get(step).copied()
     }
 
-    /// What was failed over by the runs that began within this time, each with how long ago its newest began.
-    pub(crate) fn falls<T>(
+    /// Calls `inspect` with the failover groups of the runs that started within `window`, and a function that gives the
+    /// age of a group's newest run.
+    pub(crate) fn with_failovers<T>(
         &self,
         (window, now): (Duration, MonoTime),
         ledger: &Ledger,
-        look: impl FnOnce(&[Fall], &dyn Fn(&Fall) -> Duration) -> T,
+        inspect: impl FnOnce(&[FailoverGroup], &dyn Fn(&FailoverGroup) -> Duration) -> T,
     ) -> T {
         let from = i128::from(now.0).saturating_sub(i128::try_from(window.as_nanos()).unwrap_or(i128::MAX));
-        let within = || self.begun.range((from.saturating_add(1), RunId::new(""))..);
-        let first = within().next().map(|(_, run)| run);
-        let mut known = self.falls.borrow_mut();
-        let falls = match known.take().filter(|falls| falls.are_of(window, first)) {
-            Some(falls) => falls,
+        let in_window = || self.start_order.range((from.saturating_add(1), RunId::new(""))..);
+        let first = in_window().next().map(|(_, run)| run);
+        let mut cached = self.failovers.borrow_mut();
+        let failovers = match cached.take().filter(|failovers| failovers.is_valid_for(window, first)) {
+            Some(failovers) => failovers,
             None => {
-                let by_name: BTreeMap<&RunId, i128> = within().map(|(origin, run)| (run, *origin)).collect();
-                Falls::of(window, first, by_name.into_iter(), ledger)
+                let by_name: BTreeMap<&RunId, i128> = in_window().map(|(origin, run)| (run, *origin)).collect();
+                FailoverWindow::from_runs(window, first, by_name.into_iter(), ledger)
             }
         };
-        look(&known.insert(falls).all, &|fall| since(fall.newest, now))
+        inspect(&cached.insert(failovers).groups, &|group| since(group.newest, now))
     }
 
-    /// How long ago a run began.
+    /// Returns the time since a run started.
     pub(crate) fn since_start(&self, run: &RunId, now: MonoTime) -> Option<Duration> {
         self.starts.get(run).map(|mark| mark.age(now))
     }
 
-    /// How long ago the newest run of a service ended.
+    /// Returns the time since the service's newest run finished.
     pub(crate) fn since_run(&self, service: &ServiceName, now: MonoTime) -> Option<Duration> {
-        self.ended.get(service).map(|ended| since(ended.any.0, now))
+        self.last_finished.get(service).map(|ended| since(ended.any.0, now))
     }
 
-    /// The same of a failover: for the cool-down.
-    pub(crate) fn since_counted_run(&self, service: &ServiceName, now: MonoTime) -> Option<Duration> {
-        self.ended.get(service)?.counted.as_ref().map(|(counted, _)| since(*counted, now))
+    /// Returns the time since the service's newest failover finished, for the cool-down.
+    pub(crate) fn since_failover(&self, service: &ServiceName, now: MonoTime) -> Option<Duration> {
+        self.last_finished.get(service)?.failover.as_ref().map(|(counted, _)| since(*counted, now))
     }
 
-    /// For how long the outage of an open incident has gone on.
+    /// Returns the duration so far of an open incident's outage.
     pub(crate) fn since_outage(&self, incident: &IncidentId, now: MonoTime) -> Option<Duration> {
         self.outages.get(incident).map(|mark| mark.age(now))
     }
 
-    /// How long ago somebody's newest answer to an open incident was given.
-    pub(crate) fn since_answer(&self, incident: &IncidentId, by: &str, now: MonoTime) -> Option<Duration> {
-        self.answers.get(incident)?.get(person(by)).map(|mark| mark.age(now))
+    /// Returns the age of an approver's newest response to an open incident.
+    pub(crate) fn since_response(&self, incident: &IncidentId, by: &str, now: MonoTime) -> Option<Duration> {
+        self.responses.get(incident)?.get(user_name(by)).map(|mark| mark.age(now))
     }
 }

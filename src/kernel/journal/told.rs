@@ -1,25 +1,25 @@
-//! Whom an incident was told to, who has answered, and which duties it leaves: its part of the ledger.
+//! The durable notification state of an incident: escalations, responses and duties.
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::{Duty, DutyFrom, DutyName, Entry, HumanDuration, Stage, WallTime};
 
-/// What people were told of an incident, and what they said and did.
+/// The notifications sent for an incident, and the operators' responses and actions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NotificationState {
-    /// Who answered first (acknowledged, approved or denied), and when.
+    /// The time and author of the first response (acknowledgement, approval or denial).
     pub answered: Option<(WallTime, String)>,
-    /// The rungs that were told, by their times.
+    /// The escalation levels that were notified, identified by their delays.
     pub rungs: Vec<HumanDuration>,
-    /// Nobody answered in time, and people were told so.
+    /// True if nobody responded in time and that was reported.
     pub unanswered: bool,
-    /// How often people were told how it stands.
+    /// The number of status updates sent.
     pub updates: u32,
-    /// The newest of these, by the age of the incident.
+    /// The incident's age at the newest status update.
     pub updated: HumanDuration,
-    /// What people have to do for it.
+    /// The incident's follow-up duties.
     pub duties: Vec<DutyLedger>,
-    /// What those who use the service heard last of its outage through it, and when.
+    /// The time and stage of the newest public status update for this incident.
     #[serde(default)]
     pub public: Option<(WallTime, Stage)>,
 }
@@ -27,30 +27,30 @@ pub struct NotificationState {
 /// A duty of an incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DutyLedger {
-    /// What.
+    /// The duty's definition.
     pub duty: Duty,
-    /// When somebody was last told that it is open.
+    /// The time of the last reminder.
     pub reminded: Option<WallTime>,
-    /// When it was done, and by whom.
+    /// The completion time, and the operator who completed it.
     pub done: Option<(WallTime, String)>,
 }
 
 impl DutyLedger {
-    /// Until when; `None` while its time has not begun.
+    /// Returns the due time, or `None` if the period has not started.
     pub fn due(&self, opened: WallTime, closed: Option<WallTime>) -> Option<WallTime> {
-        let from = match self.duty.from {
+        let start = match self.duty.from {
             DutyFrom::Opened => Some(opened),
             DutyFrom::Closed => closed,
         };
-        Some(from? + self.duty.after.get())
+        Some(start? + self.duty.after.get())
     }
 }
 
 impl NotificationState {
-    /// Applies a record; the line for the timeline where it is one of these.
+    /// Applies a record. Returns the timeline line if the record is a notification record.
     ///
     /// # Errors
-    /// Where it does not follow; nothing is changed then.
+    /// Fails, without changing anything, if the record is invalid in the current state.
     pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<Option<String>, String> {
         Ok(Some(match entry {
             Entry::IncidentAcknowledged { by, .. } | Entry::ApprovalAnswered { by, .. } => {
@@ -97,12 +97,12 @@ impl NotificationState {
     }
 
     fn open_duty(&mut self, name: &DutyName) -> Result<&mut DutyLedger, String> {
-        let duty = self.duties.iter_mut().find(|known| known.duty.name == *name);
-        duty.filter(|known| known.done.is_none()).ok_or_else(|| format!("no duty {name} is open"))
+        let duty = self.duties.iter_mut().find(|tracked| tracked.duty.name == *name);
+        duty.filter(|tracked| tracked.done.is_none()).ok_or_else(|| format!("no duty {name} is open"))
     }
 }
 
-/// May this record come after the end of its incident?
-pub(crate) fn outlives(entry: &Entry) -> bool {
+/// True if this entry is allowed after its incident has closed.
+pub(crate) fn is_allowed_after_close(entry: &Entry) -> bool {
     matches!(entry, Entry::DutyReminded { .. } | Entry::DutyDone { .. } | Entry::IncidentGraded { .. })
 }

@@ -1,26 +1,26 @@
-//! Who somebody is, and what they may do.
+//! Operator identities and access roles.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What somebody may do; each may also do what those before it may.
+/// An access role. Each role includes the permissions of the roles before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[schemars(rename = "AccessRole")]
 pub enum Role {
-    /// Look.
+    /// May read the daemon's state.
     Viewer,
-    /// Hold the daemon back, and report what was done.
+    /// May hold the daemon back and report completed work.
     Operator,
-    /// Let it act. Also what an event of a version says that asked for the role before it.
+    /// May authorize actions. Also the default for events from versions that checked the role beforehand.
     #[default]
     Approver,
 }
 
 impl Role {
-    /// The list in `[control]` that gives this role.
+    /// Returns the name of the list in `[control]` that grants this role.
     pub fn list(self) -> &'static str {
         match self {
             Self::Viewer => "viewers",
@@ -29,7 +29,7 @@ impl Role {
         }
     }
 
-    /// Is it the highest?
+    /// Returns true if this is the most privileged role.
     pub fn is_highest(&self) -> bool {
         *self == Self::Approver
     }
@@ -45,42 +45,44 @@ impl fmt::Display for Role {
     }
 }
 
-/// Who somebody is, whichever way they came: `alice` of `alice (uid 1000)` and of `alice (signed link)`.
-pub fn person(by: &str) -> &str {
-    by.split_once(" (").map_or(by, |(name, _)| name).trim()
+/// Returns the user name without the authentication method: `alice` for both `alice (uid 1000)` and
+/// `alice (signed link)`.
+pub fn user_name(identity: &str) -> &str {
+    identity.split_once(" (").map_or(identity, |(name, _)| name).trim()
 }
 
-/// Are both the same person? In doubt they are: one person must not count as two, so `ann` is `ann@shop.example`.
-pub fn is_same_person(one: &str, other: &str) -> bool {
+/// Returns true if both identities may belong to one person. One person must never count as two, so `ann` matches
+/// `ann@shop.example`.
+pub fn is_same_person(left: &str, right: &str) -> bool {
     let is_address_of =
-        |address, name| person(address).split_once('@').is_some_and(|(user, _)| is_same_name(user, name));
-    is_same_name(one, other) || is_address_of(one, other) || is_address_of(other, one)
+        |address, name| user_name(address).split_once('@').is_some_and(|(user, _)| is_same_name(user, name));
+    is_same_name(left, right) || is_address_of(left, right) || is_address_of(right, left)
 }
 
-/// Is it the same name? What gives a right is compared by this.
-pub fn is_same_name(one: &str, other: &str) -> bool {
-    person(one).to_lowercase() == person(other).to_lowercase()
+/// Returns true if the user names are equal, ignoring case. Permissions are granted by this comparison.
+pub fn is_same_name(left: &str, right: &str) -> bool {
+    user_name(left).to_lowercase() == user_name(right).to_lowercase()
 }
 
-/// Is this entry of a list for people whom an identity provider or a certificate authority vouches for?
+/// Returns true if the list entry refers to users authenticated by an identity provider or a certificate authority.
 pub fn is_remote(entry: &str) -> bool {
     entry.starts_with("oidc:") || entry.starts_with("certificate:")
 }
 
-/// The entry that admitted such a person: `oidc:sre` of `ann (oidc:sre)`.
-pub fn remote_entry(by: &str) -> Option<&str> {
-    by.split_once(" (")?.1.strip_suffix(')').filter(|entry| is_remote(entry))
+/// Returns the list entry that admitted a remote user: `oidc:sre` for `ann (oidc:sre)`.
+pub fn remote_entry(identity: &str) -> Option<&str> {
+    identity.split_once(" (")?.1.strip_suffix(')').filter(|entry| is_remote(entry))
 }
 
-/// Is this person in the list, by name or by the group that admitted them (`dave (uid 7, group 2000)`)? A name from
-/// another authority gives no right: its `root` is not ours.
-pub fn is_listed(by: &str, list: &[String]) -> bool {
-    if let Some(entry) = remote_entry(by) {
-        return list.iter().any(|known| known == entry);
+/// Returns true if the user is listed by name or by the group that admitted them (`dave (uid 7, group 2000)`). A name
+/// from a remote authority grants nothing: its `root` is not the local `root`.
+pub fn is_listed(identity: &str, list: &[String]) -> bool {
+    if let Some(entry) = remote_entry(identity) {
+        return list.iter().any(|listed| listed == entry);
     }
-    let groups = by.split_once(" (").map_or("", |(_, rest)| rest.trim_end_matches(')')).split(", ");
-    list.iter().any(|known| is_same_name(known, by))
-        || groups.into_iter().any(|group| list.iter().any(|known| known == group))
+    let groups = identity.split_once(" (").map_or("", |(_, details)| details.trim_end_matches(')')).split(", ");
+    list.iter().any(|listed| is_same_name(listed, identity))
+        || groups.into_iter().any(|group| list.iter().any(|listed| listed == group))
 }
 
 #[cfg(test)]
@@ -88,17 +90,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_person_is_one_whichever_way_they_came_and_are_spelled() {
-        for (one, other) in
+    fn identity_ignores_auth_method_and_case() {
+        for (left, right) in
             [("alice (uid 1000)", "alice (signed link)"), ("Alice ", "alice"), ("uid 7", "uid 7 (group 2)")]
         {
-            assert!(is_same_person(one, other), "{one} {other}");
+            assert!(is_same_person(left, right), "{left} {right}");
         }
         assert!(!is_same_person("alice (uid 1)", "bob (uid 1)"));
     }
 
     #[test]
-    fn a_list_names_persons_and_groups() {
+    fn list_matches_users_and_groups() {
         let list = ["alice".to_owned(), "group 2000".to_owned()];
         assert!(is_listed("alice (signed link)", &list) && is_listed("uid 7 (group 2000)", &list));
         assert!(is_listed("dave (uid 8, group 2000)", &list));

@@ -1,48 +1,47 @@
-//! What a vantage answers when it is asked for its votes.
+//! The request and response with which vantages exchange votes.
 
 use serde::{Deserialize, Serialize};
 
 use super::health::{Cause, Health};
 use super::ids::{BootId, FailureDomain, Nonce, ProbeName, TargetHash, VantageId};
 
-/// What a vantage asks another.
+/// A request for another vantage's votes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BallotRequest {
-    /// Who asks.
+    /// The requesting vantage.
     pub asker: VantageId,
-    /// Fresh for each question: an answer to another one is refused.
+    /// Unique for each request. A response with a different nonce is rejected.
     pub nonce: Nonce,
-    /// The change that the asker knows already: until there is a newer one the answer may wait.
+    /// The latest change number that the requester has. The response may wait for a newer one.
     #[serde(default)]
     pub known: Option<u64>,
-    /// How long it may wait, in milliseconds.
+    /// Maximum time that the response may wait, in milliseconds.
     #[serde(default)]
     pub wait_ms: u64,
 }
 
-/// All votes of one vantage at one instant. Ages are of its monotonic clock, so that no two clocks have
-/// to agree.
+/// All votes of one vantage at one instant. Ages use the voter's monotonic clock, so clocks need not be synchronized.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ballot {
-    /// Who votes.
+    /// The voting vantage.
     pub vantage: VantageId,
-    /// Where from.
+    /// The voter's failure domain.
     pub domain: FailureDomain,
-    /// Who asked.
+    /// The requesting vantage.
     pub asker: VantageId,
-    /// What was asked.
+    /// The nonce of the request.
     pub nonce: Nonce,
-    /// One life of the witness.
+    /// The incarnation of the witness process.
     pub boot: BootId,
-    /// Grows with each answer of that life.
+    /// Increases with each response of this incarnation.
     pub sequence: u64,
-    /// Grows with each change of a vote in that life.
+    /// Increases with each vote change in this incarnation.
     pub change: u64,
-    /// How long the question waited for a change, in milliseconds.
+    /// Time that the request waited for a change, in milliseconds.
     pub waited_ms: u64,
-    /// Its votes.
+    /// The vantage's votes.
     pub votes: Vec<BallotVote>,
 }
 
@@ -52,19 +51,19 @@ pub struct Ballot {
 pub struct BallotVote {
     /// The probe.
     pub probe: ProbeName,
-    /// What it asks of whom: a probe of the same name that asks something else is another one.
+    /// Hash of the probe's target and request. Probes with the same name but different hashes are different probes.
     pub target: TargetHash,
-    /// What.
+    /// The health that the vantage votes for.
     pub health: Health,
-    /// It is Up, but not well.
+    /// True if the target is Up but degraded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub degraded: bool,
-    /// How long ago the newest observation behind it was started, in milliseconds.
+    /// Time since the newest underlying observation started, in milliseconds.
     pub age_ms: u64,
-    /// How long ago the first bad observation of a Down was started, in milliseconds.
+    /// For a Down vote, time since the first failed observation started, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_bad_ms: Option<u64>,
-    /// Why it is not Up, or not well.
+    /// The cause, if the target is not Up or is degraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
 }

@@ -8,20 +8,20 @@ use serde::{Deserialize, Serialize};
 use super::health::Health;
 use super::ids::ProbeName;
 
-/// True, false, or not known.
+/// A three-valued truth value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Truth {
-    /// It holds.
+    /// The condition is met.
     True,
-    /// It does not hold.
+    /// The condition is not met.
     False,
-    /// What we see does not tell.
+    /// The verdicts do not determine the result.
     Unknown,
 }
 
 impl Truth {
-    /// Kleene's negation.
+    /// Returns the Kleene negation.
     pub fn negate(self) -> Self {
         match self {
             Self::True => Self::False,
@@ -31,30 +31,30 @@ impl Truth {
     }
 }
 
-/// What a leaf of a condition says of a probe.
+/// A leaf of a condition: a probe and its expected state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subject {
     /// The probe.
     pub probe: ProbeName,
-    /// What makes the leaf true.
-    pub is: Is,
+    /// The state that makes the leaf true.
+    pub is: ExpectedState,
 }
 
-/// What a leaf asks for.
+/// The probe state that a leaf tests for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Is {
-    /// The verdict is Up, however well.
+pub enum ExpectedState {
+    /// The verdict is Up, whether degraded or not.
     Up,
     /// The verdict is Down.
     Down,
     /// There is no verdict.
     Unknown,
-    /// The verdict is Up, and a quorum sees that it is not well (gray failure).
+    /// The verdict is Up, and a quorum reports the target as degraded (gray failure).
     Degraded,
 }
 
-impl From<Health> for Is {
+impl From<Health> for ExpectedState {
     fn from(health: Health) -> Self {
         match health {
             Health::Up => Self::Up,
@@ -64,7 +64,7 @@ impl From<Health> for Is {
     }
 }
 
-impl fmt::Display for Is {
+impl fmt::Display for ExpectedState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Up => "up",
@@ -78,63 +78,63 @@ impl fmt::Display for Is {
 /// A condition with its weight in an `at_least`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Weighted {
-    /// How much it counts; at least 1.
+    /// The weight; at least 1.
     pub weight: u32,
     /// The condition.
     pub condition: Condition,
 }
 
-/// A condition over the verdicts of probes. Groups are already put in place of their names.
+/// A condition over probe verdicts. Group names are already expanded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// One probe has one health.
+    /// A probe is in a given state.
     Probe(Subject),
-    /// All hold.
+    /// All conditions are met.
     All(Vec<Condition>),
-    /// One holds.
+    /// At least one condition is met.
     Any(Vec<Condition>),
-    /// Conditions that weigh `weight` together hold.
+    /// The conditions that are met have a total weight of at least `weight`.
     AtLeast {
-        /// The weight that is needed.
+        /// The required total weight.
         weight: u32,
-        /// Of these.
+        /// The weighted conditions.
         of: Vec<Weighted>,
     },
-    /// It does not hold.
+    /// The inner condition is not met.
     Not(Box<Condition>),
 }
 
 impl Condition {
-    /// The truth of the condition where `leaf` tells the truth of each subject.
+    /// Evaluates the condition, calling `leaf` for the truth of each subject.
     pub fn evaluate(&self, leaf: &mut impl FnMut(&Subject) -> Truth) -> Truth {
         match self {
             Self::Probe(subject) => leaf(subject),
-            Self::All(of) => of.iter().fold(Truth::True, |truth, next| match (truth, next.evaluate(leaf)) {
+            Self::All(parts) => parts.iter().fold(Truth::True, |truth, next| match (truth, next.evaluate(leaf)) {
                 (Truth::False, _) | (_, Truth::False) => Truth::False,
                 (Truth::Unknown, _) | (_, Truth::Unknown) => Truth::Unknown,
                 (Truth::True, Truth::True) => Truth::True,
             }),
-            Self::Any(of) => of.iter().fold(Truth::False, |truth, next| match (truth, next.evaluate(leaf)) {
+            Self::Any(parts) => parts.iter().fold(Truth::False, |truth, next| match (truth, next.evaluate(leaf)) {
                 (Truth::True, _) | (_, Truth::True) => Truth::True,
                 (Truth::Unknown, _) | (_, Truth::Unknown) => Truth::Unknown,
                 (Truth::False, Truth::False) => Truth::False,
             }),
-            Self::AtLeast { weight, of } => {
-                let (mut sure, mut possible) = (0u32, 0u32);
-                for part in of {
+            Self::AtLeast { weight, of: parts } => {
+                let (mut met_weight, mut possible_weight) = (0u32, 0u32);
+                for part in parts {
                     match part.condition.evaluate(leaf) {
                         Truth::True => {
-                            sure = sure.saturating_add(part.weight);
-                            possible = possible.saturating_add(part.weight);
+                            met_weight = met_weight.saturating_add(part.weight);
+                            possible_weight = possible_weight.saturating_add(part.weight);
                         }
-                        Truth::Unknown => possible = possible.saturating_add(part.weight),
+                        Truth::Unknown => possible_weight = possible_weight.saturating_add(part.weight),
                         Truth::False => {}
                     }
                 }
-                if sure >= *weight {
+                if met_weight >= *weight {
                     Truth::True
-                } else if possible >= *weight {
+                } else if possible_weight >= *weight {
                     Truth::Unknown
                 } else {
                     Truth::False
@@ -144,22 +144,22 @@ impl Condition {
         }
     }
 
-    /// Every subject of the condition, in the order written.
+    /// Returns all subjects of the condition, in source order.
     pub fn subjects(&self) -> Vec<&Subject> {
         match self {
             Self::Probe(subject) => vec![subject],
-            Self::All(of) | Self::Any(of) => of.iter().flat_map(Self::subjects).collect(),
-            Self::AtLeast { of, .. } => of.iter().flat_map(|part| part.condition.subjects()).collect(),
+            Self::All(parts) | Self::Any(parts) => parts.iter().flat_map(Self::subjects).collect(),
+            Self::AtLeast { of: parts, .. } => parts.iter().flat_map(|part| part.condition.subjects()).collect(),
             Self::Not(inner) => inner.subjects(),
         }
     }
 }
 
 impl Condition {
-    /// The probes that it wants to be down, each once, sorted by name.
-    pub fn wanted_down(&self) -> Vec<ProbeName> {
+    /// Returns the probes that the condition tests for Down, sorted by name and deduplicated.
+    pub fn down_probes(&self) -> Vec<ProbeName> {
         let subjects = self.subjects();
-        let down = subjects.iter().filter(|subject| subject.is == Is::Down);
+        let down = subjects.iter().filter(|subject| subject.is == ExpectedState::Down);
         let mut probes: Vec<ProbeName> = down.map(|subject| subject.probe.clone()).collect();
         probes.sort_unstable();
         probes.dedup();
@@ -169,8 +169,8 @@ impl Condition {
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let join = |f: &mut fmt::Formatter<'_>, of: &[Condition]| -> fmt::Result {
-            for (index, part) in of.iter().enumerate() {
+        let join = |f: &mut fmt::Formatter<'_>, parts: &[Condition]| -> fmt::Result {
+            for (index, part) in parts.iter().enumerate() {
                 if index > 0 {
                     f.write_str(", ")?;
                 }
@@ -180,17 +180,17 @@ impl fmt::Display for Condition {
         };
         match self {
             Self::Probe(subject) => write!(f, "{} is {}", subject.probe, subject.is),
-            Self::All(of) => {
+            Self::All(parts) => {
                 f.write_str("all of (")?;
-                join(f, of)
+                join(f, parts)
             }
-            Self::Any(of) => {
+            Self::Any(parts) => {
                 f.write_str("any of (")?;
-                join(f, of)
+                join(f, parts)
             }
-            Self::AtLeast { weight, of } => {
+            Self::AtLeast { weight, of: parts } => {
                 write!(f, "at least {weight} of (")?;
-                for (index, part) in of.iter().enumerate() {
+                for (index, part) in parts.iter().enumerate() {
                     if index > 0 {
                         f.write_str(", ")?;
                     }

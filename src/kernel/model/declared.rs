@@ -1,15 +1,15 @@
-//! Incidents that no probe can see: a leaked key, damaged data, what a customer reports.
+//! Manually declared incidents that no probe can detect, such as a leaked key, corrupt data or a customer report.
 
 use serde::{Deserialize, Serialize};
 
-/// What a person said when declaring an incident.
+/// An operator's declaration of an incident.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Declared {
-    /// Who.
+pub struct Declaration {
+    /// The operator who declared the incident.
     pub by: String,
-    /// What has happened, in one line.
+    /// A one-line summary of the incident.
     pub what: String,
-    /// Customers and the status page are told too.
+    /// True if customers and the status page are also notified.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub public: bool,
 }

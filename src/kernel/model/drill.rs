@@ -1,4 +1,4 @@
-//! Drills: a plan rehearsed with stand-ins, through the same code and guards as the real thing.
+//! Drills: rehearsals of a plan against substitutes, using the same code and guards as a real run.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,103 +9,103 @@ use serde::{Deserialize, Serialize};
 use super::condition::Condition;
 use super::ids::{DrillTarget, PlanName, StepName};
 use super::plan::Plan;
-use super::schedule::{Blocked, Schedule};
+use super::schedule::{BlackoutWindow, Schedule};
 use super::terms::RunKind;
 use super::time::HumanDuration;
 
-/// What a drill is bound to, in the record of its start (S9).
+/// The terms of a drill, fixed in its start record (S9).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DrillTerms {
-    /// Where.
+    /// The target that the drill runs against.
     pub target: DrillTarget,
-    /// It does not begin unless each of these is known not to hold, and ends at once when one does.
+    /// The drill starts only if all of these are known to be false, and stops as soon as one is met.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stop_when: Vec<Condition>,
-    /// All of these have to hold at the end for a pass.
+    /// All of these must be met at the end for the drill to pass.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outcome: Vec<Condition>,
 }
 
-/// What a drill makes of a step.
+/// The role of a step in a drill.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DrillPart {
-    /// It is rehearsed; in a plan that is no drill, it is simply done.
+    /// The step is rehearsed. Outside a drill, it is executed normally.
     #[default]
     Rehearsed,
-    /// The drill leaves it out.
+    /// The drill skips the step.
     LeftOut,
-    /// It cleans up after the drill.
+    /// The step cleans up after the drill.
     Cleanup,
 }
 
 impl DrillPart {
-    /// Is it rehearsed?
+    /// Returns true if the step is rehearsed.
     pub fn is_rehearsed(&self) -> bool {
         *self == Self::Rehearsed
     }
 }
 
-/// What the brain knows of a drill.
+/// The settings of one drill.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DrillSettings {
-    /// The plan by its own name, with the stand-ins in their places, and cleaning up at its end.
+    /// The plan under its original name, with substitutes applied and cleanup steps appended.
     pub plan: Plan,
-    /// What a run of it is bound to.
+    /// The terms that bind each run of the drill.
     pub terms: DrillTerms,
-    /// How it goes about it.
+    /// The kind of run.
     pub kind: RunKind,
-    /// The steps that are harmless as they are; one that stands for several stands for all of them.
+    /// Steps that are safe to run unmodified. A step that expands into several covers all of them.
     pub as_is: Vec<StepName>,
-    /// When it is begun by itself.
+    /// The schedule on which the drill starts automatically.
     pub schedule: Option<Schedule>,
-    /// When it is not begun at all.
-    pub blocked: Vec<Blocked>,
-    /// People are told so long before; zero: not at all.
+    /// Periods during which the drill never starts.
+    pub blocked: Vec<BlackoutWindow>,
+    /// Advance notice for operators; zero disables the announcement.
     pub announce: HumanDuration,
 }
 
 /// The drills of all plans.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Drills {
-    /// By plan and target.
+    /// All drills, ordered by plan and target.
     pub all: Vec<DrillSettings>,
-    /// So often a plan wants a drill that passed.
+    /// The interval at which each plan requires a passed drill.
     pub every: BTreeMap<PlanName, HumanDuration>,
 }
 
 impl Drills {
-    /// The drill of a plan on a target.
+    /// Returns the drill of `plan` on `target`.
     pub fn find(&self, plan: &PlanName, target: &DrillTarget) -> Option<&DrillSettings> {
-        self.of(plan).find(|drill| drill.terms.target == *target)
+        self.for_plan(plan).find(|drill| drill.terms.target == *target)
     }
 
-    /// The drills of a plan.
-    pub fn of<'a, 'b>(&'a self, plan: &'b PlanName) -> impl Iterator<Item = &'a DrillSettings> + use<'a, 'b> {
+    /// Returns the drills of `plan`.
+    pub fn for_plan<'a, 'b>(&'a self, plan: &'b PlanName) -> impl Iterator<Item = &'a DrillSettings> + use<'a, 'b> {
         self.all.iter().filter(move |drill| drill.plan.name == *plan)
     }
 }
 
-/// What came of a drill.
+/// The result of a drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DrillVerdict {
-    /// All was done, in time, and its outcome holds.
+    /// All steps completed in time, and the outcome conditions are met.
     Passed,
-    /// A step failed, it took too long, or its outcome does not hold.
+    /// A step failed, the drill took too long, or an outcome condition is not met.
     Failed {
-        /// Why.
+        /// The reason for the failure.
         reason: String,
     },
-    /// It was stopped: by a person, an alarm or a real incident. It says nothing of the plan.
+    /// An operator, an alarm or a real incident stopped the drill. This says nothing about the plan.
     Aborted {
-        /// By whom or what.
+        /// The operator or event that stopped the drill.
         reason: String,
     },
 }
 
 impl DrillVerdict {
-    /// `passed`, `failed`, `aborted`: the metric label.
+    /// Returns the metric label: `passed`, `failed` or `aborted`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Passed => "passed",

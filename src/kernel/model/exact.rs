@@ -1,6 +1,6 @@
-//! Values that have to come back from JSON as they were.
+//! Serde adapters for values that must round-trip through JSON exactly.
 
-/// A float by its bits: as a decimal number it might come back as its neighbour.
+/// Serializes a float as its bit pattern, because a decimal might parse back as an adjacent value.
 pub(crate) mod bits {
     use serde::{Deserialize, Deserializer, Serializer};
 
@@ -14,7 +14,7 @@ pub(crate) mod bits {
     }
 }
 
-/// A long array, which serde does not know, as a list.
+/// Serializes an array that is too long for serde's built-in support as a list.
 pub(crate) mod boxed {
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 

@@ -1,4 +1,4 @@
-//! How far an outage reaches, and which scenario was chosen for it.
+//! The extent of an outage, and the scenario chosen for it.
 
 use std::fmt;
 
@@ -7,26 +7,27 @@ use serde::{Deserialize, Serialize};
 
 use super::ids::{ProbeName, RegionName, ScenarioName, ZoneName};
 
-/// So many names are written out in one line.
-const NAMED: usize = 8;
+/// Maximum number of names printed on one line.
+const MAX_DISPLAYED_NAMES: usize = 8;
 
-/// So many are named of what is down as a whole, and of what has no verdict: each of a thousand incidents keeps it.
-pub(crate) const KEPT: usize = 100;
+/// Maximum number of probe names stored for a zone or region outage, and for probes without a verdict. Each of possibly
+/// a thousand incidents stores these lists.
+pub(crate) const MAX_STORED_NAMES: usize = 100;
 
-/// How far an outage reaches, as far as the verdicts tell.
+/// The extent of an outage according to the verdicts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Extent {
-    /// Single services, a zone, or the region.
+    /// The scope: individual services, a zone or a region.
     pub reach: Reach,
-    /// What is down.
+    /// The probes that are down.
     pub down: Vec<ProbeName>,
-    /// So many more are down of what is down as a whole.
+    /// Number of further probes that are down in the failed zone or region.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub more: usize,
-    /// What lies in the same region or zone and has no verdict. It makes nothing down, and is told.
+    /// Probes in the same region or zone that have no verdict. They are reported but do not count as down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unclear: Vec<ProbeName>,
-    /// And so many more.
+    /// Number of further probes without a verdict.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub more_unclear: usize,
 }
@@ -35,29 +36,29 @@ fn is_zero(number: &usize) -> bool {
     *number == 0
 }
 
-/// What is down as a whole.
+/// The largest unit that is entirely down.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Reach {
-    /// Nothing as a whole.
+    /// Individual services only.
     #[default]
     Services,
     /// A zone.
     Zone {
-        /// Which.
+        /// The failed zone.
         zone: ZoneName,
-        /// Its region.
+        /// The zone's region.
         region: Option<RegionName>,
     },
     /// A region.
     Region {
-        /// Which.
+        /// The failed region.
         region: RegionName,
     },
 }
 
 impl Reach {
-    /// A greater number for what is wider.
+    /// Returns a rank that increases with the scope.
     fn width(&self) -> u8 {
         match self {
             Self::Services => 0,
@@ -68,31 +69,31 @@ impl Reach {
 }
 
 impl Extent {
-    /// Does it reach further than what was seen before, or name what that did not? A whole takes the
-    /// place of its parts only where it accounts for all that was seen down.
-    pub fn is_wider(&self, before: &Self) -> bool {
-        let covers = before.down.iter().all(|probe| self.down.contains(probe));
-        let new = self.down.iter().any(|probe| !before.down.contains(probe));
-        new || (covers && self.reach.width() > before.reach.width())
+    /// Returns true if this extent has a wider scope than `previous`, or includes new probes. A wider scope counts only
+    /// if it covers all probes that were down before.
+    pub fn is_wider(&self, previous: &Self) -> bool {
+        let covers = previous.down.iter().all(|probe| self.down.contains(probe));
+        let has_new_probes = self.down.iter().any(|probe| !previous.down.contains(probe));
+        has_new_probes || (covers && self.reach.width() > previous.reach.width())
     }
 
-    /// What this and the one before have seen: together they are no whole where this one does not
-    /// account for all of it.
+    /// Merges this extent with `previous`. The scope falls back to individual services if this extent does not cover
+    /// all of `previous`.
     #[must_use]
-    pub fn with(mut self, before: &Self) -> Self {
-        if before.down.iter().any(|probe| !self.down.contains(probe)) || self.reach == Reach::Services {
-            let new = std::mem::replace(&mut self.down, before.down.clone());
-            self.down.extend(new.into_iter().filter(|probe| !before.down.contains(probe)));
+    pub fn merge(mut self, previous: &Self) -> Self {
+        if previous.down.iter().any(|probe| !self.down.contains(probe)) || self.reach == Reach::Services {
+            let current = std::mem::replace(&mut self.down, previous.down.clone());
+            self.down.extend(current.into_iter().filter(|probe| !previous.down.contains(probe)));
             self.reach = Reach::Services;
             self.more = 0;
         }
         self
     }
 
-    /// In a few words: `region us-east-1`, `zone us-east-1a`, `api, db`.
+    /// Returns a short description: `region us-east-1`, `zone us-east-1a` or `api, db`.
     pub fn brief(&self) -> String {
         match &self.reach {
-            Reach::Services => names(&self.down),
+            Reach::Services => format_names(&self.down),
             Reach::Zone { zone, .. } => format!("zone {zone}"),
             Reach::Region { region } => format!("region {region}"),
         }
@@ -102,27 +103,27 @@ impl Extent {
 impl fmt::Display for Extent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.reach {
-            Reach::Services => write!(f, "{} down", names(&self.down))?,
+            Reach::Services => write!(f, "{} down", format_names(&self.down))?,
             Reach::Zone { .. } | Reach::Region { .. } => {
-                write!(f, "{} down ({})", self.brief(), names_and(&self.down, self.more))?;
+                write!(f, "{} down ({})", self.brief(), format_names_with_omitted(&self.down, self.more))?;
             }
         }
         if !self.unclear.is_empty() {
-            write!(f, "; cannot tell {}", names_and(&self.unclear, self.more_unclear))?;
+            write!(f, "; cannot tell {}", format_names_with_omitted(&self.unclear, self.more_unclear))?;
         }
         Ok(())
     }
 }
 
-/// Why one scenario comes before another that holds at the same time.
+/// The reason for preferring one scenario over another that is met at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Preference {
-    /// It wants down more of what is down.
+    /// Its condition covers more of the probes that are down.
     ExplainsMore,
-    /// It explains as much, and wants fewer probes down.
+    /// It covers as many, and its condition names fewer probes as down.
     MoreSpecific,
-    /// It is as specific, and more severe or named first.
+    /// It is equally specific, and is more severe or listed first.
     ComesFirst,
 }
 
@@ -136,37 +137,37 @@ impl fmt::Display for Preference {
     }
 }
 
-/// That a scenario was chosen among those that hold, and why.
+/// The choice of one scenario among those that are met, with the reasons.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Choice {
-    /// What is down of what it wants down.
+    /// The probes that the scenario's condition requires to be down and that are down.
     pub explains: Vec<ProbeName>,
-    /// Is that all that is down of what the scenarios want down that hold?
+    /// True if `explains` includes every down probe that any of the met scenarios requires to be down.
     pub all: bool,
-    /// The scenarios that hold back for it.
+    /// The scenarios that defer to the chosen one.
     pub over: Vec<(ScenarioName, Preference)>,
 }
 
 impl fmt::Display for Choice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = if self.all { "all that is down" } else { "most of what is down" };
-        write!(f, "it explains {all} ({})", names(&self.explains))?;
-        for (place, (scenario, why)) in self.over.iter().enumerate() {
-            let before = if place == 0 { "; chosen over " } else { ", " };
-            write!(f, "{before}{scenario} (it {why})")?;
+        let coverage = if self.all { "all that is down" } else { "most of what is down" };
+        write!(f, "it explains {coverage} ({})", format_names(&self.explains))?;
+        for (index, (scenario, reason)) in self.over.iter().enumerate() {
+            let separator = if index == 0 { "; chosen over " } else { ", " };
+            write!(f, "{separator}{scenario} (it {reason})")?;
         }
         Ok(())
     }
 }
 
-/// Names in one line, not more than anybody reads.
-pub(super) fn names(of: &[ProbeName]) -> String {
-    names_and(of, 0)
+/// Formats probe names on one line, truncating long lists.
+pub(super) fn format_names(probes: &[ProbeName]) -> String {
+    format_names_with_omitted(probes, 0)
 }
 
-fn names_and(of: &[ProbeName], unnamed: usize) -> String {
-    let shown: Vec<&str> = of.iter().take(NAMED).map(ProbeName::as_str).collect();
-    let more = of.len().saturating_sub(NAMED) + unnamed;
-    let rest = if more > 0 { format!(" and {more} more") } else { String::new() };
-    format!("{}{rest}", shown.join(", "))
+fn format_names_with_omitted(probes: &[ProbeName], omitted: usize) -> String {
+    let displayed: Vec<&str> = probes.iter().take(MAX_DISPLAYED_NAMES).map(ProbeName::as_str).collect();
+    let remaining = probes.len().saturating_sub(MAX_DISPLAYED_NAMES) + omitted;
+    let suffix = if remaining > 0 { format!(" and {remaining} more") } else { String::new() };
+    format!("{}{suffix}", displayed.join(", "))
 }

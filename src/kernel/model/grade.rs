@@ -1,24 +1,24 @@
-//! What a person says afterwards of what alert-only mode would have done.
+//! An operator's later assessment of what alert-only mode would have done.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Would it have been right to act?
+/// An assessment of whether acting would have been correct.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Grade {
-    /// Yes.
+    /// Acting would have been correct.
     Right,
-    /// No.
+    /// Acting would have been a mistake.
     Wrong,
-    /// Nobody can tell.
+    /// The operator cannot say.
     Unsure,
 }
 
 impl Grade {
-    /// Its stable name, also the metric label.
+    /// Returns the stable name, which is also the metric label.
     pub fn name(self) -> &'static str {
         match self {
             Self::Right => "right",

@@ -1,4 +1,4 @@
-//! Why a guard stopped a run that was under way (S16).
+//! Reasons for which a guard stops a run in progress (S16).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub enum Gate {
 pub enum StopReason {
     /// The outage ended, or a veto appeared, before anything was fenced, promoted or rerouted.
     ConditionCleared,
-    /// The side that the service moves to is down.
+    /// The failover target is down.
     TargetDown,
     /// The target lacks more acknowledged writes than was accepted.
     DataLoss,
@@ -35,18 +35,18 @@ pub enum StopReason {
     Shortfall,
     /// The old primary has acknowledged writes that the promoted server lacks.
     StrandedWrites,
-    /// The server was a primary already, and nothing shows that it was promoted during this outage.
+    /// The server was already a primary, and there is no evidence that it was promoted during this outage.
     PromotedEarlier,
 }
 
-/// A guard's stop, as the journal keeps it.
+/// The journal's record of a stop by a guard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuardStop {
-    /// Where the run stopped.
+    /// The gate at which the run stopped.
     pub gate: Gate,
-    /// Which guard stopped it.
+    /// The guard that stopped the run.
     pub reason: StopReason,
-    /// The loss that people were shown, if one was known.
+    /// The data loss shown to operators, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<HumanDuration>,
 }

@@ -1,4 +1,4 @@
-//! What one attempt of a probe saw.
+//! The result of one probe attempt.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,15 +9,15 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::Facts;
 
-/// Three-valued health. `Unknown` means that we could not look; it never counts as `Down`.
+/// Three-valued health. `Unknown` means that the check could not be made; it never counts as `Down`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// It answered as it should.
+    /// The target responded as expected.
     Up,
-    /// It did not answer, or answered wrongly.
+    /// The target did not respond, or responded incorrectly.
     Down,
-    /// We could not look.
+    /// The target could not be checked.
     Unknown,
 }
 
@@ -31,58 +31,58 @@ impl fmt::Display for Health {
     }
 }
 
-/// What one attempt saw.
+/// The result of one probe attempt.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Observation {
-    /// The target answered as it should.
+    /// The target responded as expected.
     Up {
-        /// From the start of the attempt to the answer.
+        /// Time from the start of the attempt to the response.
         latency: Duration,
-        /// What the target said of itself.
+        /// State that the target reported.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         facts: Option<Box<Facts>>,
-        /// It serves, but not as well as it should: it never counts as Down.
+        /// Set if the target is serving but degraded. This never counts as Down.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         degraded: Option<Cause>,
     },
-    /// The target did not answer, or answered wrongly.
+    /// The target did not respond, or responded incorrectly.
     Down {
-        /// Why.
+        /// The cause of the failure.
         cause: Cause,
-        /// What the target said of itself, where it said anything.
+        /// State that the target reported, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         facts: Option<Box<Facts>>,
     },
-    /// We could not look: our own socket, resolver, credentials, or our own lateness.
+    /// The check failed locally: socket, resolver, credentials, or a delay in this daemon.
     Unknown {
-        /// Why.
+        /// The cause of the local failure.
         cause: Cause,
     },
 }
 
 impl Observation {
-    /// Up without facts.
+    /// Creates an Up observation without facts.
     pub fn up(latency: Duration) -> Self {
         Self::Up { latency, facts: None, degraded: None }
     }
 
-    /// Up, but not as well as it should be.
+    /// Creates an observation that is Up but degraded.
     pub fn degraded(latency: Duration, kind: CauseKind, detail: impl Into<String>) -> Self {
         Self::Up { latency, facts: None, degraded: Some(Cause::new(kind, detail)) }
     }
 
-    /// Down for a cause.
+    /// Creates a Down observation.
     pub fn down(kind: CauseKind, detail: impl Into<String>) -> Self {
         Self::Down { cause: Cause::new(kind, detail), facts: None }
     }
 
-    /// Unknown for a cause.
+    /// Creates an Unknown observation.
     pub fn unknown(kind: CauseKind, detail: impl Into<String>) -> Self {
         Self::Unknown { cause: Cause::new(kind, detail) }
     }
 
-    /// The health that this observation speaks for.
+    /// Returns the health that this observation indicates.
     pub fn health(&self) -> Health {
         match self {
             Self::Up { .. } => Health::Up,
@@ -91,7 +91,7 @@ impl Observation {
         }
     }
 
-    /// Why it is not Up, or not quite.
+    /// Returns the cause, if the target is not Up or is degraded.
     pub fn cause(&self) -> Option<&Cause> {
         match self {
             Self::Up { degraded, .. } => degraded.as_ref(),
@@ -99,7 +99,7 @@ impl Observation {
         }
     }
 
-    /// What the target said of itself.
+    /// Returns the state that the target reported.
     pub fn facts(&self) -> Option<&Facts> {
         match self {
             Self::Up { facts, .. } | Self::Down { facts, .. } => facts.as_deref(),
@@ -108,18 +108,18 @@ impl Observation {
     }
 }
 
-/// Why an attempt did not see Up. The detail is for people and holds no secret.
+/// The reason that an attempt was not Up. The detail is human-readable and contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Cause {
-    /// The kind, for machines (a metric label).
+    /// The machine-readable kind (a metric label).
     pub kind: CauseKind,
-    /// One line for people.
+    /// A human-readable line.
     pub detail: String,
 }
 
 impl Cause {
-    /// A cause with its detail; the detail is cut to 300 characters, so that a foreign answer
-    /// cannot flood the journal.
+    /// Creates a cause. The detail is truncated to 300 characters so that an external response cannot flood the
+    /// journal.
     pub fn new(kind: CauseKind, detail: impl Into<String>) -> Self {
         let mut detail: String = detail.into();
         if let Some((end, _)) = detail.char_indices().nth(300) {
@@ -138,7 +138,7 @@ impl fmt::Display for Cause {
 
 macro_rules! cause_kinds {
     ($($(#[$doc:meta])* $variant:ident = $text:literal,)+) => {
-        /// The kinds of causes. Each is written in `snake_case` in metrics and records.
+        /// The kind of a cause, written in `snake_case` in metrics and records.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
         #[serde(rename_all = "snake_case")]
         pub enum CauseKind {
@@ -146,7 +146,7 @@ macro_rules! cause_kinds {
         }
 
         impl CauseKind {
-            /// As written in metrics and records.
+            /// Returns the name used in metrics and records.
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text,)+ }
             }
@@ -157,9 +157,9 @@ macro_rules! cause_kinds {
 cause_kinds! {
     /// The target refused the connection.
     ConnectionRefused = "connection_refused",
-    /// The connection was cut after it stood.
+    /// An established connection was reset.
     ConnectionReset = "connection_reset",
-    /// No route, network or host unreachable (as the network said it).
+    /// The network reported no route, or an unreachable network or host.
     Unreachable = "unreachable",
     /// The deadline of the attempt passed.
     Timeout = "timeout",
@@ -167,23 +167,23 @@ cause_kinds! {
     NameNotFound = "name_not_found",
     /// The name server failed (SERVFAIL, REFUSED).
     NameServerFailure = "name_server_failure",
-    /// The name server's answer is not the expected one.
+    /// The DNS answer is not the expected one.
     WrongAnswer = "wrong_answer",
     /// The TLS handshake or the certificate failed.
     Tls = "tls",
-    /// The HTTP status is not in the set.
+    /// The HTTP status is not an accepted one.
     HttpStatus = "http_status",
     /// The body is not as expected.
     HttpBody = "http_body",
-    /// The answer was right, but slower than `max_latency`.
+    /// The response was correct, but slower than `max_latency`.
     Slow = "slow",
-    /// The answer could not be understood.
+    /// The response could not be parsed.
     Protocol = "protocol",
     /// The target refused our credentials.
     AuthenticationFailed = "authentication_failed",
-    /// It has no connection left for us. Whoever is connected goes on working.
+    /// The target has no free connections. Existing clients keep working.
     Full = "full",
-    /// Commits do not end: they wait for a synchronous standby that is not there.
+    /// Commits hang, waiting for a synchronous standby that is not connected.
     CommitsHang = "commits_hang",
     /// A primary where a replica was expected, or the other way round.
     WrongRole = "wrong_role",
@@ -191,63 +191,63 @@ cause_kinds! {
     LagTooHigh = "lag_too_high",
     /// The query failed.
     QueryFailed = "query_failed",
-    /// The certificate ends within the days that were asked for.
+    /// The certificate expires within the configured number of days.
     CertificateExpiring = "certificate_expiring",
-    /// It says of itself that it does not serve (gRPC health, a cluster's own checks).
+    /// The target reports that it is not serving (gRPC health, a cluster's own checks).
     NotServing = "not_serving",
-    /// What was asked for does not exist there (a gRPC service, a Deployment, an instance).
+    /// The requested resource does not exist (a gRPC service, a Deployment, an instance).
     NotFound = "not_found",
-    /// Its keeper says that it is not well (a cloud's status, a Deployment's conditions).
+    /// The target's control plane reports it as unhealthy (a cloud's status, a Deployment's conditions).
     Unhealthy = "unhealthy",
-    /// Its keeper has plans with it: maintenance is pending.
+    /// The target's control plane reports pending maintenance.
     MaintenancePending = "maintenance_pending",
-    /// A figure crossed its threshold.
+    /// A measurement crossed its threshold.
     ThresholdCrossed = "threshold_crossed",
-    /// There is no figure: an empty result, not a number, or too few datapoints.
+    /// There is no measurement: an empty result, not a number, or too few datapoints.
     NoData = "no_data",
-    /// The newest of them is older than it may be.
+    /// The newest item is older than allowed.
     TooOld = "too_old",
-    /// A plugin said WARNING.
+    /// A plugin returned WARNING.
     PluginWarning = "plugin_warning",
-    /// A plugin said CRITICAL.
+    /// A plugin returned CRITICAL.
     PluginCritical = "plugin_critical",
-    /// A plugin said UNKNOWN, or what no plugin may say.
+    /// A plugin returned UNKNOWN or an invalid status.
     PluginUnknown = "plugin_unknown",
-    /// The provider tells of an event.
+    /// The provider reports an event.
     ProviderEvent = "provider_event",
     /// Too many of the attempts in the window failed.
     ErrorRatio = "error_ratio",
-    /// Too many of the answers in the window were slow.
+    /// Too many of the responses in the window were slow.
     SlowWindow = "slow_window",
     /// The error budget burns too fast.
     BurnRate = "burn_rate",
-    /// Our side: we may not ask (permissions).
+    /// Local error: permission denied.
     LocalPermission = "local_permission",
-    /// Our side: we have asked too often.
+    /// Local error: our requests were throttled.
     LocalThrottled = "local_throttled",
-    /// Our side: no socket, no descriptor, no memory.
+    /// Local error: out of sockets, file descriptors or memory.
     LocalResource = "local_resource",
-    /// Our side: the resolver did not answer.
+    /// Local error: the resolver did not respond.
     LocalResolver = "local_resolver",
-    /// Our side: a secret could not be read.
+    /// Local error: a secret could not be read.
     LocalCredentials = "local_credentials",
-    /// Our side: what we send or ask for is not taken there (options of an address, a query).
+    /// Local error: the target does not accept the configured request (address options, a query).
     LocalSettings = "local_settings",
-    /// Our side: the proxy that we go through fails.
+    /// Local error: the proxy failed.
     LocalProxy = "local_proxy",
-    /// Our side: nobody answers who would tell that it is not us who are cut off.
+    /// Local error: no anchor responds, so this daemon may be the one that is isolated.
     Isolated = "isolated",
-    /// Our side: the loop stood still while the attempt ran.
+    /// Local error: the event loop stalled during the attempt.
     Stalled = "stalled",
-    /// The API that we ask about the target (a cloud's, a cluster's, Prometheus') does not answer:
-    /// that says nothing of the target.
+    /// The API queried about the target (a cloud's, a cluster's, Prometheus') does not respond. This says nothing about
+    /// the target.
     ControlPlane = "control_plane",
 }
 
 impl CauseKind {
-    /// Is it on our own side, or between us and the target? Then it never means Down, whatever a
-    /// configuration says.
-    pub fn is_ours(self) -> bool {
+    /// Returns true if the cause is local, or lies between this daemon and the target. Such a cause never means Down,
+    /// regardless of the configuration.
+    pub fn is_local(self) -> bool {
         matches!(
             self,
             Self::LocalResource
@@ -264,17 +264,17 @@ impl CauseKind {
     }
 }
 
-/// What a cause means.
+/// The health that a cause is mapped to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Meaning {
-    /// It counts towards `fall`.
+    /// Counts towards `fall`.
     Down,
-    /// It is Up, and people are shown that it is not well. `NAME is degraded` holds.
+    /// Counts as Up, but is shown as degraded. `NAME is degraded` is met.
     Degraded,
-    /// It counts neither way.
+    /// Counts as neither Up nor Down.
     Unknown,
-    /// It does not matter here.
+    /// The cause is ignored.
     Up,
 }
 
@@ -290,9 +290,9 @@ impl fmt::Display for Meaning {
 }
 
 impl Observation {
-    /// What it is where the owner says what its cause means.
+    /// Reclassifies the observation according to the configured meaning of its cause.
     #[must_use]
-    pub fn meaning(self, causes: &BTreeMap<CauseKind, Meaning>) -> Self {
+    pub fn reclassify(self, causes: &BTreeMap<CauseKind, Meaning>) -> Self {
         let Some(meaning) = self.cause().and_then(|cause| causes.get(&cause.kind)).copied() else { return self };
         let (latency, facts, cause) = match self {
             Self::Up { latency, facts, degraded: Some(cause) } => (latency, facts, cause),
@@ -301,7 +301,7 @@ impl Observation {
             Self::Up { .. } => return self,
         };
         match meaning {
-            Meaning::Down if cause.kind.is_ours() => Self::Unknown { cause },
+            Meaning::Down if cause.kind.is_local() => Self::Unknown { cause },
             Meaning::Down => Self::Down { cause, facts },
             Meaning::Degraded => Self::Up { latency, facts, degraded: Some(cause) },
             Meaning::Unknown => Self::Unknown { cause },

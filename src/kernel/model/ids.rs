@@ -1,4 +1,4 @@
-//! Names and numbers that identify things. A name of one kind cannot be passed for another.
+//! Typed names and identifiers. A name of one kind cannot be passed as another.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -18,12 +18,12 @@ macro_rules! name {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Wraps a text as this kind of name.
+            /// Creates a name from a string.
             pub fn new(text: impl Into<Arc<str>>) -> Self {
                 Self(text.into())
             }
 
-            /// The name as text.
+            /// Returns the name as a string slice.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -84,7 +84,7 @@ name!(
     StepName
 );
 name!(
-    /// A route to people, as named in `[notify.NAME]`.
+    /// A notification receiver, as named in `[notify.NAME]`.
     RouteName
 );
 name!(
@@ -92,7 +92,7 @@ name!(
     DutyName
 );
 name!(
-    /// Where a plan is rehearsed, as named in `[plans.PLAN.drills.TARGET]`.
+    /// The target of a drill, as named in `[plans.PLAN.drills.TARGET]`.
     DrillTarget
 );
 name!(
@@ -100,7 +100,7 @@ name!(
     RegionName
 );
 name!(
-    /// A zone of a region: what fails together within it.
+    /// An availability zone: a part of a region that fails as a unit.
     ZoneName
 );
 name!(
@@ -109,11 +109,11 @@ name!(
     ServiceName
 );
 name!(
-    /// A place that probes from: this daemon, or a witness.
+    /// A location that runs probes: this daemon or a witness.
     VantageId
 );
 name!(
-    /// What fails together: a vote counts once per failure domain.
+    /// A group of vantages that fail together. Votes count once per failure domain.
     FailureDomain
 );
 name!(
@@ -123,12 +123,12 @@ name!(
 name!(
     /// An incident: `INC-YYYYMMDD-NNN`, the date in UTC and a number within the day.
     IncidentId,
-    by_number
+    cmp_by_day_and_number
 );
 name!(
     /// A run: `RUN-YYYYMMDD-NNN`, the date in UTC and a number within the day.
     RunId,
-    by_number
+    cmp_by_day_and_number
 );
 name!(
     /// The SHA-256 of a plan's canonical JSON, in lower-case hexadecimal. Pins a run and binds an
@@ -136,42 +136,43 @@ name!(
     PlanHash
 );
 name!(
-    /// What tells one target of a probe from another: a hash of what is asked of whom.
+    /// A hash of a probe's target and request, which distinguishes probes of the same name.
     TargetHash
 );
 name!(
-    /// One life of a process: random, new at each start.
+    /// Identifies one incarnation of a process; chosen at random on each start.
     BootId
 );
 name!(
-    /// A random text that is used once.
+    /// A random single-use string.
     Nonce
 );
 
-/// The thousandth of a day comes after the 999th.
-fn by_number(one: &str, other: &str) -> Ordering {
-    if one.len() == other.len() {
-        return one.cmp(other);
+/// Orders identifiers by day, then numerically, so that 1000 sorts after 999.
+fn cmp_by_day_and_number(left: &str, right: &str) -> Ordering {
+    if left.len() == right.len() {
+        return left.cmp(right);
     }
-    let parts = |text: &'_ str| text.rfind('-').map_or(text.len(), |dash| dash + 1);
-    let ((day, number), (other_day, other_number)) = (one.split_at(parts(one)), other.split_at(parts(other)));
+    let number_start = |text: &'_ str| text.rfind('-').map_or(text.len(), |dash| dash + 1);
+    let ((day, number), (other_day, other_number)) =
+        (left.split_at(number_start(left)), right.split_at(number_start(right)));
     day.cmp(other_day).then(number.len().cmp(&other_number.len())).then(number.cmp(other_number))
 }
 
 impl PlanHash {
-    /// The first twelve characters, for people.
+    /// Returns the first twelve characters, for display.
     pub fn short(&self) -> &str {
         &self.as_str()[..self.as_str().len().min(12)]
     }
 }
 
-/// The fencing number: granted once, durably, strictly growing. 0 means that none was granted yet.
+/// The fencing token: granted once, durable and strictly increasing. 0 means that none has been granted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
 
 impl Epoch {
-    /// The next epoch.
+    /// Returns the next epoch.
     pub fn next(self) -> Self {
         Self(self.0 + 1)
     }
@@ -183,8 +184,7 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// One stretch of leading of one member of several: the revision at which the lease was taken. Strictly
-/// growing within one store.
+/// A leadership term: the store revision at which a member acquired the lease. Strictly increasing within one store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Term(pub u64);
@@ -195,8 +195,8 @@ impl fmt::Display for Term {
     }
 }
 
-/// One call of an action's phase. Unique within one life of the daemon; an outcome that names an
-/// unknown call is late and is dropped.
+/// Identifies one call of an action phase. Unique within one incarnation of the daemon. An outcome for an unknown call
+/// is late and is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct CallId(pub u64);
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_are_in_the_order_in_which_they_began_also_beyond_a_thousand_a_day() {
+    fn run_ids_sort_numerically_past_999() {
         let mut runs = ["RUN-20260731-001", "RUN-20260730-1000", "RUN-20260730-999", "RUN-20260730-002"];
         runs.sort_by_key(|run| RunId::from(*run));
         assert_eq!(runs, ["RUN-20260730-002", "RUN-20260730-999", "RUN-20260730-1000", "RUN-20260731-001"]);

@@ -1,4 +1,4 @@
-//! Writes that are lost, or would be: counted in bytes and transactions.
+//! Actual and predicted data loss, in bytes and transactions.
 
 use std::fmt;
 
@@ -8,27 +8,27 @@ use serde::{Deserialize, Serialize};
 use super::ids::ProbeName;
 use super::time::{HumanDuration, WallTime};
 
-/// How much was written, as far as the source tells.
+/// An amount of writes, as far as the source reports it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Writes {
     /// Bytes of the source's log (PostgreSQL's WAL, Redis' replication stream); not of its tables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Transactions that changed something. An aborted one counts too: it is never fewer than were lost.
+    /// Transactions that changed data. Aborted ones count too, so this is an upper bound on the number lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transactions: Option<u64>,
 }
 
 impl Writes {
-    /// Nothing at all.
+    /// No writes.
     pub const NONE: Self = Self { bytes: Some(0), transactions: Some(0) };
 
-    /// Does nothing tell how much it is?
+    /// Returns true if neither count is known.
     pub fn is_unknown(&self) -> bool {
         self.bytes.is_none() && self.transactions.is_none()
     }
 
-    /// Both together; unknown where one of them is.
+    /// Returns the sum. A count is unknown if it is unknown in either operand.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         let sum = |a: Option<u64>, b: Option<u64>| Some(a?.saturating_add(b?));
@@ -42,13 +42,13 @@ impl fmt::Display for Writes {
             1 => "1 transaction".to_owned(),
             count => format!("{count} transactions"),
         });
-        let parts: Vec<String> = self.bytes.map(bytes).into_iter().chain(transactions).collect();
+        let parts: Vec<String> = self.bytes.map(format_bytes).into_iter().chain(transactions).collect();
         f.pad(&if parts.is_empty() { "not counted".to_owned() } else { parts.join(", ") })
     }
 }
 
-/// `512 B`, `1.5 kB`, `20 MB`: by thousands.
-fn bytes(count: u64) -> String {
+/// Formats a byte count in decimal units: `512 B`, `1.5 kB`, `20 MB`.
+fn format_bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["kB", "MB", "GB", "TB", "PB"];
     if count < 1000 {
         return format!("{count} B");
@@ -65,12 +65,12 @@ fn bytes(count: u64) -> String {
     if value < 9.95 { format!("{value:.1} {unit}") } else { format!("{value:.0} {unit}") }
 }
 
-/// What a failover would lose now.
+/// The data that a failover would lose now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PredictedLoss {
-    /// Seconds of writes; `None` where nobody knows.
+    /// The time span of the lost writes; `None` if unknown.
     pub time: Option<HumanDuration>,
-    /// How much that is.
+    /// The amount of the lost writes.
     pub writes: Writes,
 }
 
@@ -84,25 +84,26 @@ impl fmt::Display for PredictedLoss {
     }
 }
 
-/// What an old primary has that the one which was promoted in its place lacks.
+/// Writes that an old primary has and its promoted replacement lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Divergence {
     /// The probe of the old primary.
     pub old: ProbeName,
-    /// The probe of the new one.
+    /// The probe of the new primary.
     pub new: ProbeName,
-    /// What only the old one has. Bytes alone are no loss: a restarted server writes of itself.
+    /// Writes that only the old primary has. Bytes alone are not a loss, because a restarted server writes to its log
+    /// by itself.
     pub writes: Writes,
-    /// From the last transaction that the new one took over to the last of the old one; `None` where the
-    /// old one keeps no commit times (`track_commit_timestamp`).
+    /// Time from the last transaction that the new primary inherited to the last one on the old primary. `None` if the
+    /// old primary does not track commit times (`track_commit_timestamp`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<HumanDuration>,
-    /// When it was seen.
+    /// The time of the observation.
     pub seen: WallTime,
 }
 
 impl Divergence {
-    /// Is there nothing that anybody could miss?
+    /// Returns true if no writes were lost.
     pub fn is_none(&self) -> bool {
         self.writes.bytes == Some(0) || self.writes.transactions == Some(0)
     }
@@ -124,18 +125,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_told_with_two_digits() {
-        let shown = [0, 999, 1000, 1449, 9_949, 9_950, 20_400, 999_499, 999_500, 1_000_000, u64::MAX].map(bytes);
+    fn bytes_are_formatted_with_two_digits() {
+        let formatted =
+            [0, 999, 1000, 1449, 9_949, 9_950, 20_400, 999_499, 999_500, 1_000_000, u64::MAX].map(format_bytes);
         assert_eq!(
-            shown,
+            formatted,
             ["0 B", "999 B", "1.0 kB", "1.4 kB", "9.9 kB", "10 kB", "20 kB", "999 kB", "1.0 MB", "1.0 MB", "18447 PB"]
         );
     }
 
     #[test]
-    fn what_is_not_known_of_one_is_not_known_of_both() {
-        let one = Writes { bytes: Some(5), transactions: None };
-        assert_eq!(one.and(Writes::NONE), one);
-        assert!(one.and(Writes::default()).is_unknown());
+    fn unknown_count_propagates_through_sum() {
+        let writes = Writes { bytes: Some(5), transactions: None };
+        assert_eq!(writes.and(Writes::NONE), writes);
+        assert!(writes.and(Writes::default()).is_unknown());
     }
 }

@@ -1,4 +1,4 @@
-//! What a daemon is among several, and how it ends to lead.
+//! A daemon's role in a cluster, and the reasons for stepping down.
 
 use std::fmt;
 
@@ -6,45 +6,45 @@ use serde::{Deserialize, Serialize};
 
 use super::{Term, VantageId};
 
-/// What a brain is among several.
+/// An engine's role in a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Membership {
-    /// There are no others.
+    /// The daemon is not part of a cluster.
     #[default]
     Alone,
-    /// Another one decides, or nobody yet.
+    /// Another member leads, or there is no leader yet.
     Follows {
-        /// Who, as far as is known.
+        /// The leader, if known.
         leader: Option<VantageId>,
     },
-    /// It leads without the cluster, at a person's word, and starts only what people ask for.
+    /// The daemon runs standalone on an operator's command, and starts only what operators request.
     Apart,
-    /// It decides.
+    /// The daemon is the leader.
     Leads {
-        /// Its term.
+        /// The leadership term.
         term: Term,
     },
 }
 
-/// Why a member leads no more.
+/// The reason that a member stepped down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Resigned {
-    /// Somebody wanted it so.
+pub enum StepDownReason {
+    /// An operator requested the handover.
     ByHand,
-    /// It led without the cluster, which is back.
+    /// The member ran standalone, and the cluster is available again.
     Rejoins,
-    /// It saw nothing any more of what it decides on.
+    /// None of the member's own probes is conclusive any more.
     Blind,
-    /// It may not, or cannot, write any more.
+    /// The member is no longer allowed or able to write.
     Lost {
-        /// Why.
+        /// The reason for losing leadership.
         why: String,
     },
 }
 
-impl fmt::Display for Resigned {
+impl fmt::Display for StepDownReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ByHand => f.write_str("it was handed over"),
@@ -52,7 +52,7 @@ impl fmt::Display for Resigned {
             Self::Blind => {
                 f.write_str("none of its own probes comes to a conclusion any more, and those of another may")
             }
-            Self::Lost { why } => f.write_str(why),
+            Self::Lost { why: reason } => f.write_str(reason),
         }
     }
 }

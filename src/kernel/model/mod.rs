@@ -1,8 +1,7 @@
-//! The vocabulary: one type per word of the design, and nothing that acts.
+//! Domain types: one for each term of the design.
 //!
-//! Lives here: names, times, health, votes, verdicts, conditions, plans, journal records, and the
-//! checked settings that the brain decides by. Does not live here: I/O, decisions, parsing of the
-//! configuration file. Imports nothing of ours.
+//! Contains names, times, health, votes, verdicts, conditions, plans, journal records, and the validated settings that
+//! the engine uses. Contains no I/O, decisions or configuration parsing, and imports no other module of this crate.
 
 pub mod access;
 pub mod ballot;
@@ -45,38 +44,39 @@ pub mod vote;
 pub mod window;
 
 pub use ballot::{Ballot, BallotRequest, BallotVote};
-pub use condition::{Condition, Is, Subject, Truth, Weighted};
-pub use declared::Declared;
+pub use condition::{Condition, ExpectedState, Subject, Truth, Weighted};
+pub use declared::Declaration;
 pub use drill::{DrillPart, DrillSettings, DrillTerms, DrillVerdict, Drills};
 pub use extent::{Choice, Extent, Preference, Reach};
-pub use facts::{Facts, Figure, Follower, Fork, Lag, Role};
+pub use facts::{Facts, Follower, Fork, Lag, Measurement, Role};
 pub use grade::Grade;
 pub use guard::{Gate, GuardStop, StopReason};
 pub use health::{Cause, CauseKind, Health, Meaning, Observation};
 pub use ids::*;
 pub use loss::{Divergence, PredictedLoss, Writes};
-pub use membership::{Membership, Resigned};
-pub use notice::{AskedFor, Audience, Importance, Notice, NoticeKind, Situation, Stage};
+pub use membership::{Membership, StepDownReason};
+pub use notice::{ApprovalScope, Audience, Importance, Notice, NoticeKind, Situation, Stage};
 pub use objectives::{Objectives, Outlook};
 pub use plan::{ActionSpec, AwsRole, EffectKind, OnError, Plan, Repeat, Retry, Step, Work};
 pub use policy::{Decision, HoldReason, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity, Trigger};
 pub use readiness::{
-    Aspect, Dependency, DependencyKind, Drift, Finding, Looked, Place, PlanReadiness, Readiness, StepReadiness,
+    Aspect, Dependency, DependencyKind, DependencyLocation, Drift, Finding, PlanReadiness, Readiness, StepCheck,
+    StepReadiness,
 };
 pub use record::{Entry, Record, RunResult, StepEnd};
-pub use reference::{Given, Parameter, ParameterKind, Reference, WrongValue};
+pub use reference::{Arguments, InvalidValue, Parameter, ParameterKind, Reference};
 pub use sample_run::SampleRun;
-pub use schedule::{Blocked, Schedule};
+pub use schedule::{BlackoutWindow, Schedule};
 pub use settings::{
-    FlapDamping, LowerLayers, ProbeSettings, ReplicationPair, ScenarioSettings, Settings, WitnessSettings,
+    FlapDamping, LocalFailover, ProbeSettings, ReplicationPair, ScenarioSettings, Settings, WitnessSettings,
 };
-pub use severity::{Duty, DutyFrom, EscalateUntil, Rung, SeveritySettings};
+pub use severity::{Duty, DutyFrom, EscalateUntil, EscalationLevel, SeveritySettings};
 pub use slo::{ServiceSettings, Slo, SloError, SloTarget};
 pub use sql::literal as sql_literal;
 pub use step::{Applied, CallOutcome, Observed, Outputs, Phase, StepCall, Urgency, Verified};
 pub use syntax::Syntax;
-pub use terms::{Ended, RunKind, StepGuard, Terms};
+pub use terms::{RunKind, StepEndKind, StepGuard, Terms};
 pub use time::{HumanDuration, MonoTime, Now, WallTime};
-pub use touch::{OPEN, Thing, Touch};
+pub use touch::{ResourceKind, Touch, UNRESOLVED};
 pub use vote::{Inconclusive, ReplicationEvidence, Verdict, Vote, VoteEvidence};
 pub use window::{BurnRate, LatencyLimit, WindowSettings};

@@ -1,4 +1,4 @@
-//! Messages to people.
+//! Notices to operators and other audiences.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,111 +7,111 @@ use super::ids::{Epoch, IncidentId, PlanHash, RegionName, RouteName, RunId, Scen
 use super::policy::Severity;
 use super::time::WallTime;
 
-/// How loud a notice is.
+/// The urgency of a notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Importance {
-    /// Somebody may want to read it.
+    /// Informational.
     Info,
-    /// Somebody has to look now.
+    /// Needs immediate attention.
     Page,
 }
 
-/// What a notice is about; also the metric label.
+/// The subject of a notice; also the metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NoticeKind {
     /// An incident opened.
     IncidentOpened,
-    /// Somebody has seen an incident.
+    /// An operator acknowledged an incident.
     IncidentAcknowledged,
     /// An incident closed.
     IncidentClosed,
-    /// The daemon holds although the condition holds.
+    /// The condition is met, but the daemon is not acting.
     Holding,
-    /// Alert-only: it would have acted.
+    /// The daemon would have acted, but is in alert-only mode.
     WouldAct,
-    /// A probe changes its health again and again: nothing is done until it is steady.
+    /// A probe is flapping. No action is taken until it is stable.
     Flapping,
-    /// Two servers of one database take writes.
+    /// Two servers of one database accept writes.
     TwoPrimaries,
-    /// More was lost than had been predicted.
+    /// The data loss exceeded the prediction.
     LossUnderpredicted,
-    /// A person is asked.
+    /// An approval was requested.
     ApprovalAsked,
-    /// A run began.
+    /// A run started.
     RunStarted,
-    /// A run needs a person.
+    /// A run stopped and needs an operator.
     RunParked,
-    /// A run takes so long that its RTO is in danger, or has passed.
+    /// A run is at risk of missing its RTO, or has missed it.
     RunOverdue,
-    /// A run has recovered; steps follow that do not count for the recovery.
+    /// A run has restored the service. Its remaining steps do not count towards the recovery time.
     RunRecovered,
     /// A run ended.
     RunEnded,
-    /// A person still has something to do.
+    /// A manual task is still open.
     TaskOpen,
-    /// Nobody has answered yet: the next rung of the ladder is told.
+    /// Nobody has responded yet, so the next escalation level is notified.
     Escalated,
-    /// Nobody answered within the time that the severity allows.
+    /// Nobody responded within the time that the severity allows.
     Unanswered,
-    /// How it stands, at the cadence of the severity.
+    /// A periodic status update, at the severity's interval.
     StatusUpdate,
     /// A duty of an incident is open.
     DutyOpen,
-    /// Several notices in one, where they came faster than a route takes them.
+    /// Several notices combined because they exceeded a receiver's rate limit.
     Digest,
-    /// A drill is near, began, ended, or was missed.
+    /// A drill is upcoming, started, ended, or was missed.
     Drill,
-    /// A plan fits into its recovery-time objective no longer, or again.
+    /// A plan no longer fits its recovery-time objective, or fits it again.
     Budget,
-    /// A plan could not be carried out any more, or can again.
+    /// A plan is no longer ready to run, or is ready again.
     Readiness,
     /// A service became unprotected, or is protected again.
     Protection,
-    /// The number and the checksum of the journal's newest record, to be kept elsewhere.
+    /// The sequence number and checksum of the newest journal record, to be stored externally.
     Anchor,
-    /// We cannot see.
+    /// The daemon cannot observe its targets.
     Blind,
-    /// The daemon itself is in doubt (storage, clock).
+    /// The daemon's own storage or clock is in doubt.
     Daemon,
 }
 
-/// One message, before it is put into the words of a route.
+/// A message before it is formatted for a receiver.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Notice {
-    /// What about.
+    /// The kind of notice.
     pub kind: NoticeKind,
-    /// How loud.
+    /// The urgency.
     pub importance: Importance,
-    /// When it was decided.
+    /// The time at which the notice was created.
     pub at: WallTime,
-    /// Of which scenario.
+    /// The related scenario.
     pub scenario: Option<ScenarioName>,
-    /// Its severity.
+    /// The scenario's severity.
     pub severity: Option<Severity>,
-    /// Of which incident.
+    /// The related incident.
     pub incident: Option<IncidentId>,
-    /// Of which run.
+    /// The related run.
     pub run: Option<RunId>,
-    /// One line.
+    /// A one-line summary.
     pub subject: String,
-    /// The rest, for people.
+    /// The human-readable details.
     pub body: String,
-    /// What is asked, where an answer is waited for: a route to an approver makes links of it.
+    /// The pending approval request, if any. Receivers that reach an approver turn it into links.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub approval: Option<AskedFor>,
-    /// The routes that it is for; `None`: all. Of these, those that take it.
+    pub approval: Option<ApprovalScope>,
+    /// The addressed receivers; `None` means all. Each receiver's own filter still applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub routes: Option<Vec<RouteName>>,
-    /// How its incident stood then.
+    /// The incident's status at that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub situation: Option<Box<Situation>>,
 }
 
 impl Notice {
-    /// One that is about the daemon itself.
-    pub fn of_daemon(at: WallTime, kind: NoticeKind, importance: Importance, subject: String) -> Self {
+    /// Creates a notice about the daemon itself.
+    pub fn for_daemon(at: WallTime, kind: NoticeKind, importance: Importance, subject: String) -> Self {
         Self {
             kind,
             importance,
@@ -130,23 +130,23 @@ impl Notice {
 }
 
 impl Notice {
-    /// Is it for them? What customers hear is said to them by itself; what begins quietly may be over before anybody
-    /// outside has noticed.
+    /// Returns true if `audience` should receive this notice. Customers get separate notices. Executives are not
+    /// notified of an incident that opens without a page, because it may end before anyone outside notices.
     pub fn is_for(&self, audience: Audience) -> bool {
         let situation = self.situation.as_deref();
         let is_for_public = situation.is_some_and(|situation| situation.is_for_public);
-        let begins_quietly = self.kind == NoticeKind::IncidentOpened && self.importance == Importance::Info;
+        let opens_without_page = self.kind == NoticeKind::IncidentOpened && self.importance == Importance::Info;
         match audience {
             Audience::Internal => !is_for_public,
             Audience::Customers | Audience::StatusPage => is_for_public && self.incident.is_some(),
             Audience::Executives => {
                 let is_internal = situation.is_some_and(|situation| situation.is_internal);
-                // A step of a plan asks whoever carries it out.
-                let asks_others = self.kind == NoticeKind::ApprovalAsked && self.approval.is_none();
+                // An approval step of a plan is addressed to the operators who run the plan.
+                let is_step_approval = self.kind == NoticeKind::ApprovalAsked && self.approval.is_none();
                 self.incident.is_some()
-                    && audience.hears_of(self.kind)
-                    && !begins_quietly
-                    && !asks_others
+                    && audience.receives(self.kind)
+                    && !opens_without_page
+                    && !is_step_approval
                     && !is_internal
                     && !is_for_public
             }
@@ -154,73 +154,73 @@ impl Notice {
     }
 }
 
-/// What an approval is asked for; an answer is bound to it.
+/// The subject of an approval request. An approval is bound to these values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedFor {
-    /// What would be carried out.
+pub struct ApprovalScope {
+    /// The hash of the plan that would run.
     pub plan_hash: PlanHash,
-    /// Under which epoch.
+    /// The epoch that the run would use.
     pub epoch: Epoch,
-    /// The last moment to answer.
+    /// The deadline for a response.
     pub until: WallTime,
 }
 
-/// How an incident stands: what is known, what is done, when more is said.
+/// The status of an incident: the known facts, the current action and the time of the next update.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Situation {
-    /// How far it has come, in the words of a public status page.
+    /// The stage, in the terms of a public status page.
     pub stage: Stage,
-    /// The first bad observation.
+    /// The time of the first failed observation.
     pub outage_start: WallTime,
-    /// When the incident opened.
+    /// The time at which the incident opened.
     pub opened: WallTime,
-    /// Who has answered.
+    /// The operator who responded.
     pub answered_by: Option<String>,
-    /// What is known, in one line.
+    /// A one-line summary of the known facts.
     pub known: String,
-    /// What is done, in one line.
+    /// A one-line summary of the current action.
     pub doing: String,
-    /// When the next update is due.
+    /// The time at which the next update is due.
     pub next_update: Option<WallTime>,
-    /// The incident under which those who use the service hear of this outage, where another one saw it first.
+    /// The incident under which customers are notified of this outage, if another incident detected it first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage: Option<IncidentId>,
-    /// The region where several services are watched: others may fall at the same time.
+    /// The region, if several services are monitored in it and may fail together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<RegionName>,
-    /// The first incident of the regional event that it is a part of.
+    /// The first incident of the regional event that this incident belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<IncidentId>,
-    /// Other incidents of the event are open.
+    /// True if other incidents of the regional event are open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub event_goes_on: bool,
-    /// It is told to nobody but those who operate it.
+    /// True if the notice is for operators only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_internal: bool,
-    /// It is told to nobody but those who use the service.
+    /// True if the notice is for the service's users only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_for_public: bool,
-    /// When the service was back.
+    /// The time at which the service recovered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back: Option<WallTime>,
 }
 
-/// How far an incident has come.
+/// The stage of an incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Stage {
-    /// Something is wrong.
+    /// A problem was detected.
     Investigating,
-    /// It is known what is done, and it is being done.
+    /// The remedy is known and in progress.
     Identified,
-    /// It should work again.
+    /// The service should be working again.
     Monitoring,
-    /// It is over.
+    /// The incident has ended.
     Resolved,
 }
 
 impl Stage {
-    /// Its stable name.
+    /// Returns the stable name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Investigating => "investigating",
@@ -231,28 +231,28 @@ impl Stage {
     }
 }
 
-/// For whom a route is: what they are told, and in which words.
+/// The audience of a receiver, which determines the notices it gets and their wording.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Audience {
-    /// Whoever operates it: everything, in our own words.
+    /// Operators: all notices, in technical terms.
     #[default]
     Internal,
-    /// Whoever answers for it: beginning, questions, updates, end.
+    /// The people accountable for the service: start, approval requests, updates and end.
     Executives,
-    /// Whoever uses it: beginning, updates, end, and no name of ours.
+    /// Users of the service: start, updates and end, without internal names.
     Customers,
-    /// A public page: as customers.
+    /// A public status page: the same notices as for customers.
     StatusPage,
 }
 
 impl Audience {
-    /// Is it told only what everybody may know?
+    /// Returns true if this audience receives only public information.
     pub fn is_public(self) -> bool {
         matches!(self, Self::Customers | Self::StatusPage)
     }
 
-    /// Its name in the file.
+    /// Returns the name used in the configuration file.
     pub fn name(self) -> &'static str {
         match self {
             Self::Internal => "internal",
@@ -262,8 +262,8 @@ impl Audience {
         }
     }
 
-    /// Is this kind of notice for them?
-    pub fn hears_of(self, kind: NoticeKind) -> bool {
+    /// Returns true if this audience receives notices of `kind`.
+    pub fn receives(self, kind: NoticeKind) -> bool {
         use NoticeKind as Kind;
         match self {
             Self::Internal => true,

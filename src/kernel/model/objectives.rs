@@ -1,4 +1,4 @@
-//! What an incident is measured against, and what a decision was expected to come to.
+//! The objectives that an incident is measured against, and the predicted result of a decision.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,11 +7,10 @@ use super::ids::{IncidentId, PlanName, RegionName, ServiceName};
 use super::slo::Slo;
 use super::time::HumanDuration;
 
-/// The objectives of a scenario as they were when its incident opened: a later change of the
-/// configuration does not change what a report says.
+/// A scenario's objectives at the time its incident opened, so that later configuration changes do not alter a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Objectives {
-    /// The service that it is about.
+    /// The affected service.
     pub service: ServiceName,
     /// The recovery-time objective.
     pub rto: HumanDuration,
@@ -21,23 +20,23 @@ pub struct Objectives {
     /// The plan; `None` where the scenario only alerts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<PlanName>,
-    /// What was promised of the service's availability.
+    /// The service's availability objective.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slo: Option<Slo>,
-    /// The region that the service was in, where all that the scenario watches is in one.
+    /// The service's region, if all of the scenario's probes are in one region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<RegionName>,
-    /// The first incident of the regional event that this one is a part of; `None` for the first.
+    /// The first incident of the regional event that this incident belongs to; `None` for the first incident itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<IncidentId>,
 }
 
-/// What carrying out the plan would have come to at the moment of a decision.
+/// The predicted result of running the plan at the time of a decision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Outlook {
-    /// The outage until then, and the plan's critical path after it: to be compared with the RTO.
+    /// The outage so far plus the plan's critical path; comparable to the RTO.
     pub total: HumanDuration,
-    /// The loss of data; `None` where it is unknown or no data is moved.
+    /// The data loss; `None` if it is unknown or no data is moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<HumanDuration>,
 }

@@ -7,43 +7,42 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::ids::{ActionKind, PlanHash, PlanName, ProbeName, RegionName, ServiceName, StepName};
-use super::reference::{self, Given, Parameter, Reference};
+use super::reference::{self, Arguments, Parameter, Reference};
 use super::syntax::Syntax;
 use super::terms::Terms;
 use super::time::HumanDuration;
 
-/// A plan, checked: names are unique, `after` names steps of this plan, and there is no cycle.
+/// A validated plan: step names are unique, `after` refers to steps of this plan, and there is no cycle.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// Its name.
+    /// The plan's name.
     pub name: PlanName,
-    /// The steps, in the order written.
+    /// The steps, in source order.
     pub steps: Vec<Step>,
-    /// From the moment this step's intent is in the journal, the run goes forward or is parked;
-    /// nothing is undone any more.
+    /// Once this step's intent is journaled, the run can only go forward or stop; nothing is undone.
     pub point_of_no_return: Option<StepName>,
-    /// What it is given when it is carried out.
+    /// The parameters that the plan takes when it is executed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parameters: Vec<Parameter>,
-    /// The recovery-time objective where it is carried out by hand and no scenario names it.
+    /// The recovery-time objective for manual runs of a plan that no scenario refers to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rto: Option<HumanDuration>,
 }
 
 impl Plan {
-    /// The step of this name.
+    /// Returns the step with the given name.
     pub fn step(&self, name: &StepName) -> Option<&Step> {
         self.steps.iter().find(|step| step.name == *name)
     }
 
-    /// The plan with these values of its parameters: none of them is left open.
+    /// Returns the plan with all parameters bound to `arguments` or their defaults.
     ///
     /// # Errors
-    /// A parameter that there is not, a value of another kind, or one that is missing.
-    pub fn with(&self, given: &Given) -> Result<Self, String> {
-        let parameters = reference::give(&self.parameters, given)?;
+    /// Fails if a parameter is unknown, missing or of the wrong type.
+    pub fn bind(&self, arguments: &Arguments) -> Result<Self, String> {
+        let parameters = reference::bind_parameters(&self.parameters, arguments)?;
         let value = |name: &str| parameters.iter().find(|parameter| parameter.name == name)?.value.clone();
-        let mut fill = |reference: &Reference| match reference {
+        let mut resolver = |reference: &Reference| match reference {
             Reference::Parameter(name) => {
                 value(name).map(Some).ok_or_else(|| format!("the plan has no parameter `{name}`"))
             }
@@ -52,51 +51,57 @@ impl Plan {
         let mut steps = self.steps.clone();
         for step in &mut steps {
             for guard in &mut step.terms.when {
-                guard.give(&mut fill)?;
+                guard.bind(&mut resolver)?;
             }
             for value in step.terms.values.values_mut() {
-                *value = reference::resolve(value, &mut fill)?;
+                *value = reference::resolve(value, &mut resolver)?;
             }
             if let Work::Action(spec) = &mut step.work {
-                for (_, open) in Reference::all_in(&spec.params) {
-                    let filled = reference::resolve(&open.to_value(), &mut fill)?;
-                    let now = Reference::of(&filled).map_or_else(|| reference::told(&filled), |rest| rest.to_string());
-                    spec.target = spec.target.replace(&open.to_string(), &now);
+                for (_, unresolved) in Reference::find_all(&spec.params) {
+                    let filled = reference::resolve(&unresolved.to_value(), &mut resolver)?;
+                    let replacement = Reference::from_value(&filled)
+                        .map_or_else(|| reference::format_for_target(&filled), |remaining| remaining.to_string());
+                    spec.target = spec.target.replace(&unresolved.to_string(), &replacement);
                 }
-                let filled = reference::resolve_at("", &spec.params, &|at| spec.syntax_at(at), &mut fill);
-                spec.params = filled.map_err(|why| format!("step {}: {why}", step.name))?;
+                let filled = reference::resolve_at(
+                    "",
+                    &spec.params,
+                    &|pointer_path| spec.syntax_at(pointer_path),
+                    &mut resolver,
+                );
+                spec.params = filled.map_err(|reason| format!("step {}: {reason}", step.name))?;
             }
         }
         Ok(Self { steps, parameters, ..self.clone() })
     }
 
-    /// The values of parameters as somebody typed them: texts become what the parameter is.
+    /// Converts parameter values entered as strings to their declared types.
     ///
     /// # Errors
-    /// What is wrong with one of them.
-    pub fn read(&self, typed: &Given) -> Result<Given, String> {
-        let read = |(name, value): (&String, &serde_json::Value)| {
+    /// Fails if a value is not valid for its parameter.
+    pub fn parse_arguments(&self, raw: &Arguments) -> Result<Arguments, String> {
+        let parse_entry = |(name, value): (&String, &serde_json::Value)| {
             let parameter = self.parameters.iter().find(|parameter| parameter.name == *name);
             let value = match (parameter, value.as_str()) {
                 (Some(parameter), Some(text)) => {
-                    parameter.kind.parse(text).map_err(|why| format!("the parameter `{name}`: {why}"))?
+                    parameter.kind.parse(text).map_err(|reason| format!("the parameter `{name}`: {reason}"))?
                 }
                 _ => value.clone(),
             };
             Ok((name.clone(), value))
         };
-        typed.iter().map(read).collect()
+        raw.iter().map(parse_entry).collect()
     }
 
-    /// SHA-256 of the plan's JSON. serde writes fields in their declared order and maps sorted, so
-    /// that equal plans have equal hashes.
+    /// Returns the SHA-256 of the plan's JSON. serde writes fields in declaration order and maps sorted, so equal plans
+    /// have equal hashes.
     pub fn hash(&self) -> PlanHash {
-        // How a text is read follows from its action: a plan stays the one that it was.
+        // `syntax` is derived from the action, so it must not affect the hash.
         let mut plan = self.clone();
         for step in &mut plan.steps {
-            // So does one that leaves `attempts` out, for which earlier releases stored this number.
+            // Earlier releases stored this number when `attempts` was omitted; keep their hash.
             if step.retry.is_unlimited() {
-                step.retry.attempts = Retry::FEW;
+                step.retry.attempts = Retry::FALLBACK_ATTEMPTS;
             }
             if let Work::Action(spec) = &mut step.work {
                 spec.syntax.clear();
@@ -108,69 +113,69 @@ impl Plan {
     }
 }
 
-/// One action with its place in the plan.
+/// An action and its position in a plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Step {
-    /// Its name, unique in the plan.
+    /// The step's name, unique in the plan.
     pub name: StepName,
-    /// The steps that must have ended well before this one starts.
+    /// The steps that must succeed before this one starts.
     pub after: Vec<StepName>,
-    /// What it does.
+    /// The work to perform.
     pub work: Work,
-    /// For the whole step, from its first observation to its verification.
+    /// The timeout for the whole step, from its first observation to its verification.
     pub timeout: HumanDuration,
-    /// How often and how fast a refused or unfinished apply is tried again.
+    /// The retry policy for a rejected or unfinished apply.
     pub retry: Retry,
-    /// What happens when the step cannot be done.
+    /// The behavior when the step fails.
     pub on_error: OnError,
-    /// How long it is expected to take, until runs and drills have measured it.
+    /// The expected duration, used until runs and drills have measured it.
     pub estimate: HumanDuration,
-    /// When it is done at all.
-    #[serde(default, skip_serializing_if = "Terms::are_none")]
+    /// The conditions under which the step runs.
+    #[serde(default, skip_serializing_if = "Terms::is_default")]
     pub terms: Terms,
 }
 
-/// What a step does. What needs no outside call is done by the brain itself.
+/// The work of a step. The engine itself performs work that needs no external call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Work {
     /// An action of `src/services`.
     Action(ActionSpec),
-    /// Lets time pass.
+    /// Waits for a fixed time.
     Wait {
-        /// How long.
+        /// The time to wait.
         duration: HumanDuration,
     },
-    /// Waits for a person.
+    /// Waits for an operator's approval.
     Approval {
-        /// What the person is asked.
+        /// The text of the approval request.
         message: String,
     },
-    /// Is done when enough of a group of steps are.
+    /// Completes when enough steps of a group have completed.
     Gather {
-        /// The steps, which come before it.
+        /// The steps of the group, which precede this step.
         of: Vec<StepName>,
-        /// So many of them have to be done.
+        /// The number of steps that must complete.
         minimum: usize,
     },
-    /// Hands a job to a person, and waits until it is done.
+    /// Assigns a manual task to an operator and waits for its completion.
     Task {
-        /// The job.
+        /// The description of the task.
         message: String,
-        /// Told again so often until it is done.
+        /// The interval between reminders until the task is done.
         remind: Option<HumanDuration>,
     },
-    /// Waits until a probe has been Up for a while, seen by observations started within the step.
+    /// Waits until a probe has been Up for a period, counting only observations started during the step.
     VerifyProbe {
         /// The probe.
         probe: ProbeName,
-        /// For how long without interruption.
+        /// The time for which the probe must be continuously Up.
         hold: HumanDuration,
     },
 }
 
 impl Work {
-    /// The kind as written in the configuration: `rds.promote_read_replica`, `wait`, …
+    /// Returns the kind as written in the configuration: `rds.promote_read_replica`, `wait`, …
     pub fn kind(&self) -> ActionKind {
         match self {
             Self::Action(spec) => spec.kind.clone(),
@@ -182,7 +187,7 @@ impl Work {
         }
     }
 
-    /// The action, where an outside call is needed.
+    /// Returns the action, if this work needs an external call.
     pub fn action(&self) -> Option<&ActionSpec> {
         match self {
             Self::Action(spec) => Some(spec),
@@ -195,49 +200,48 @@ impl Work {
     }
 }
 
-/// An action with its parameters. Secrets are in it by reference only.
+/// An action with its parameters. Secrets are included by reference only.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ActionSpec {
     /// `family.verb`.
     pub kind: ActionKind,
-    /// What it changes, for the guards.
+    /// The kind of change, used by the guards.
     pub effect: EffectKind,
-    /// How an unknown outcome is resolved.
+    /// The strategy for resolving an unknown outcome.
     pub repeat: Repeat,
-    /// One line for people: what it touches.
+    /// A human-readable line that names the target.
     pub target: String,
-    /// The service whose writable copy it moves; `Some` exactly where `effect` is `Promote`.
+    /// The service whose writable copy the action moves; `Some` if and only if `effect` is `Promote`.
     pub service: Option<ServiceName>,
-    /// The region that it calls.
+    /// The region that the action calls.
     pub region: Option<RegionName>,
-    /// How long it is expected to take, until runs have measured it.
+    /// The expected duration, used until runs have measured it.
     pub estimate: HumanDuration,
-    /// Which of the parameters are messages (JSON pointers into `params`): templates that are filled
-    /// in when the step begins.
+    /// JSON pointers to the entries of `params` that are message templates, rendered when the step starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<String>,
-    /// Does it make things that later steps need to be there?
+    /// True if the action creates resources that later steps need.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub makes: bool,
-    /// Is the work done by the call itself (a download, a restore), and not by whoever is called? Then it has the whole
-    /// time of its step, and whoever aborts the run ends it.
+    /// True if the call itself does the work (a download, a restore) rather than the remote system. Such a call gets
+    /// the whole step timeout, and aborting the run cancels it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub works: bool,
-    /// It promotes another copy behind the same address: nobody notices a move.
+    /// True if the action promotes another copy behind the same address, so clients see no move.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_place: bool,
-    /// By which rules the texts are read that are joined from values (JSON pointers into `params`).
+    /// The syntax of each string that is joined from values, keyed by JSON pointer into `params`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub syntax: BTreeMap<String, Syntax>,
-    /// The role that is assumed for its calls of AWS.
+    /// The role to assume for AWS calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Box<AwsRole>>,
-    /// The parameters of `services::ActionConfig`, as JSON. References in them are filled in when the run
-    /// starts (parameters) and when the step begins (outputs of earlier steps).
+    /// The parameters of `services::ActionConfig`, as JSON. References to parameters are resolved when the run starts,
+    /// and references to outputs of earlier steps when the step starts.
     pub params: serde_json::Value,
 }
 
-/// Whom AWS takes a step, a probe or a route for: a role, a profile, or a role that a profile assumes.
+/// The AWS identity of a step, probe or receiver: a role, a profile, or a role assumed by a profile.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AwsRole {
     /// `arn:aws:iam::123456789012:role/dns`.
@@ -246,13 +250,13 @@ pub struct AwsRole {
     /// A profile of the shared configuration files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
-    /// What it asks for, so that nobody makes us use it for others. No secret.
+    /// The external ID that the role requires, to prevent confused-deputy use. Not a secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_id: Option<String>,
 }
 
 impl AwsRole {
-    /// For people: `role/dns of 123456789012`.
+    /// Returns a display name such as `role/dns of 123456789012`.
     pub fn name(&self) -> String {
         let Some(arn) = &self.arn else { return format!("profile {}", self.profile.as_deref().unwrap_or_default()) };
         let mut parts = arn.splitn(6, ':').skip(4);
@@ -260,28 +264,28 @@ impl AwsRole {
         format!("{} of {account}", parts.next().unwrap_or_default())
     }
 
-    /// The account that it belongs to.
+    /// Returns the role's account ID.
     pub fn account(&self) -> &str {
         self.arn.as_deref().and_then(|arn| arn.split(':').nth(4)).unwrap_or_default()
     }
 }
 
 impl ActionSpec {
-    /// By which rules the text at a place of the parameters is read, where there are any.
+    /// Returns the syntax of the string at `pointer` in the parameters, if it has one.
     pub fn syntax_at(&self, pointer: &str) -> Option<Syntax> {
-        let within = |above: &String| {
-            pointer.strip_prefix(above.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        let contains_pointer = |prefix: &String| {
+            pointer.strip_prefix(prefix.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
-        let message = self.messages.iter().any(within).then_some(Syntax::Template);
-        message.or_else(|| self.syntax.iter().find(|(above, _)| within(above)).map(|(_, syntax)| *syntax))
+        let message = self.messages.iter().any(contains_pointer).then_some(Syntax::Template);
+        message.or_else(|| self.syntax.iter().find(|(prefix, _)| contains_pointer(prefix)).map(|(_, syntax)| *syntax))
     }
 }
 
-/// What an action changes.
+/// The kind of change that an action makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EffectKind {
-    /// Stops the old primary from taking writes.
+    /// Stops the old primary from accepting writes.
     Fence,
     /// Makes a replica writable.
     Promote,
@@ -289,23 +293,23 @@ pub enum EffectKind {
     Route,
     /// Changes capacity.
     Scale,
-    /// Looks only.
+    /// Only reads.
     Verify,
-    /// Tells people; its failure never fails a run.
+    /// Sends a notification; its failure never fails a run.
     Notify,
     /// Anything else.
     Call,
 }
 
-/// How an unknown outcome (timeout after send, 5xx, crash) is resolved. Never by blind retry.
+/// The strategy for resolving an unknown outcome (timeout after send, 5xx, crash). It is never a blind retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Repeat {
-    /// Observing tells whether it was done.
+    /// Observing the target shows whether the change was made.
     ByObservation,
-    /// It cannot be observed, and doing it twice does no harm (a notification).
+    /// The change cannot be observed, and repeating it is harmless (a notification).
     AtLeastOnce,
-    /// It cannot be observed, and must not be done twice: an unknown outcome parks the run.
+    /// The change cannot be observed and must not be repeated, so an unknown outcome stops the run.
     Never,
 }
 
@@ -313,7 +317,7 @@ pub enum Repeat {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Retry {
-    /// How often the change may be sent in all; at least 1. Without it, until the step's `timeout`.
+    /// Maximum number of attempts; at least 1. If omitted, attempts continue until the step's `timeout`.
     #[serde(default = "Retry::default_attempts")]
     #[schemars(transform = Retry::hide_default)]
     pub attempts: u32,
@@ -326,8 +330,8 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// The bound for a step without `attempts` that the run can do without, or whose outcome cannot be observed.
-    pub(crate) const FEW: u32 = 5;
+    /// Attempt limit for a step without `attempts` that is optional for the run, or whose outcome cannot be observed.
+    pub(crate) const FALLBACK_ATTEMPTS: u32 = 5;
 
     /// True if only the step's timeout bounds its attempts.
     pub(crate) fn is_unlimited(&self) -> bool {
@@ -358,15 +362,15 @@ impl Default for Retry {
     }
 }
 
-/// What happens when a step cannot be done (its retries are used up, or it is refused for good).
+/// The behavior when a step fails, because its retries are exhausted or it is rejected permanently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnError {
-    /// Page a person and wait for `resume`, `skip`, `retry` or `abort`.
+    /// Page an operator and wait for `resume`, `skip`, `retry` or `abort`.
     #[default]
     Park,
-    /// Go on without it; what comes after it is done all the same.
+    /// Continue without the step; the steps that depend on it still run.
     Continue,
-    /// Before the point of no return: undo what was done, in reverse order. After it: park.
+    /// Before the point of no return, undo the completed steps in reverse order. After it, stop and page.
     Compensate,
 }

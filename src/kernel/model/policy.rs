@@ -7,22 +7,22 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::drill::DrillTerms;
-use super::extent::{Preference, names};
+use super::extent::{Preference, format_names};
 use super::ids::{IncidentId, ProbeName, RunId, ScenarioName, ServiceName};
 use super::loss::Divergence;
-use super::said::{allowance, dated, span};
+use super::said::{format_allowance, format_dated, format_span};
 use super::time::{HumanDuration, WallTime};
 
-/// Who pulls the trigger. The order is from the freest to the most careful.
+/// The level of automation, ordered from the most permissive to the most cautious.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
-    /// The daemon acts by itself.
+    /// The daemon acts automatically.
     Auto,
-    /// A person is asked; on no answer the scenario's `on_no_answer` holds.
+    /// The daemon requests approval. Without a response, the scenario's `on_no_answer` applies.
     #[default]
     Approve,
-    /// Everything but acting.
+    /// The daemon does everything except act.
     AlertOnly,
 }
 
@@ -36,42 +36,40 @@ impl fmt::Display for Mode {
     }
 }
 
-/// What happens when nobody answered until the last moment to decide.
+/// The behavior when an approval request gets no response by its deadline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OnNoAnswer {
     /// Fail over.
     Failover,
-    /// Do nothing, and go on paging.
+    /// Take no action and keep paging.
     #[default]
     Hold,
 }
 
-/// What happens where the region that fell took the vantages in it along, and those that are left are no
-/// quorum.
+/// The behavior when the vantages in a failed region are unreachable and the remaining ones are not a quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OnSilentWitnesses {
-    /// A person is asked, in every mode that acts; it is never done without an answer.
+    /// Request approval in every mode that acts; never fail over without it.
     #[default]
     Approve,
-    /// Nothing is done, and people are told.
+    /// Take no action and notify operators.
     Hold,
 }
 
-/// What a person knew of the loss of data when allowing one.
+/// Records whether the approver knew the amount of data loss when accepting it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LossShown {
-    /// It was known, and so many seconds were allowed with a number in sight. Also what a record says
-    /// that was written before this was kept.
+    /// The approver was shown the predicted loss. Also the default for records written before this field existed.
     #[default]
     Known,
-    /// Nobody knew it.
+    /// The loss was unknown.
     Unknown,
 }
 
-/// How bad it is, in the words of the owner: `P0`, `SEV-1`, `critical`, …
+/// A user-defined severity: `P0`, `SEV-1`, `critical`, …
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Severity(pub String);
@@ -82,20 +80,20 @@ impl fmt::Display for Severity {
     }
 }
 
-/// What policy says now.
+/// The current decision of the policy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Decision {
-    /// Not yet, or not at all; the reason says which, and until when.
+    /// Do not act, either for now or at all. The reason says which, and until when.
     Hold(HoldReason),
-    /// Alert-only: this is where it would have acted.
+    /// Alert-only mode: the daemon would have acted at this point.
     Alert,
-    /// A person is asked.
+    /// Request approval.
     AskApproval {
-        /// The last moment to decide.
+        /// The deadline for the decision.
         until: WallTime,
     },
-    /// Carry out the plan.
+    /// Execute the plan.
     Act,
 }
 
@@ -104,72 +102,74 @@ impl fmt::Display for Decision {
         match self {
             Self::Hold(reason) => write!(f, "hold: {reason}"),
             Self::Alert => f.write_str("alert only: it would act now"),
-            Self::AskApproval { until } => write!(f, "waiting for approval until {until}", until = dated(*until)),
+            Self::AskApproval { until } => {
+                write!(f, "waiting for approval until {until}", until = format_dated(*until))
+            }
             Self::Act => f.write_str("act"),
         }
     }
 }
 
-/// Why the daemon does not act. Each has a stable name ([`HoldReason::name`]) for metrics.
+/// The reason that the daemon does not act. Each has a stable name ([`HoldReason::name`]) for metrics.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", tag = "reason")]
 pub enum HoldReason {
-    /// The primary looks down to us, and a replica hears it still: it is the network between it and us,
-    /// or a listener that died, and no database to promote another one for.
+    /// The primary appears down, but a replica still receives from it. The network to the primary or its listener has
+    /// failed, which does not justify a promotion.
     ReplicaStreams {
         /// The probe of the replica.
         standby: ProbeName,
         /// The probe of the primary.
         primary: ProbeName,
-        /// When the replica last heard from it, at the earliest.
+        /// A lower bound on the time of the replica's last message from the primary.
         heard: WallTime,
     },
-    /// A probe that has to be down changes its health again and again.
+    /// A probe that the condition requires to be down is flapping.
     Flapping {
         /// The probe.
         probe: ProbeName,
-        /// When it is taken for steady, if it changes no more.
+        /// The time at which it counts as stable, if it does not change again.
         until: WallTime,
     },
-    /// Too few vantages are left for a quorum, and nobody has approved to act without one.
+    /// Too few vantages remain for a quorum, and nobody has approved acting without one.
     NoQuorum {
-        /// Who is silent, and what that may mean.
+        /// The silent vantages, and what their silence may mean.
         why: String,
     },
-    /// The condition has not held for `confirm_for` yet.
+    /// The condition has not yet been met for `confirm_for`.
     Confirming {
-        /// When it will have.
+        /// The end of the confirmation period.
         until: WallTime,
     },
-    /// The condition cannot be told from what we see.
+    /// The verdicts do not determine the condition.
     Inconclusive {
-        /// In one line.
+        /// A one-line explanation.
         why: String,
     },
-    /// The condition does not hold.
+    /// The condition is not met.
     Quiet {
         /// The condition.
         condition: String,
     },
-    /// An `unless` holds, or cannot be told.
+    /// An `unless` condition is met, or cannot be evaluated.
     Vetoed {
         /// The condition.
         condition: String,
     },
-    /// A `requires` does not hold, or cannot be told: there is nothing healthy to fail over to.
+    /// A `requires` condition is not met, or cannot be evaluated: there is no healthy failover target.
     StandbyUnhealthy {
         /// The condition.
         condition: String,
     },
-    /// The standby's lag was not measured once before the outage.
+    /// The standby's lag was never measured before the outage.
     LagUnknown {
-        /// The probe that measures it.
+        /// The probe that measures the lag.
         probe: ProbeName,
-        /// Why it cannot be, where that is known.
+        /// The reason that it cannot be measured, if known.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         why: String,
     },
-    /// The standby is of another cluster than the primary: there is nothing of its data in it.
+    /// The standby belongs to a different cluster than the primary, so it has none of the primary's data.
     OtherCluster {
         /// The probe of the standby.
         standby: ProbeName,
@@ -180,117 +180,117 @@ pub enum HoldReason {
     LagAboveRpo {
         /// The probe that measured it.
         probe: ProbeName,
-        /// What would be lost.
+        /// The predicted data loss.
         predicted: HumanDuration,
-        /// What may be lost.
+        /// The acceptable data loss.
         rpo: HumanDuration,
     },
     /// The daemon has just started.
     StartupGrace {
-        /// Until when.
+        /// The end of the grace period.
         until: WallTime,
     },
-    /// A person paused the daemon.
+    /// An operator paused the daemon.
     Paused {
-        /// Who.
+        /// The operator who paused it.
         by: String,
     },
     /// The last run of this service ended too recently.
     CoolDown {
-        /// Until when.
+        /// The end of the cool-down.
         until: WallTime,
     },
-    /// Again and again the primary answered, or could not be looked at, immediately before the first
-    /// change: it flaps, or we do not see it well.
+    /// Repeated prechecks, made immediately before the first change, found the primary up or could not check it. It is
+    /// flapping or cannot be observed reliably.
     LooksInVain {
-        /// How many last looks in a row.
+        /// The number of consecutive failed prechecks.
         times: u32,
-        /// When the next one may come.
+        /// The earliest time of the next precheck.
         until: WallTime,
     },
     /// Too many failovers within the window.
     FailoverLimit {
-        /// When the oldest leaves the window.
+        /// The time at which the oldest failover leaves the window.
         until: WallTime,
     },
-    /// So many services are moving as may at a time.
+    /// The limit on concurrent failovers has been reached.
     TooManyAtOnce {
-        /// How many may.
+        /// The limit.
         most: u32,
     },
-    /// A service that this one needs is not back yet.
+    /// A service that this one depends on has not recovered yet.
     AfterService {
-        /// Which.
+        /// The service that this one depends on.
         service: ServiceName,
-        /// What it does.
+        /// Its current state.
         what: String,
     },
-    /// A service that this one needs cannot be brought back without a person.
+    /// A service that this one depends on cannot recover without an operator.
     ServiceStuck {
-        /// Which.
+        /// The service that this one depends on.
         service: ServiceName,
-        /// Why not.
+        /// The reason that it cannot recover.
         what: String,
     },
-    /// A run of the service is active; at most one at a time.
+    /// A run of the service is active, and only one is allowed at a time.
     RunActive {
-        /// Which.
+        /// The active run.
         run: RunId,
     },
-    /// This incident has had its run.
+    /// A run was already executed for this incident.
     AlreadyRun {
-        /// Which.
+        /// The earlier run.
         run: RunId,
-        /// It was one before the incident: the service was failed over, and nobody has brought it back.
+        /// True if the run predates the incident: the service was failed over and has not been failed back.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         left: bool,
     },
-    /// Nobody answered, and `on_no_answer = "hold"`.
+    /// The approval request got no response, and `on_no_answer = "hold"`.
     NoAnswer,
-    /// A person said no.
+    /// An operator denied the approval request.
     Denied {
-        /// Who.
+        /// The operator who denied it.
         by: String,
     },
-    /// The clock jumped or the loop stood still.
+    /// The clock jumped or the event loop stalled.
     Tilt {
-        /// Until when.
+        /// The end of the tilt period.
         until: WallTime,
     },
-    /// A failover below ours may mend it by itself first.
+    /// A lower-level failover mechanism may recover the service first.
     LowerLayersFirst {
-        /// Which.
+        /// The name of the mechanism.
         layer: String,
-        /// Until when it may.
+        /// The end of its grace period.
         until: WallTime,
     },
-    /// Another scenario that holds explains better what is down.
+    /// Another scenario whose condition is met explains the outage better.
     ExplainedBy {
-        /// Which.
+        /// The preferred scenario.
         scenario: ScenarioName,
-        /// In which way better.
+        /// The reason for the preference.
         why: Preference,
-        /// What that one explains.
+        /// The down probes that it explains.
         down: Vec<ProbeName>,
     },
-    /// The outage may spread to what a broader scenario wants down.
+    /// The outage may spread to probes that a broader scenario requires to be down.
     Correlating {
         /// The probe that is in doubt.
         probe: ProbeName,
-        /// Until when it will have fallen or not.
+        /// The time by which the probe will have either fallen or recovered.
         until: WallTime,
     },
     /// The scenario names no plan.
     NoPlan,
     /// The journal, the lease or the clock is in doubt.
     StateInDoubt {
-        /// What.
+        /// A description of the problem.
         what: String,
     },
 }
 
 impl HoldReason {
-    /// A stable name for metrics and programs.
+    /// Returns the stable machine-readable name, also used in metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::ReplicaStreams { .. } => "replica_streams",
@@ -325,7 +325,7 @@ impl HoldReason {
         }
     }
 
-    /// The same, in the words that people use: it differs where the name is an earlier one.
+    /// Returns the user-facing code. It differs from `name` for reasons that were renamed.
     pub fn code(&self) -> &'static str {
         match self {
             Self::ReplicaStreams { .. } => "replica_still_connected",
@@ -336,12 +336,12 @@ impl HoldReason {
         }
     }
 
-    /// What a person can type to end this hold; `None` where no command does.
+    /// Returns the command with which an operator can end this hold, or `None` if there is none.
     pub fn remedy(&self, incident: &IncidentId) -> Option<String> {
         let approve = format!("failoverd approve {incident}");
         Some(match self {
             Self::LagAboveRpo { predicted, .. } => {
-                let (loss, allowed) = (span(predicted.get()), allowance(predicted.get()));
+                let (loss, allowed) = (format_span(predicted.get()), format_allowance(predicted.get()));
                 format!("To accept losing {loss} of writes: `{approve} --allow-data-loss {allowed}`")
             }
             Self::LagUnknown { .. } => {
@@ -354,25 +354,25 @@ impl HoldReason {
         })
     }
 
-    /// Does a person have to look? A hold that time alone ends does not page.
+    /// Returns true if this hold needs an operator's attention. A hold that expires by itself does not page.
     pub fn pages(&self) -> bool {
         !matches!(
             self,
             Self::Quiet { .. }
-                // That it only alerts is no news: its incident has just been told.
+                // The incident of an alert-only scenario has just been announced.
                 | Self::NoPlan
                 | Self::Confirming { .. }
                 | Self::StartupGrace { .. }
                 | Self::RunActive { .. }
-                // It ends with the runs that are under way, or pages by itself.
+                // These end with the runs in progress, or page separately.
                 | Self::TooManyAtOnce { .. }
                 | Self::AfterService { .. }
                 | Self::AlreadyRun { .. }
                 | Self::LowerLayersFirst { .. }
                 | Self::Correlating { .. }
-                // The other one acts, asks, or pages why it does not.
+                // The preferred scenario acts, requests approval or pages.
                 | Self::ExplainedBy { .. }
-                // Told once for all incidents that come of it.
+                // Announced once for all incidents that the probe causes.
                 | Self::Flapping { .. }
         )
     }
@@ -385,19 +385,23 @@ impl fmt::Display for HoldReason {
                 f,
                 "{primary} is down for us, but its replica {standby} heard from it at {heard}: \
                  it is the network between, or its listener",
-                heard = dated(*heard)
+                heard = format_dated(*heard)
             ),
             Self::Flapping { probe, until } => {
-                write!(f, "{probe} flaps; if it is steady now, until {until}", until = dated(*until))
+                write!(f, "{probe} flaps; if it is steady now, until {until}", until = format_dated(*until))
             }
-            Self::NoQuorum { why } => write!(f, "no quorum: {why}; only a person can decide to act without one"),
-            Self::Confirming { until } => write!(f, "confirming until {until}", until = dated(*until)),
-            Self::Inconclusive { why } => write!(f, "inconclusive: {why}"),
+            Self::NoQuorum { why: reason } => {
+                write!(f, "no quorum: {reason}; only a person can decide to act without one")
+            }
+            Self::Confirming { until } => write!(f, "confirming until {until}", until = format_dated(*until)),
+            Self::Inconclusive { why: reason } => write!(f, "inconclusive: {reason}"),
             Self::Quiet { condition } => write!(f, "it does not hold: {condition}"),
             Self::Vetoed { condition } => write!(f, "vetoed: {condition}"),
             Self::StandbyUnhealthy { condition } => write!(f, "nothing healthy to fail over to: {condition}"),
-            Self::LagUnknown { probe, why } if why.is_empty() => write!(f, "replication lag unknown (probe {probe})"),
-            Self::LagUnknown { probe, why } => write!(f, "replication lag unknown (probe {probe}): {why}"),
+            Self::LagUnknown { probe, why: reason } if reason.is_empty() => {
+                write!(f, "replication lag unknown (probe {probe})")
+            }
+            Self::LagUnknown { probe, why: reason } => write!(f, "replication lag unknown (probe {probe}): {reason}"),
             Self::OtherCluster { standby, primary } => write!(
                 f,
                 "{standby} is not a copy of {primary}: they are of different clusters; correct the address of one"
@@ -405,17 +409,19 @@ impl fmt::Display for HoldReason {
             Self::LagAboveRpo { probe, predicted, rpo } => {
                 write!(f, "would lose {predicted} of data, above the RPO of {rpo} (probe {probe})")
             }
-            Self::StartupGrace { until } => write!(f, "start-up grace until {until}", until = dated(*until)),
+            Self::StartupGrace { until } => write!(f, "start-up grace until {until}", until = format_dated(*until)),
             Self::Paused { by } => write!(f, "paused by {by}"),
-            Self::CoolDown { until } => write!(f, "cool-down until {until}", until = dated(*until)),
+            Self::CoolDown { until } => write!(f, "cool-down until {until}", until = format_dated(*until)),
             Self::LooksInVain { times, until } => {
                 write!(
                     f,
                     "{times} last looks in a row did not find the primary down; the next one not before {until}",
-                    until = dated(*until)
+                    until = format_dated(*until)
                 )
             }
-            Self::FailoverLimit { until } => write!(f, "failover limit reached until {until}", until = dated(*until)),
+            Self::FailoverLimit { until } => {
+                write!(f, "failover limit reached until {until}", until = format_dated(*until))
+            }
             Self::TooManyAtOnce { most } => {
                 write!(f, "{most} services are moving, and policy.failovers_at_once lets no more at a time")
             }
@@ -431,19 +437,19 @@ impl fmt::Display for HoldReason {
             Self::NoAnswer => f.write_str("nobody answered, and on_no_answer is \"hold\""),
             Self::Denied { by } => write!(f, "denied by {by}"),
             Self::Tilt { until } => {
-                write!(f, "tilt until {until}: the clock jumped or the loop stalled", until = dated(*until))
+                write!(f, "tilt until {until}: the clock jumped or the loop stalled", until = format_dated(*until))
             }
             Self::LowerLayersFirst { layer, until } => {
-                write!(f, "{layer} may mend it by itself until {until}", until = dated(*until))
+                write!(f, "{layer} may mend it by itself until {until}", until = format_dated(*until))
             }
-            Self::ExplainedBy { scenario, why, down } => {
-                write!(f, "explained by {scenario}, which {why} ({})", names(down))
+            Self::ExplainedBy { scenario, why: reason, down } => {
+                write!(f, "explained by {scenario}, which {reason} ({})", format_names(down))
             }
             Self::Correlating { probe, until } => {
                 write!(
                     f,
                     "correlating until {until}: {probe} is in doubt, and a broader scenario wants it down",
-                    until = dated(*until)
+                    until = format_dated(*until)
                 )
             }
             Self::NoPlan => f.write_str("the scenario names no plan"),
@@ -452,60 +458,60 @@ impl fmt::Display for HoldReason {
     }
 }
 
-/// What started a run.
+/// The cause of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Trigger {
     /// The quorum and the policy.
     Automatic,
-    /// A person answered the question.
+    /// An operator approved the run.
     Approved {
-        /// Who.
+        /// The approver.
         by: String,
-        /// The loss that was allowed, in seconds of data.
+        /// The accepted data loss, as a time span of writes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
-        /// Why there was no quorum, where there was none: the person's word stood in for it.
+        /// If the approval replaced a quorum, the reason that there was none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         without_quorum: Option<String>,
     },
-    /// Nobody answered, and `on_no_answer = "failover"`.
+    /// The approval request got no response, and `on_no_answer = "failover"`.
     NoAnswer,
-    /// A person asked for it (`failoverd failover`, SIGUSR1).
+    /// An operator started the run (`failoverd failover`, SIGUSR1).
     Manual {
-        /// Who.
+        /// The operator who started it.
         by: String,
-        /// The loss that was allowed, in seconds of data.
+        /// The accepted data loss, as a time span of writes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
     },
-    /// A person asked to bring the service back (`failoverd failback`).
+    /// An operator requested a failback (`failoverd failback`).
     Failback {
-        /// Who.
+        /// The operator who requested it.
         by: String,
-        /// What the old primary was known to have that the new one lacks, and that is given up.
+        /// Writes known to exist only on the old primary, which the failback discards.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         discards: Vec<Divergence>,
-        /// The loss of the new primary's writes that was accepted.
+        /// The accepted loss of the new primary's writes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         allow_data_loss: Option<Duration>,
     },
-    /// An old primary takes writes beside the new one, and is fenced.
+    /// An old primary accepts writes alongside the new one, and is fenced.
     TwoPrimaries {
-        /// The probe of the old one.
+        /// The probe of the old primary.
         old: ProbeName,
     },
-    /// A rehearsal: it counts for nothing but the evidence, and gives way to every other run.
+    /// A drill. It counts only as evidence, and yields to every other run.
     Drill {
-        /// Who, or `schedule`.
+        /// The operator who started it, or `schedule`.
         by: String,
-        /// What it is bound to (S9).
+        /// The terms that bind the drill (S9).
         terms: Box<DrillTerms>,
     },
 }
 
 impl Trigger {
-    /// The data loss that a person accepted for the run.
+    /// Returns the data loss that an operator accepted for the run.
     pub(crate) fn allowed_loss(&self) -> Option<Duration> {
         match self {
             Self::Approved { allow_data_loss, .. }
@@ -515,8 +521,8 @@ impl Trigger {
         }
     }
 
-    /// Was it started without an outage? Then the primary need not be down.
-    pub fn is_by_hand(&self) -> bool {
+    /// Returns true if the run was started without an outage, so the primary need not be down.
+    pub fn is_manual(&self) -> bool {
         matches!(self, Self::Manual { .. } | Self::Failback { .. } | Self::TwoPrimaries { .. } | Self::Drill { .. })
     }
 }
@@ -525,8 +531,8 @@ impl fmt::Display for Trigger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Automatic => f.write_str("automatic"),
-            Self::Approved { by, without_quorum: Some(why), .. } => {
-                write!(f, "approved by {by} without a quorum: {why}")
+            Self::Approved { by, without_quorum: Some(reason), .. } => {
+                write!(f, "approved by {by} without a quorum: {reason}")
             }
             Self::Approved { by, .. } => write!(f, "approved by {by}"),
             Self::NoAnswer => f.write_str("no answer in time"),

@@ -1,4 +1,4 @@
-//! Readiness: a plan looked at without doing it.
+//! Readiness: the results of checking a plan without executing it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,31 +10,31 @@ use super::ids::{ActionKind, PlanHash, PlanName, RegionName, StepName};
 use super::step::Observed;
 use super::time::{HumanDuration, WallTime};
 
-/// The reason of a finding about a change that leaves nothing to check.
+/// The reason given in a finding for a change that cannot be checked in advance.
 pub(crate) const UNOBSERVABLE: &str = "nothing tells beforehand whether this can be done";
 
-/// What is asked of a thing that a plan touches.
+/// The property that is checked of a resource that a plan touches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Aspect {
-    /// It is there, and can be looked at.
+    /// The resource exists and can be inspected.
     Exists,
-    /// It is what the plan thinks: a replica of that primary, a standby, a record that can be changed.
+    /// The resource is what the plan expects: a replica of that primary, a standby, a record that can be changed.
     Matches,
-    /// It answers, with a certificate that its clients will take.
+    /// The resource responds, with a certificate that its clients accept.
     Serves,
-    /// We may do to it what the plan wants.
+    /// The daemon has the permissions that the plan requires.
     Permitted,
-    /// It is young enough: replication, a backup, a certificate.
+    /// The replication, backup or certificate is recent enough.
     Fresh,
-    /// There is room for what the plan wants.
+    /// There is enough capacity for the plan.
     Capacity,
-    /// It does not hang on the region that would be lost.
+    /// The resource does not depend on the region that would be lost.
     Independent,
 }
 
 impl Aspect {
-    /// Its name, as in JSON.
+    /// Returns the name used in JSON.
     pub fn name(self) -> &'static str {
         match self {
             Self::Exists => "exists",
@@ -54,26 +54,26 @@ impl fmt::Display for Aspect {
     }
 }
 
-/// Three-valued: what could not be looked at is never ready.
+/// The three-valued result of a check. A resource that could not be checked is never ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 pub enum Readiness {
-    /// It was looked at, and is as it should be.
+    /// The check passed.
     Ready,
-    /// It was looked at, and is not.
+    /// The check failed.
     NotReady {
-        /// What is wrong with it, and where there is something to do, what.
+        /// The problem, and its remedy if there is one.
         reason: String,
     },
-    /// It could not be looked at.
+    /// The check could not be made.
     Unknown {
-        /// Why not.
+        /// The reason that the check could not be made.
         reason: String,
     },
 }
 
 impl Readiness {
-    /// Its name, as in JSON; also the metric label.
+    /// Returns the name used in JSON and as the metric label.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Ready => "ready",
@@ -82,7 +82,7 @@ impl Readiness {
         }
     }
 
-    /// Why it is not ready; empty where it is.
+    /// Returns the reason for not being ready; empty if ready.
     pub fn reason(&self) -> &str {
         match self {
             Self::Ready => "",
@@ -91,74 +91,74 @@ impl Readiness {
     }
 }
 
-/// What was found of one thing in one respect.
+/// The result of checking one aspect of one resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
-    /// The thing, in one line without a secret.
+    /// A one-line description of the resource, without secrets.
     pub subject: String,
-    /// In which respect.
+    /// The aspect that was checked.
     pub aspect: Aspect,
-    /// What came of it.
+    /// The result of the check.
     #[serde(flatten)]
     pub verdict: Readiness,
-    /// What was seen of it and ought to stay so: compared with the last good evaluation.
+    /// Observed facts that should stay constant. They are compared with the last good evaluation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub seen: BTreeMap<String, String>,
-    /// What was measured and moves all the time: ages, lags. Never compared.
+    /// Measurements that change constantly, such as ages and lags. They are never compared.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub measured: BTreeMap<String, String>,
 }
 
 impl Finding {
-    /// A finding without facts.
+    /// Creates a finding without facts.
     pub fn new(subject: impl Into<String>, aspect: Aspect, verdict: Readiness) -> Self {
         Self { subject: subject.into(), aspect, verdict, seen: BTreeMap::new(), measured: BTreeMap::new() }
     }
 
-    /// As it should be.
+    /// Creates a finding for a check that passed.
     pub fn ready(subject: impl Into<String>, aspect: Aspect) -> Self {
         Self::new(subject, aspect, Readiness::Ready)
     }
 
-    /// Not as it should be.
+    /// Creates a finding for a check that failed.
     pub fn not_ready(subject: impl Into<String>, aspect: Aspect, reason: impl Into<String>) -> Self {
         Self::new(subject, aspect, Readiness::NotReady { reason: reason.into() })
     }
 
-    /// It could not be looked at.
+    /// Creates a finding for a check that could not be made.
     pub fn unknown(subject: impl Into<String>, aspect: Aspect, reason: impl Into<String>) -> Self {
         Self::new(subject, aspect, Readiness::Unknown { reason: reason.into() })
     }
 
-    /// Ready, unless something is wrong.
-    pub fn judged(subject: impl Into<String>, aspect: Aspect, wrong: Option<String>) -> Self {
-        let verdict = wrong.map_or(Readiness::Ready, |reason| Readiness::NotReady { reason });
+    /// Creates a finding that is ready unless there is a `problem`.
+    pub fn from_problem(subject: impl Into<String>, aspect: Aspect, problem: Option<String>) -> Self {
+        let verdict = problem.map_or(Readiness::Ready, |reason| Readiness::NotReady { reason });
         Self::new(subject, aspect, verdict)
     }
 
-    /// With a fact that ought to stay so.
+    /// Adds a fact that should stay constant.
     #[must_use]
     pub fn with(mut self, key: &str, value: impl fmt::Display) -> Self {
         self.seen.insert(key.to_owned(), value.to_string());
         self
     }
 
-    /// With a figure that moves.
+    /// Adds a measurement that is expected to change.
     #[must_use]
-    pub fn measuring(mut self, key: &str, value: impl fmt::Display) -> Self {
+    pub fn with_measurement(mut self, key: &str, value: impl fmt::Display) -> Self {
         self.measured.insert(key.to_owned(), value.to_string());
         self
     }
 
-    /// What an observation of an action means where nothing more is known of it.
-    pub fn observed(subject: &str, observed: Observed) -> Self {
-        let found = |state: &str, evidence: String| {
-            Self::ready(subject, Aspect::Exists).with("state", state).measuring("evidence", evidence)
+    /// Creates the default finding for the observation of an action.
+    pub fn from_observed(subject: &str, observed: Observed) -> Self {
+        let finding = |state: &str, evidence: String| {
+            Self::ready(subject, Aspect::Exists).with("state", state).with_measurement("evidence", evidence)
         };
         match observed {
-            Observed::Done { evidence } => found("done", evidence),
-            Observed::NotDone { evidence, .. } => found("not done", evidence),
-            Observed::InProgress { evidence } => found("in progress", evidence),
+            Observed::Done { evidence } => finding("done", evidence),
+            Observed::NotDone { evidence, .. } => finding("not done", evidence),
+            Observed::InProgress { evidence } => finding("in progress", evidence),
             Observed::Unobservable => Self::unknown(subject, Aspect::Exists, UNOBSERVABLE),
             Observed::Unknown { reason } => Self::unknown(subject, Aspect::Exists, reason),
             Observed::Impossible { reason } => Self::not_ready(subject, Aspect::Exists, reason),
@@ -166,28 +166,28 @@ impl Finding {
     }
 }
 
-/// What a step, or the daemon itself, hangs on.
+/// A dependency of a step or of the daemon itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Dependency {
-    /// In which way.
+    /// The kind of dependency.
     pub kind: DependencyKind,
-    /// Its name: a host, a service.
+    /// The name of the host or service.
     pub name: String,
-    /// Where it is.
-    pub place: Place,
+    /// The location of the dependency.
+    pub place: DependencyLocation,
 }
 
-/// In which way something hangs on something else.
+/// The way in which a dependency is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DependencyKind {
-    /// It is called there.
+    /// It is the endpoint that is called.
     Endpoint,
-    /// From there come the credentials.
+    /// It supplies credentials.
     Credentials,
-    /// The name of what is called is resolved there.
+    /// It resolves the endpoint's name.
     Dns,
-    /// The state is kept there.
+    /// It stores state.
     State,
 }
 
@@ -202,21 +202,21 @@ impl fmt::Display for DependencyKind {
     }
 }
 
-/// Where something is.
+/// The location of a dependency.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Place {
+pub enum DependencyLocation {
     /// In a region.
     Region(RegionName),
     /// On this host.
     Here,
-    /// In several regions at once: no single one takes it along.
+    /// In several regions, so it survives the loss of any one.
     Anywhere,
-    /// Nobody has said.
+    /// Not specified.
     Unsaid,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for DependencyLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Region(region) => f.pad(region.as_str()),
@@ -227,28 +227,28 @@ impl fmt::Display for Place {
     }
 }
 
-/// What was looked at of a step.
+/// The result of checking a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Looked {
-    /// These were found.
+#[serde(rename = "Looked", rename_all = "snake_case")]
+pub enum StepCheck {
+    /// The step was checked, with these findings.
     Found(Vec<Finding>),
-    /// It works on what an earlier step or a parameter brings: there is nothing to look at before.
+    /// The step depends on a parameter or on an earlier step's output, so it cannot be checked in advance.
     Later {
-        /// What it waits for.
+        /// The input that the step needs.
         why: String,
     },
-    /// The brain does it itself: a wait, a question, a group.
+    /// The engine performs the step itself: a wait, an approval or a group.
     Own,
-    /// It is left out.
+    /// The step is skipped.
     LeftOut {
-        /// Why.
+        /// The reason for skipping it.
         why: String,
     },
 }
 
-impl Looked {
-    /// What was found, if anything.
+impl StepCheck {
+    /// Returns the findings, if any.
     pub fn findings(&self) -> &[Finding] {
         match self {
             Self::Found(findings) => findings,
@@ -257,50 +257,50 @@ impl Looked {
     }
 }
 
-/// A step, looked at.
+/// The readiness of one step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StepReadiness {
-    /// Which.
+    /// The step's name.
     pub step: StepName,
     /// `family.verb`.
     pub kind: ActionKind,
-    /// What came of it.
-    pub looked: Looked,
+    /// The result of the check.
+    pub looked: StepCheck,
 }
 
-/// A plan, looked at.
+/// The readiness of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanReadiness {
-    /// Which.
+    /// The plan's name.
     pub plan: PlanName,
-    /// Exactly which.
+    /// The hash of the plan that was checked.
     pub hash: PlanHash,
-    /// When.
+    /// The time of the check.
     pub at: WallTime,
-    /// For how long.
+    /// The duration of the check.
     pub took: HumanDuration,
-    /// All of it in one word; the reason is that of the first finding that stands in the way.
+    /// The overall result. Its reason is that of the first blocking finding.
     #[serde(flatten)]
     pub verdict: Readiness,
     /// The steps, in the plan's order.
     pub steps: Vec<StepReadiness>,
-    /// What no single step has: the standbys' lag, what is watched at the targets.
+    /// Findings that belong to no single step: the standbys' lag and the probes of the targets.
     pub general: Vec<Finding>,
-    /// The regions that would be lost where this plan is needed.
+    /// The regions that would be lost when this plan is needed.
     #[serde(default)]
     pub lost: Vec<RegionName>,
-    /// The dependency proof: everything that the plan hangs on, and whether those regions take it along.
+    /// The dependency proof: each dependency of the plan, and whether it would be lost with those regions.
     pub proof: Vec<Finding>,
-    /// When it was last ready.
+    /// The last time that the plan was ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_good: Option<WallTime>,
-    /// What is different from then.
+    /// The changes since then.
     #[serde(default)]
     pub drift: Vec<Drift>,
 }
 
 impl PlanReadiness {
-    /// Every finding, with its step.
+    /// Returns every finding with its step.
     pub fn findings(&self) -> impl Iterator<Item = (Option<&StepName>, &Finding)> {
         let steps = self
             .steps
@@ -309,23 +309,23 @@ impl PlanReadiness {
         steps.chain(self.general.iter().chain(&self.proof).map(|finding| (None, finding)))
     }
 
-    /// How many steps cannot be looked at before the run.
-    pub fn later(&self) -> usize {
-        self.steps.iter().filter(|step| matches!(step.looked, Looked::Later { .. })).count()
+    /// Returns the number of steps that cannot be checked before the run.
+    pub fn deferred_count(&self) -> usize {
+        self.steps.iter().filter(|step| matches!(step.looked, StepCheck::Later { .. })).count()
     }
 }
 
-/// A fact that is not what it was when the plan was last ready.
+/// A fact that has changed since the plan was last ready.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Drift {
-    /// Of which step.
+    /// The affected step.
     pub step: Option<StepName>,
-    /// Of what.
+    /// The affected resource.
     pub subject: String,
-    /// Which fact.
+    /// The name of the fact.
     pub fact: String,
-    /// What it was.
+    /// The previous value.
     pub was: Option<String>,
-    /// What it is.
+    /// The current value.
     pub is: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The journal's records: everything decided and done, in the order in which it was.
+//! Journal records: every decision and action, in order.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::declared::Declared;
+use super::declared::Declaration;
 use super::drill::DrillVerdict;
 use super::extent::{Choice, Extent};
 use super::grade::Grade;
@@ -27,61 +27,61 @@ use super::terms::RunKind;
 use super::time::{HumanDuration, WallTime};
 use super::vote::{ReplicationEvidence, VoteEvidence};
 
-/// One record.
+/// A journal record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
-    /// From 1, without gaps.
+    /// The sequence number, starting at 1 and without gaps.
     pub seq: u64,
-    /// When it was decided.
+    /// The time of the decision.
     pub at: WallTime,
-    /// What.
+    /// The content of the record.
     pub entry: Entry,
 }
 
-/// What a record says.
+/// The content of a record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum Entry {
-    /// The daemon began.
+    /// The daemon started.
     DaemonStarted {
         /// Its version.
         version: String,
     },
-    /// A member of several daemons leads from here on.
+    /// A cluster member became the leader.
     LeaderChanged {
-        /// Who.
+        /// The new leader.
         member: VantageId,
         /// Its term.
         term: Term,
-        /// The epoch that this record grants to the run that is active, so that no target takes a call of
-        /// the former leader any more; `None` where no run is active. Where several are, it is the first one's.
+        /// The epoch granted to the first active run, so that targets reject calls from the former leader. `None` if no
+        /// run is active.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         epoch: Option<Epoch>,
-        /// So many more active runs are granted the epochs after it, in their order.
+        /// The number of further active runs, which are granted the following epochs in order.
         #[serde(default, skip_serializing_if = "is_zero")]
         more: u64,
     },
-    /// The mode was set by hand, or given back to the configuration (`None`).
+    /// The mode was set manually, or reset to the configured one (`None`).
     ModeSet {
         /// The mode.
         mode: Option<Mode>,
-        /// By whom.
+        /// The operator who set it.
         by: String,
-        /// By somebody who may only make it more careful: a configuration that is more careful still holds.
+        /// True if the operator may only make the mode more cautious, so a more cautious configured mode still applies.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         bound: bool,
     },
     /// Nothing new is started until `Resumed`.
     Paused {
-        /// By whom.
+        /// The operator who paused the daemon.
         by: String,
     },
-    /// The pause is over.
+    /// The pause ended.
     Resumed {
-        /// By whom.
+        /// The operator who ended it.
         by: String,
     },
-    /// A scenario's condition began to hold.
+    /// A scenario's condition became true.
     IncidentOpened {
         /// The incident.
         incident: IncidentId,
@@ -89,276 +89,276 @@ pub enum Entry {
         scenario: ScenarioName,
         /// Its severity.
         severity: Severity,
-        /// The first bad observation.
+        /// The time of the first failed observation.
         outage_start: WallTime,
-        /// The votes that made it.
+        /// The votes that caused the incident.
         votes: Vec<VoteEvidence>,
-        /// What was known of the standbys' data: a restart does not forget it.
+        /// The known replication state of the standbys, recorded so that it survives a restart.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         replication: Vec<ReplicationEvidence>,
-        /// How far the outage reached then; `None` where nothing is down.
+        /// The extent of the outage at that time; `None` if nothing is down.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         extent: Option<Extent>,
-        /// What it is measured against.
+        /// The objectives that the incident is measured against.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         objectives: Option<Objectives>,
-        /// Who declared it, where no condition began to hold.
+        /// The declaration, if an operator opened the incident rather than a condition.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        declared: Option<Declared>,
+        declared: Option<Declaration>,
     },
-    /// The outage reaches further than was written down before.
+    /// The outage has spread beyond its recorded extent.
     ExtentSeen {
         /// The incident.
         incident: IncidentId,
-        /// How far.
+        /// The new extent.
         extent: Extent,
     },
-    /// The primary fell, or came back, while the incident was open: what is known of the standbys'
-    /// data now, in place of what was known before.
+    /// The primary failed or recovered while the incident was open. Replaces the recorded replication state of the
+    /// standbys.
     ReplicationSeen {
         /// The incident.
         incident: IncidentId,
-        /// What is known.
+        /// The current replication state.
         replication: Vec<ReplicationEvidence>,
     },
-    /// A person has seen it.
+    /// An operator acknowledged the incident.
     IncidentAcknowledged {
         /// The incident.
         incident: IncidentId,
-        /// Who.
+        /// The operator who acknowledged it.
         by: String,
     },
     /// The decision changed.
     Decided {
         /// The incident.
         incident: IncidentId,
-        /// To what.
+        /// The new decision.
         decision: Decision,
-        /// Why this scenario, where others hold at the same time and it is the one that may act.
+        /// The reason that this scenario was chosen to act, if others are met at the same time.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         choice: Option<Choice>,
-        /// What the plan would come to, where the decision is to carry it out, to ask, or that it would.
+        /// The predicted result of the plan, if the decision is to act, to request approval or to alert.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         outlook: Option<Outlook>,
     },
-    /// A person was asked.
+    /// An approval was requested.
     ApprovalAsked {
         /// The incident.
         incident: IncidentId,
-        /// What would be carried out.
+        /// The hash of the plan that would run.
         plan_hash: PlanHash,
         /// The epoch that it would run under.
         epoch: Epoch,
-        /// The last moment to answer.
+        /// The deadline for a response.
         until: WallTime,
-        /// Why there is no quorum, where there is none.
+        /// If there is no quorum, the reason.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         without_quorum: Option<String>,
     },
-    /// A person answered.
+    /// An operator responded to an approval request.
     ApprovalAnswered {
         /// The incident.
         incident: IncidentId,
-        /// Who.
+        /// The operator who responded.
         by: String,
-        /// Yes or no.
+        /// True if approved, false if denied.
         approved: bool,
-        /// What it was given for.
+        /// The plan hash that the response applies to.
         plan_hash: PlanHash,
-        /// The epoch that it was given for.
+        /// The epoch that the response applies to.
         epoch: Epoch,
-        /// The loss of data that the person allowed.
+        /// The data loss that the approver accepted.
         allow_data_loss: Option<HumanDuration>,
-        /// Was the loss known when the person answered?
+        /// Records whether the loss was known at the time of the response.
         #[serde(default)]
         loss_shown: LossShown,
-        /// The loss that was predicted then: what the person put a name to.
+        /// The loss predicted at that time, which the approver signed off on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         predicted: Option<PredictedLoss>,
     },
-    /// A rung of the ladder was told of it: nobody had answered.
+    /// An escalation level was notified because nobody had responded.
     Escalated {
         /// The incident.
         incident: IncidentId,
-        /// The rung, by its time.
+        /// The level's delay, which identifies it.
         after: HumanDuration,
-        /// Who that is.
+        /// The level's recipient.
         to: String,
     },
-    /// Nobody answered within the time that its severity allows.
+    /// Nobody responded within the time that the severity allows.
     Unanswered {
         /// The incident.
         incident: IncidentId,
-        /// That time.
+        /// The allowed response time.
         within: HumanDuration,
     },
-    /// People were told how it stands.
+    /// A status update was sent.
     StatusUpdated {
         /// The incident.
         incident: IncidentId,
-        /// So long after it opened, by the clock that does not jump.
+        /// The time since the incident opened, by the monotonic clock.
         after: HumanDuration,
-        /// So much later than it was due.
+        /// The delay after the update was due.
         late: HumanDuration,
-        /// So many before it were due and never told.
+        /// The number of earlier updates that were due and never sent.
         missed: u32,
-        /// It is no update, but what those who use the service heard. Not an entry of its own: a member of the release
-        /// before this one could not read the journal then.
+        /// If set, this record is not a status update but the stage announced to the service's users. It is not a
+        /// separate entry because members on the previous release could not read one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         told: Option<Stage>,
     },
-    /// What people have to do for it, as it was declared when it opened.
+    /// The incident's duties, as configured when it opened.
     DutiesTaken {
         /// The incident.
         incident: IncidentId,
-        /// What.
+        /// The duties.
         duties: Vec<Duty>,
     },
-    /// Somebody was told that a duty is open.
+    /// A reminder was sent for an open duty.
     DutyReminded {
         /// The incident.
         incident: IncidentId,
-        /// Which.
+        /// The open duty.
         duty: DutyName,
     },
-    /// A duty was done.
+    /// A duty was completed.
     DutyDone {
         /// The incident.
         incident: IncidentId,
-        /// Which.
+        /// The completed duty.
         duty: DutyName,
-        /// By whom.
+        /// The operator who completed it.
         by: String,
-        /// What there is to say of it.
+        /// The operator's note.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
-    /// A person said what is to be thought of what alert-only mode would have done.
+    /// An operator graded what alert-only mode would have done.
     IncidentGraded {
         /// The incident.
         incident: IncidentId,
-        /// Would it have been right?
+        /// The grade.
         grade: Grade,
-        /// Who says so.
+        /// The operator who graded it.
         by: String,
-        /// Why.
+        /// The operator's explanation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
-    /// The condition holds no longer.
+    /// The condition is no longer met.
     IncidentClosed {
         /// The incident.
         incident: IncidentId,
-        /// In one line.
+        /// A one-line reason.
         why: String,
     },
-    /// A run began; its plan is pinned here.
+    /// A run started. This record pins its plan.
     RunStarted {
         /// The run.
         run: RunId,
-        /// For this incident, where there is one.
+        /// The incident, if any.
         incident: Option<IncidentId>,
-        /// For this scenario.
+        /// The scenario.
         scenario: ScenarioName,
-        /// It moves this service; cool-down is per service.
+        /// The service that the run moves; cool-down is per service.
         service: ServiceName,
-        /// Under this epoch, which this record grants.
+        /// The run's epoch, which this record grants.
         epoch: Epoch,
-        /// What started it.
+        /// The cause of the run.
         trigger: Trigger,
         /// The votes at that instant (S4).
         votes: Vec<VoteEvidence>,
-        /// The first bad observation.
+        /// The time of the first failed observation.
         outage_start: WallTime,
         /// The recovery-time objective that the run is measured against.
         rto: HumanDuration,
-        /// The loss of data predicted at that instant; `None` where it is unknown.
+        /// The data loss predicted at that instant; `None` if unknown.
         predicted_loss: Option<HumanDuration>,
-        /// How much that is.
+        /// The predicted loss in bytes and transactions.
         #[serde(default)]
         predicted_writes: Writes,
-        /// What that is from: how far each side's log was, when, and where the standby had it from.
+        /// The basis of the prediction: each side's log position, its time, and the standby's source.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         replication: Vec<ReplicationEvidence>,
         /// The hash of the plan.
         plan_hash: PlanHash,
         /// The plan.
         plan: Box<Plan>,
-        /// How it goes about it.
+        /// The kind of run.
         #[serde(default)]
         run_kind: RunKind,
     },
-    /// The primary answered at the last look, or a person said abort.
+    /// The primary responded to the precheck, or an operator aborted the run.
     RunAborting {
         /// The run.
         run: RunId,
-        /// By whom or what.
+        /// The operator or event that aborted the run.
         by: String,
-        /// Are the steps that were done undone?
+        /// True if the completed steps are undone.
         compensate: bool,
     },
-    /// The intent: from here the outside may have been changed.
+    /// The intent to apply a step. From this record on, external state may have changed.
     StepIntent {
         /// The run.
         run: RunId,
         /// The step.
         step: StepName,
-        /// From 1.
+        /// The attempt number, starting at 1.
         attempt: u32,
-        /// Under this epoch.
+        /// The epoch of the call.
         epoch: Epoch,
-        /// The service that is promoted by it.
+        /// The service that the step promotes.
         promotes: Option<ServiceName>,
-        /// What stood before.
+        /// The target's state before the change.
         before: Value,
     },
-    /// What the apply came to.
+    /// The outcome of an apply.
     StepApplied {
         /// The run.
         run: RunId,
         /// The step.
         step: StepName,
-        /// From 1.
+        /// The attempt number, starting at 1.
         attempt: u32,
         /// The outcome.
         outcome: Applied,
     },
-    /// The step waits for a person.
+    /// The step stopped and waits for an operator.
     StepParked {
         /// The run.
         run: RunId,
         /// The step.
         step: StepName,
-        /// Why.
+        /// The reason for the stop.
         reason: String,
-        /// Set if a guard stopped it, and not a failure.
+        /// Set if a guard, rather than a failure, stopped the step.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         guard: Option<GuardStop>,
-        /// Set if its time ran out: the phase that is repeated until the step can go on by itself.
+        /// Set if the step timed out: the phase that is repeated until the step can continue automatically.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         recheck: Option<crate::model::Phase>,
     },
-    /// A person said how a parked step goes on.
+    /// An operator resumed a stopped step.
     StepUnparked {
         /// The run.
         run: RunId,
         /// The step.
         step: StepName,
-        /// Who.
+        /// The operator who resumed it.
         by: String,
-        /// True if that person accepted what the guard objected to.
+        /// True if the operator overrode the guard.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         accepted: bool,
     },
-    /// The step is over.
+    /// The step finished.
     StepEnded {
         /// The run.
         run: RunId,
         /// The step.
         step: StepName,
-        /// How.
+        /// The step's result.
         end: StepEnd,
-        /// From its start to here.
+        /// The time since the step started.
         took: Duration,
     },
     /// The intent to undo a step.
@@ -367,10 +367,10 @@ pub enum Entry {
         run: RunId,
         /// The step.
         step: StepName,
-        /// Under this epoch.
+        /// The epoch of the call.
         epoch: Epoch,
     },
-    /// What undoing a step came to.
+    /// The outcome of undoing a step.
     CompensationEnded {
         /// The run.
         run: RunId,
@@ -379,90 +379,90 @@ pub enum Entry {
         /// The outcome.
         outcome: Applied,
     },
-    /// The run is over. Cool-down starts here.
+    /// The run finished. Cool-down starts at this record.
     RunEnded {
         /// The run.
         run: RunId,
-        /// How.
+        /// The run's result.
         result: RunResult,
     },
-    /// The old primary was seen again: what it has that the one which the run promoted lacks.
+    /// The old primary was observed again and compared with the primary that the run promoted.
     LossMeasured {
         /// The run.
         run: RunId,
-        /// What.
+        /// The writes that only the old primary has.
         divergence: Divergence,
-        /// Is it the first look at this pair, and more than had been predicted?
+        /// True if this is the first measurement of this pair and it exceeds the prediction.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         underpredicted: bool,
     },
-    /// The rehearsed part of a drill is over; what follows cleans up.
+    /// The rehearsed part of a drill finished; the remaining steps clean up.
     DrillJudged {
         /// The run.
         run: RunId,
-        /// What came of it.
+        /// The drill's result.
         verdict: DrillVerdict,
-        /// From its start to the end of what belongs to the recovery; `None` where it did not get there.
+        /// The time from the start to the end of the recovery steps; `None` if the drill did not get that far.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         took: Option<HumanDuration>,
     },
-    /// Nothing more of this run is begun until `RunResumed`.
+    /// No further step of this run starts until `RunResumed`.
     RunPaused {
         /// The run.
         run: RunId,
-        /// By whom.
+        /// The operator who paused the run.
         by: String,
     },
-    /// It goes on.
+    /// A paused run continues.
     RunResumed {
         /// The run.
         run: RunId,
-        /// By whom.
+        /// The operator who resumed the run.
         by: String,
     },
-    /// A drill gives way to another run: nothing of it goes on until `RunTakenUp`.
+    /// A drill yields to another run, and is suspended until `RunTakenUp`.
     RunSetAside {
         /// The run.
         run: RunId,
-        /// To what.
+        /// The run that it yields to.
         by: String,
     },
-    /// A drill that gave way goes on with cleaning up.
+    /// A suspended drill continues with its cleanup.
     RunTakenUp {
         /// The run.
         run: RunId,
-        /// Under this epoch, which this record grants.
+        /// The new epoch, which this record grants.
         epoch: Epoch,
     },
-    /// A drill that was due was not begun. It is not made up for.
+    /// A scheduled drill was not started. It is not run later.
     DrillMissed {
-        /// Of which plan.
+        /// The drill's plan.
         plan: PlanName,
-        /// On which target.
+        /// The drill's target.
         target: DrillTarget,
-        /// When it was due.
+        /// The scheduled time.
         due: WallTime,
-        /// Why not.
+        /// The reason that it was not started.
         why: String,
     },
-    /// A plan fits into the recovery-time objective no longer, or again, by what was measured.
+    /// According to measurements, a plan no longer fits its recovery-time objective, or fits it again.
     BudgetChanged {
-        /// Of which scenario.
+        /// The scenario.
         scenario: ScenarioName,
-        /// Does it?
+        /// True if the plan fits the objective.
         fits: bool,
-        /// What the recovery takes.
+        /// The expected recovery time.
         budget: HumanDuration,
         /// The objective.
         rto: HumanDuration,
     },
-    /// An operator's command, for the audit, whether it was carried out or refused.
+    /// An audit record of an operator's command, whether it was executed or rejected.
     Command {
-        /// Who.
+        /// The operator who issued the command.
         by: String,
-        /// What.
+        /// The command.
         command: String,
-        /// What came of it.
+        /// The command's result.
         result: String,
     },
 }
@@ -472,47 +472,47 @@ fn is_zero(number: &u64) -> bool {
 }
 
 impl Entry {
-    /// Its kind, and the rest of it as JSON; empty where there is no more.
-    pub fn told(&self) -> (String, String) {
+    /// Returns the entry's kind, and its other fields as JSON. The JSON is empty if there are no other fields.
+    pub fn kind_and_details(&self) -> (String, String) {
         let Ok(Value::Object(mut entry)) = serde_json::to_value(self) else { return Default::default() };
         let kind = entry.remove("kind").and_then(|kind| kind.as_str().map(str::to_owned)).unwrap_or_default();
         (kind, if entry.is_empty() { String::new() } else { Value::Object(entry).to_string() })
     }
 }
 
-/// How a step ended.
+/// The result of a step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StepEnd {
-    /// It is as it should be, and was seen to be.
+    /// The target was observed in the desired state.
     Done {
-        /// What was seen.
+        /// A description of the observed state.
         evidence: String,
-        /// It was so before the step did anything.
+        /// True if the target was in that state before the step changed anything.
         already: bool,
-        /// What it hands to later steps.
+        /// The outputs for later steps.
         #[serde(default, skip_serializing_if = "Outputs::is_empty")]
         outputs: Outputs,
     },
-    /// It failed, and `on_error` lets the run go on or makes it undo.
+    /// The step failed, and `on_error` continues or undoes the run.
     Failed {
-        /// Why.
+        /// The reason for the failure.
         reason: String,
     },
-    /// It was left out.
+    /// The step was skipped.
     Skipped {
-        /// By whom or what.
+        /// The operator or condition that skipped it.
         by: String,
     },
 }
 
-/// How a run ended.
+/// The result of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RunResult {
-    /// All of it was done.
+    /// The run completed.
     Done,
-    /// It was aborted before its point of no return; what could be undone was.
+    /// The run was aborted before its point of no return, and all reversible steps were undone.
     Aborted,
 }
 

@@ -1,5 +1,4 @@
-//! Values that a plan's author leaves open: given when the plan is carried out, or handed on by an
-//! earlier step.
+//! References in a plan to values that are supplied later: plan parameters and outputs of earlier steps.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,30 +11,29 @@ use super::ids::StepName;
 use super::syntax::Syntax;
 use super::time::HumanDuration;
 
-/// A place that is filled in later. In the file, in place of any value of an action.
+/// A placeholder that is resolved later. It can replace any value of an action in the configuration file.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reference {
     /// `{ param = "restore_time" }`: a parameter of the plan.
     Parameter(String),
-    /// `{ step = "restore", output = "endpoint" }`: what a step handed on; of several (`step =
-    /// ["snapshot", "point-in-time"]`) the first that was done.
+    /// `{ step = "restore", output = "endpoint" }`: an output of a step. With several steps
+    /// (`step = ["snapshot", "point-in-time"]`), the first that completed is used.
     Output {
         /// The steps.
         steps: Vec<StepName>,
         /// The output's name.
         output: String,
     },
-    /// `{ join = ["https://", { step = "restore", output = "endpoint" }, "/"] }`: one text made of
-    /// several.
+    /// `{ join = ["https://", { step = "restore", output = "endpoint" }, "/"] }`: the concatenation of several parts.
     Join(Vec<Value>),
-    /// `{ item = "name" }`: a field of the item that `for_each` is at; `{ item = "value" }` is the
-    /// whole of one that is no table.
+    /// `{ item = "name" }`: a field of the current `for_each` item. `{ item = "value" }` is the whole item if it is not
+    /// a table.
     Item(String),
 }
 
 impl Reference {
-    /// The reference that this value is, if it is one: a table of exactly these keys.
-    pub fn of(value: &Value) -> Option<Self> {
+    /// Parses `value` as a reference. It must be a table with exactly the keys of one kind of reference.
+    pub fn from_value(value: &Value) -> Option<Self> {
         let table = value.as_object()?;
         let text = |key: &str| table.get(key).and_then(Value::as_str).map(str::to_owned);
         match (table.len(), table.get("step")) {
@@ -45,8 +43,8 @@ impl Reference {
             }),
             (2, Some(step)) => {
                 let names = match step {
-                    Value::String(one) => vec![one.as_str()],
-                    Value::Array(of) => of.iter().map(Value::as_str).collect::<Option<Vec<_>>>()?,
+                    Value::String(single) => vec![single.as_str()],
+                    Value::Array(items) => items.iter().map(Value::as_str).collect::<Option<Vec<_>>>()?,
                     _ => return None,
                 };
                 let steps = names.into_iter().map(StepName::new).collect();
@@ -56,12 +54,12 @@ impl Reference {
         }
     }
 
-    /// The value that it was read from.
+    /// Converts the reference back to its JSON form.
     pub fn to_value(&self) -> Value {
         match self {
             Self::Parameter(name) => json!({ "param": name }),
             Self::Output { steps, output } => match steps.as_slice() {
-                [one] => json!({ "step": one, "output": output }),
+                [single] => json!({ "step": single, "output": output }),
                 several => json!({ "step": several, "output": output }),
             },
             Self::Join(parts) => json!({ "join": parts }),
@@ -69,24 +67,29 @@ impl Reference {
         }
     }
 
-    /// The references in a value, each with its JSON pointer; those within a `join` are not told
-    /// apart from it.
-    pub fn all_in(value: &Value) -> Vec<(String, Self)> {
-        let mut found = Vec::new();
-        collect(value, String::new(), &mut found);
-        found
+    /// Returns the references in `value` with their JSON pointers. References nested in a `join` are not listed
+    /// separately.
+    pub fn find_all(value: &Value) -> Vec<(String, Self)> {
+        let mut references = Vec::new();
+        collect(value, String::new(), &mut references);
+        references
     }
 }
 
-fn collect(value: &Value, at: String, found: &mut Vec<(String, Reference)>) {
-    if let Some(reference) = Reference::of(value) {
-        found.push((at, reference));
+fn collect(value: &Value, pointer: String, references: &mut Vec<(String, Reference)>) {
+    if let Some(reference) = Reference::from_value(value) {
+        references.push((pointer, reference));
         return;
     }
     match value {
-        Value::Object(table) => table.iter().for_each(|(key, value)| collect(value, below(&at, key), found)),
-        Value::Array(of) => {
-            of.iter().enumerate().for_each(|(place, value)| collect(value, format!("{at}/{place}"), found));
+        Value::Object(table) => {
+            table.iter().for_each(|(key, value)| collect(value, child_pointer(&pointer, key), references))
+        }
+        Value::Array(items) => {
+            items
+                .iter()
+                .enumerate()
+                .for_each(|(index, value)| collect(value, format!("{pointer}/{index}"), references));
         }
         _ => {}
     }
@@ -100,7 +103,7 @@ impl fmt::Display for Reference {
                 let names: Vec<&str> = steps.iter().map(StepName::as_str).collect();
                 write!(f, "‹{}.{output}›", names.join("|"))
             }
-            Self::Join(parts) => parts.iter().try_for_each(|part| match (Self::of(part), part) {
+            Self::Join(parts) => parts.iter().try_for_each(|part| match (Self::from_value(part), part) {
                 (Some(reference), _) => write!(f, "{reference}"),
                 (None, Value::String(text)) => f.write_str(text),
                 (None, other) => write!(f, "{other}"),
@@ -110,48 +113,51 @@ impl fmt::Display for Reference {
     }
 }
 
-/// Fills in what `look_up` knows: `Ok(None)` leaves a reference as it is.
+/// Replaces references with the values from `lookup`; `Ok(None)` leaves a reference unresolved.
 ///
 /// # Errors
-/// What `look_up` says.
+/// Returns the first error from `lookup`.
 pub fn resolve(
     value: &Value,
-    look_up: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
+    lookup: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
 ) -> Result<Value, String> {
-    resolve_at("", value, &|_| None, look_up)
+    resolve_at("", value, &|_| None, lookup)
 }
 
-/// The same for the parameters of an action. `syntax` says by which rules the text at a place is read, as a
-/// JSON pointer: there a value stays a value.
+/// Resolves references in the parameters of an action. `syntax` returns the syntax of the string at a JSON pointer, so
+/// that inserted values are escaped.
 ///
 /// # Errors
-/// What `look_up` says, or why a value cannot stand where it would.
+/// Fails if `lookup` fails, or a value cannot be escaped at its position.
 pub fn resolve_at(
-    at: &str,
+    pointer: &str,
     value: &Value,
     syntax: &impl Fn(&str) -> Option<Syntax>,
-    look_up: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
+    lookup: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
 ) -> Result<Value, String> {
-    match Reference::of(value) {
+    match Reference::from_value(value) {
         Some(Reference::Join(parts)) => {
-            let mut joined = Joined::default();
-            joined.add(&parts, syntax(at), look_up)?;
-            Ok(joined.end())
+            let mut joined = JoinBuilder::default();
+            joined.add(&parts, syntax(pointer), lookup)?;
+            Ok(joined.finish())
         }
-        Some(reference) => Ok(match (look_up(&reference)?, syntax(at)) {
-            (Some(Value::String(text)), Some(Syntax::Template)) => Syntax::Template.write("", &text)?.text.into(),
-            (found, _) => found.unwrap_or_else(|| value.clone()),
+        Some(reference) => Ok(match (lookup(&reference)?, syntax(pointer)) {
+            (Some(Value::String(text)), Some(Syntax::Template)) => Syntax::Template.escape("", &text)?.text.into(),
+            (resolved, _) => resolved.unwrap_or_else(|| value.clone()),
         }),
         None => Ok(match value {
             Value::Object(table) => Value::Object(
                 table
                     .iter()
-                    .map(|(key, value)| Ok((key.clone(), resolve_at(&below(at, key), value, syntax, look_up)?)))
+                    .map(|(key, value)| {
+                        Ok((key.clone(), resolve_at(&child_pointer(pointer, key), value, syntax, lookup)?))
+                    })
                     .collect::<Result<_, String>>()?,
             ),
-            Value::Array(of) => {
-                let each = of.iter().enumerate();
-                each.map(|(place, value)| resolve_at(&format!("{at}/{place}"), value, syntax, look_up))
+            Value::Array(items) => {
+                let entries = items.iter().enumerate();
+                entries
+                    .map(|(index, value)| resolve_at(&format!("{pointer}/{index}"), value, syntax, lookup))
                     .collect::<Result<_, String>>()?
             }
             other => other.clone(),
@@ -159,46 +165,48 @@ pub fn resolve_at(
     }
 }
 
-/// The pointer of a value in a table.
-fn below(at: &str, key: &str) -> String {
-    format!("{at}/{}", key.replace('~', "~0").replace('/', "~1"))
+/// Returns the JSON pointer of `key` in the table at `pointer`.
+fn child_pointer(pointer: &str, key: &str) -> String {
+    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
-/// The parts of a `join`, and what stands there so far.
+/// Accumulates the parts of a `join` and the string built so far.
 #[derive(Default)]
-struct Joined {
+struct JoinBuilder {
     text: String,
     parts: Vec<Value>,
-    is_open: bool,
+    has_unresolved: bool,
 }
 
-impl Joined {
+impl JoinBuilder {
     fn add(
         &mut self,
         parts: &[Value],
         syntax: Option<Syntax>,
-        look_up: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
+        lookup: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
     ) -> Result<(), String> {
         for part in parts {
-            match Reference::of(part) {
-                None => self.push(shown(part), part.clone()),
-                Some(Reference::Join(inner)) => self.add(&inner, syntax, look_up)?,
-                Some(reference) => match (look_up(&reference)?, syntax) {
-                    (None, _) => self.leave_open(part.clone()),
-                    // A plan hands on what it is given itself: the value comes later.
-                    (Some(value), _) if Reference::of(&value).is_some() => match Reference::of(&value) {
-                        Some(Reference::Join(inner)) => self.add(&inner, syntax, look_up)?,
-                        _ => self.leave_open(value),
-                    },
-                    (Some(value), None) => self.push(shown(&value), value),
-                    (Some(value), Some(syntax)) => {
-                        let plain = shown(&value);
-                        let written = syntax.write(&self.text, &plain)?;
-                        if written.takes_last {
-                            self.take_last();
+            match Reference::from_value(part) {
+                None => self.push(format_value(part), part.clone()),
+                Some(Reference::Join(inner)) => self.add(&inner, syntax, lookup)?,
+                Some(reference) => match (lookup(&reference)?, syntax) {
+                    (None, _) => self.push_unresolved(part.clone()),
+                    // A parent plan passes on its own parameter, whose value is supplied later.
+                    (Some(value), _) if Reference::from_value(&value).is_some() => {
+                        match Reference::from_value(&value) {
+                            Some(Reference::Join(inner)) => self.add(&inner, syntax, lookup)?,
+                            _ => self.push_unresolved(value),
                         }
-                        let value = if written.text == plain { value } else { written.text.clone().into() };
-                        self.push(written.text, value);
+                    }
+                    (Some(value), None) => self.push(format_value(&value), value),
+                    (Some(value), Some(syntax)) => {
+                        let plain = format_value(&value);
+                        let escaped = syntax.escape(&self.text, &plain)?;
+                        if escaped.takes_last {
+                            self.pop_char();
+                        }
+                        let value = if escaped.text == plain { value } else { escaped.text.clone().into() };
+                        self.push(escaped.text, value);
                     }
                 },
             }
@@ -206,9 +214,10 @@ impl Joined {
         Ok(())
     }
 
-    /// Any word stands for it: what follows is not the beginning of the text.
-    fn leave_open(&mut self, part: Value) {
-        self.is_open = true;
+    /// Appends an unresolved part. A placeholder word is added so that later parts are not treated as the start of the
+    /// string.
+    fn push_unresolved(&mut self, part: Value) {
+        self.has_unresolved = true;
         self.push("x".to_owned(), part);
     }
 
@@ -217,7 +226,7 @@ impl Joined {
         self.parts.push(part);
     }
 
-    fn take_last(&mut self) {
+    fn pop_char(&mut self) {
         self.text.pop();
         let texts = self.parts.iter_mut().rev().filter_map(|part| match part {
             Value::String(text) if !text.is_empty() => Some(text),
@@ -228,55 +237,55 @@ impl Joined {
         }
     }
 
-    fn end(self) -> Value {
-        if self.is_open { json!({ "join": self.parts }) } else { self.text.into() }
+    fn finish(self) -> Value {
+        if self.has_unresolved { json!({ "join": self.parts }) } else { self.text.into() }
     }
 }
 
-/// A value as a part of a text.
-pub fn shown(value: &Value) -> String {
+/// Formats a value for inclusion in a string; strings are not quoted.
+pub fn format_value(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
 }
 
-/// A value in the line that says what an action touches. There `‹…›` stands for one that is still open.
-pub(crate) fn told(value: &Value) -> String {
-    shown(value).replace('‹', "<").replace('›', ">")
+/// Formats a value for an action's target line, replacing `‹` and `›`, which mark unresolved references there.
+pub(crate) fn format_for_target(value: &Value) -> String {
+    format_value(value).replace('‹', "<").replace('›', ">")
 }
 
-/// A value of an action that makes no sense there.
+/// An invalid value in the parameters of an action.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WrongValue {
-    /// Where it is in the parameters, as a JSON pointer; empty where it is none alone.
+pub struct InvalidValue {
+    /// The JSON pointer of the value in the parameters; empty if no single value is at fault.
     pub pointer: String,
-    /// What is wrong, in one line.
+    /// A one-line description of the problem.
     pub why: String,
 }
 
-/// What a parameter may be.
+/// The type of a parameter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ParameterKind {
-    /// Any text.
+    /// Any string.
     #[default]
     Text,
-    /// A whole number.
+    /// An integer.
     Integer,
     /// `true` or `false`.
     Boolean,
     /// `90s`, `15m`.
     Duration,
-    /// A moment, RFC 3339: `2026-01-15T03:30:00Z`.
+    /// An RFC 3339 timestamp: `2026-01-15T03:30:00Z`.
     Time,
 }
 
 impl ParameterKind {
-    /// Reads what somebody typed after `--set NAME=`.
+    /// Parses the value of `--set NAME=VALUE`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Fails if the value is not of this type.
     pub fn parse(self, text: &str) -> Result<Value, String> {
         let value = match self {
             Self::Text | Self::Duration | Self::Time => Value::String(text.to_owned()),
@@ -286,12 +295,12 @@ impl ParameterKind {
         self.accepts(&value).map(|()| value)
     }
 
-    /// Is this value of this kind?
+    /// Checks that `value` is of this type.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns a message that names the expected type.
     pub fn accepts(self, value: &Value) -> Result<(), String> {
-        let well = match (self, value) {
+        let is_valid = match (self, value) {
             (Self::Text, Value::String(text)) => !text.is_empty(),
             (Self::Integer, Value::Number(number)) => number.is_i64(),
             (Self::Boolean, Value::Bool(_)) => true,
@@ -299,17 +308,17 @@ impl ParameterKind {
             (Self::Time, Value::String(text)) => text.parse::<jiff::Timestamp>().is_ok(),
             _ => false,
         };
-        let wanted = match self {
+        let expected = match self {
             Self::Text => "a text with at least one character",
             Self::Integer => "a whole number",
             Self::Boolean => "`true` or `false`",
             Self::Duration => "a duration, for example `15m`",
             Self::Time => "a moment in RFC 3339, for example `2026-01-15T03:30:00Z`",
         };
-        if well { Ok(()) } else { Err(format!("`{}` is not {wanted}", shown(value))) }
+        if is_valid { Ok(()) } else { Err(format!("`{}` is not {expected}", format_value(value))) }
     }
 
-    /// A value of this kind that stands for one that is not known yet.
+    /// Returns a placeholder of this type for a value that is not known yet.
     pub fn sample(self) -> Value {
         match self {
             Self::Text => "sample".into(),
@@ -321,60 +330,61 @@ impl ParameterKind {
     }
 }
 
-/// A value that a plan is given when it is carried out: `failoverd execute PLAN --set NAME=VALUE`.
+/// A parameter of a plan, supplied with `failoverd execute PLAN --set NAME=VALUE`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Parameter {
-    /// Its name.
+    /// The parameter's name.
     pub name: String,
-    /// What it may be.
+    /// The parameter's type.
     pub kind: ParameterKind,
-    /// The values that it may have; empty: any of its kind.
+    /// The allowed values; if empty, any value of the type is allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub one_of: Vec<Value>,
-    /// What it is for.
+    /// The parameter's purpose.
     pub description: String,
-    /// What it is where nobody gives it; in the plan of a run, what it is.
+    /// The default value. In the plan of a run, the actual value.
     pub value: Option<Value>,
 }
 
 impl Parameter {
-    /// May it be this?
+    /// Checks that `value` is allowed for this parameter.
     ///
     /// # Errors
-    /// Why not, in one line.
+    /// Returns a one-line reason.
     pub fn accepts(&self, value: &Value) -> Result<(), String> {
         self.kind.accepts(value)?;
         if self.one_of.is_empty() || self.one_of.contains(value) {
             return Ok(());
         }
-        let there: Vec<String> = self.one_of.iter().map(shown).collect();
-        Err(format!("`{}` is none of {}", shown(value), there.join(", ")))
+        let available: Vec<String> = self.one_of.iter().map(format_value).collect();
+        Err(format!("`{}` is none of {}", format_value(value), available.join(", ")))
     }
 }
 
-/// The values of parameters, by name.
-pub type Given = BTreeMap<String, Value>;
+/// Parameter values by name.
+pub type Arguments = BTreeMap<String, Value>;
 
-/// Puts the given values in place of the defaults.
+/// Returns the parameters with their defaults overridden by `arguments`.
 ///
 /// # Errors
-/// A parameter that there is not, a value of another kind, or one that is missing.
-pub fn give(parameters: &[Parameter], given: &Given) -> Result<Vec<Parameter>, String> {
+/// Fails if a parameter is unknown, missing or of the wrong type.
+pub fn bind_parameters(parameters: &[Parameter], arguments: &Arguments) -> Result<Vec<Parameter>, String> {
     let names: Vec<&str> = parameters.iter().map(|parameter| parameter.name.as_str()).collect();
-    if let Some(unknown) = given.keys().find(|name| !names.contains(&name.as_str())) {
-        let there = if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
-        return Err(format!("the plan has no parameter `{unknown}`: {there}"));
+    if let Some(unknown) = arguments.keys().find(|name| !names.contains(&name.as_str())) {
+        let available =
+            if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
+        return Err(format!("the plan has no parameter `{unknown}`: {available}"));
     }
     let mut values = Vec::new();
     for parameter in parameters {
-        let value = given.get(&parameter.name).or(parameter.value.as_ref());
+        let value = arguments.get(&parameter.name).or(parameter.value.as_ref());
         let value = value.ok_or_else(|| {
             format!(
                 "the parameter `{}` ({}) is missing: add --set {}=…",
                 parameter.name, parameter.description, parameter.name
             )
         })?;
-        parameter.accepts(value).map_err(|why| format!("the parameter `{}`: {why}", parameter.name))?;
+        parameter.accepts(value).map_err(|reason| format!("the parameter `{}`: {reason}", parameter.name))?;
         values.push(Parameter { value: Some(value.clone()), ..parameter.clone() });
     }
     Ok(values)
@@ -385,12 +395,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_table_of_exactly_these_keys_is_a_reference() {
+    fn reference_requires_exact_keys() {
         let output = |steps: &[&str]| Reference::Output {
             steps: steps.iter().map(|step| StepName::new(*step)).collect(),
             output: "endpoint".into(),
         };
-        for (value, is) in [
+        for (value, expected) in [
             (json!({ "param": "at" }), Some(Reference::Parameter("at".into()))),
             (json!({ "step": "a", "output": "endpoint" }), Some(output(&["a"]))),
             (json!({ "step": ["a", "b"], "output": "endpoint" }), Some(output(&["a", "b"]))),
@@ -400,76 +410,79 @@ mod tests {
             (json!({ "step": [1], "output": "x" }), None),
             (json!("param"), None),
         ] {
-            assert_eq!(Reference::of(&value), is, "{value}");
+            assert_eq!(Reference::from_value(&value), expected, "{value}");
         }
     }
 
-    /// `with = { who = { param = "user" } }`: the outer plan's parameter stands in the text of the inner one.
+    /// `with = { who = { param = "user" } }`: the outer plan's parameter is used in a string of the inner plan.
     #[test]
-    fn what_is_handed_on_before_it_is_known_stays_open_within_a_text() {
+    fn forwarded_parameter_stays_unresolved_in_join() {
         let inner = json!({ "join": ["REVOKE ALL FROM ", { "param": "who" }, ";"] });
-        for given in [json!({ "param": "user" }), json!({ "join": ["web-", { "param": "user" }] })] {
+        for argument in [json!({ "param": "user" }), json!({ "join": ["web-", { "param": "user" }] })] {
             let mut outer = |reference: &Reference| {
-                Ok(matches!(reference, Reference::Parameter(name) if name == "who").then(|| given.clone()))
+                Ok(matches!(reference, Reference::Parameter(name) if name == "who").then(|| argument.clone()))
             };
-            let once = resolve(&inner, &mut outer).unwrap();
+            let partial = resolve(&inner, &mut outer).unwrap();
             let mut user = |_: &Reference| Ok(Some(json!("app")));
-            let text = resolve(&once, &mut user).unwrap();
+            let text = resolve(&partial, &mut user).unwrap();
             assert!(text.as_str().is_some_and(|text| text.ends_with("app;") && !text.contains('{')), "{text}");
         }
     }
 
     #[test]
-    fn what_is_known_is_filled_in_and_the_rest_is_left() {
+    fn resolve_leaves_unknown_references() {
         let value = json!({ "a": { "param": "x" }, "b": [{ "join": ["p-", { "param": "x" }, "-", { "step": "s", "output": "o" }] }] });
-        let mut known = |reference: &Reference| {
+        let mut resolve_x = |reference: &Reference| {
             Ok(matches!(reference, Reference::Parameter(name) if name == "x").then(|| json!(7)))
         };
-        let once = resolve(&value, &mut known).unwrap();
-        assert_eq!(once["a"], 7);
-        assert_eq!(Reference::all_in(&once).len(), 1);
-        let mut rest = |_: &Reference| Ok(Some(json!("end")));
-        assert_eq!(resolve(&once, &mut rest).unwrap(), json!({ "a": 7, "b": ["p-7-end"] }));
-        let mut fails = |_: &Reference| Err("no".to_owned());
-        assert_eq!(resolve(&value, &mut fails), Err("no".into()));
+        let partial = resolve(&value, &mut resolve_x).unwrap();
+        assert_eq!(partial["a"], 7);
+        assert_eq!(Reference::find_all(&partial).len(), 1);
+        let mut resolve_rest = |_: &Reference| Ok(Some(json!("end")));
+        assert_eq!(resolve(&partial, &mut resolve_rest).unwrap(), json!({ "a": 7, "b": ["p-7-end"] }));
+        let mut failing_lookup = |_: &Reference| Err("no".to_owned());
+        assert_eq!(resolve(&value, &mut failing_lookup), Err("no".into()));
     }
 
     #[test]
-    fn pointers_lead_back_to_the_references() {
+    fn pointers_locate_references() {
         let value = json!({ "a/b": [0, { "param": "x" }] });
-        let found = Reference::all_in(&value);
-        assert_eq!(found, [("/a~1b/1".to_owned(), Reference::Parameter("x".into()))]);
-        assert!(value.pointer(&found[0].0).is_some());
+        let references = Reference::find_all(&value);
+        assert_eq!(references, [("/a~1b/1".to_owned(), Reference::Parameter("x".into()))]);
+        assert!(value.pointer(&references[0].0).is_some());
     }
 
     #[test]
-    fn parameters_are_typed_named_and_there() {
-        let at = Parameter {
+    fn parameters_are_validated() {
+        let at_param = Parameter {
             name: "at".into(),
             kind: ParameterKind::Time,
             one_of: Vec::new(),
             description: "when".into(),
             value: None,
         };
-        let many = Parameter {
+        let count_param = Parameter {
             name: "many".into(),
             kind: ParameterKind::Integer,
             one_of: vec![2.into(), 5.into()],
             description: "n".into(),
             value: Some(2.into()),
         };
-        let parameters = [at, many];
-        let given = |pairs: &[(&str, Value)]| {
-            pairs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect::<Given>()
+        let parameters = [at_param, count_param];
+        let arguments = |pairs: &[(&str, Value)]| {
+            pairs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect::<Arguments>()
         };
-        let error = |pairs: &[(&str, Value)]| give(&parameters, &given(pairs)).unwrap_err();
+        let error = |pairs: &[(&str, Value)]| bind_parameters(&parameters, &arguments(pairs)).unwrap_err();
         assert!(error(&[]).contains("`at` (when) is missing"));
         assert!(error(&[("at", json!("now"))]).contains("RFC 3339"));
         assert!(error(&[("when", json!("x"))]).contains("it has at, many"));
-        let moment = ParameterKind::Time.parse("2026-01-15T03:30:00Z").unwrap();
-        assert_eq!(error(&[("at", moment), ("many", json!(3))]), "the parameter `many`: `3` is none of 2, 5");
-        let moment = ParameterKind::Time.parse("2026-01-15T03:30:00Z").unwrap();
-        let values = give(&parameters, &given(&[("at", moment), ("many", ParameterKind::Integer.parse("5").unwrap())]));
+        let timestamp = ParameterKind::Time.parse("2026-01-15T03:30:00Z").unwrap();
+        assert_eq!(error(&[("at", timestamp), ("many", json!(3))]), "the parameter `many`: `3` is none of 2, 5");
+        let timestamp = ParameterKind::Time.parse("2026-01-15T03:30:00Z").unwrap();
+        let values = bind_parameters(
+            &parameters,
+            &arguments(&[("at", timestamp), ("many", ParameterKind::Integer.parse("5").unwrap())]),
+        );
         assert_eq!(values.unwrap()[1].value, Some(5.into()));
         assert!(ParameterKind::Integer.parse("five").is_err() && ParameterKind::Boolean.parse("yes").is_err());
         for kind in [

@@ -1,20 +1,20 @@
-//! Ways to break the brain on purpose, so that the simulator is tested too: each has to be found by it.
+//! Deliberate bugs that can be injected into the engine to test the simulator, which must detect each one.
 //!
-//! They are there only with the cargo feature `sabotage`, which no release build can have, and nothing is
-//! broken until a test says so for its thread.
+//! They exist only with the cargo feature `sabotage`, which release builds reject. None is active until a test enables
+//! it for its thread.
 
-/// What can be broken.
+/// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sabotage {
-    /// A call under an epoch that was overtaken is let through.
+    /// A call under a superseded epoch is allowed.
     EpochCheck,
-    /// One failure domain is a quorum.
+    /// One failure domain counts as a quorum.
     QuorumCount,
     /// A step is called before its intent is handed to the journal.
     IntentOrder,
-    /// Data loss holds nothing back.
+    /// Data loss does not block a failover.
     RpoGuard,
-    /// A lease is acted under until it is over.
+    /// The leader acts until its lease expires, without a safety margin.
     LeaseMargin,
     /// A run is taken over under the epoch of the former leader.
     OldEpochAtTakeOver,
@@ -22,24 +22,24 @@ pub enum Sabotage {
     GuardsEndAtFirstChange,
     /// A failback has no data-loss guard.
     FailbackUnguarded,
-    /// A promoted server is taken to have all that it received.
+    /// A promoted server is assumed to have replayed all that it received.
     ShortfallIgnored,
-    /// A replica's position is believed, whatever timeline it is on.
+    /// A replica's position is trusted regardless of its timeline.
     LineageIgnored,
-    /// A server that is a primary already is taken as it is.
+    /// A server that is already a primary is accepted without checks.
     DetachedCopyTrusted,
-    /// The side that a service moved to is not watched.
+    /// The side that a service moved to is not monitored.
     NewSideUnwatched,
     /// A service whose backup is down counts as protected.
     DeadBackupProtects,
     /// Repairs and failbacks count as failovers.
     EveryRunCounts,
-    /// A planned move fences before it has seen replication work.
+    /// A planned move fences before it has verified replication.
     FenceUnchecked,
 }
 
 impl Sabotage {
-    /// What can be broken of quorum, journal and leadership.
+    /// The bugs in quorum, journal and leadership.
     pub const ALL: [Self; 6] = [
         Self::EpochCheck,
         Self::QuorumCount,
@@ -49,8 +49,8 @@ impl Sabotage {
         Self::OldEpochAtTakeOver,
     ];
 
-    /// What can be broken that shows only where databases have content.
-    pub const OF_DATA: [Self; 9] = [
+    /// The bugs that show only when the simulated databases hold data.
+    pub const DATA_BUGS: [Self; 9] = [
         Self::GuardsEndAtFirstChange,
         Self::FailbackUnguarded,
         Self::ShortfallIgnored,
@@ -71,15 +71,15 @@ thread_local! {
     static BROKEN: std::cell::Cell<Option<Sabotage>> = const { std::cell::Cell::new(None) };
 }
 
-/// Breaks this, and nothing else, in this thread from now on.
+/// Enables only the given bug on this thread, or none.
 #[cfg(feature = "sabotage")]
-pub fn break_only(what: Option<Sabotage>) {
-    BROKEN.set(what);
+pub fn break_only(sabotage: Option<Sabotage>) {
+    BROKEN.set(sabotage);
 }
 
 #[cfg(feature = "sabotage")]
-pub(crate) fn is_broken(what: Sabotage) -> bool {
-    BROKEN.get() == Some(what)
+pub(crate) fn is_broken(sabotage: Sabotage) -> bool {
+    BROKEN.get() == Some(sabotage)
 }
 
 #[cfg(not(feature = "sabotage"))]

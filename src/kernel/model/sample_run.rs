@@ -1,27 +1,28 @@
-//! A probe's history, kept short: looks in a row that saw the same are one stretch.
+//! Run-length encoding of a probe's history.
 
 use super::health::{CauseKind, Health};
 use super::histogram::Bucket;
 use super::ids::ProbeName;
 use super::time::WallTime;
 
-/// Looks of one probe, one after the other, that saw the same.
+/// A sequence of consecutive observations of one probe with the same result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SampleRun {
-    /// Its number within one life of the daemon, from 1: one that goes on is kept again under the same.
+    /// The run's number within one incarnation of the daemon, from 1. A run that grows is stored again under the same
+    /// number.
     pub number: u64,
     /// The probe.
     pub probe: ProbeName,
-    /// When the first look began.
+    /// The start time of the first observation.
     pub from: WallTime,
-    /// When the last one did.
+    /// The start time of the last observation.
     pub to: WallTime,
-    /// What they saw.
+    /// The observed health.
     pub health: Health,
-    /// Why it was not up, or not well.
+    /// The cause, if the target was not up or was degraded.
     pub cause: Option<CauseKind>,
-    /// How many there were.
+    /// The number of observations.
     pub looks: u32,
-    /// How many of them took how long, the quickest first.
+    /// The latency histogram, fastest bucket first.
     pub took: Vec<(Bucket, u32)>,
 }

@@ -1,4 +1,4 @@
-//! The checked settings that the brain decides by. `config` makes them out of text.
+//! The validated settings that the engine uses. `config` builds them from the configuration file.
 
 use std::collections::BTreeMap;
 
@@ -18,36 +18,35 @@ use super::slo::ServiceSettings;
 use super::time::HumanDuration;
 use super::window::WindowSettings;
 
-/// Everything the brain has to know.
+/// The engine's complete settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Settings {
     /// The name of this daemon, and of its own vantage.
     pub name: VantageId,
     /// The failure domain of its own vantage.
     pub domain: FailureDomain,
-    /// The mode of the whole daemon, unless another one was set at run time; a scenario can only be
-    /// more careful.
+    /// The daemon-wide mode, unless overridden at run time. A scenario can only be more cautious.
     pub mode: Mode,
-    /// How many vantages of distinct failure domains must agree on a verdict; at least 1.
+    /// The number of vantages in distinct failure domains that must agree on a verdict; at least 1.
     pub quorum: u32,
-    /// The other vantages that are asked for their votes.
+    /// The other vantages that are polled for votes.
     #[serde(default)]
     pub witnesses: Vec<WitnessSettings>,
-    /// What happens where those that are silent are missing in the quorum.
+    /// The behavior when silent witnesses prevent a quorum.
     #[serde(default)]
     pub on_silent_witnesses: OnSilentWitnesses,
-    /// How a probe that changes its health again and again is held back; `None`: it is not.
+    /// The damping of flapping probes; `None` disables it.
     #[serde(default)]
     pub flap_damping: Option<FlapDamping>,
     /// Nothing is started for this long after the start.
     pub startup_grace: HumanDuration,
     /// Nothing is started for this long after a run of the same service ended.
     pub cool_down: HumanDuration,
-    /// At most `failover_limit` events are failed over within `failover_window`: what falls together is one.
+    /// Maximum number of failover events within `failover_window`. Services that fail together count as one event.
     pub failover_limit: u32,
     /// See `failover_limit`.
     pub failover_window: HumanDuration,
-    /// So many services may move at a time; `None`: all of them.
+    /// Maximum number of services that fail over concurrently; `None` means no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failovers_at_once: Option<u32>,
     /// After a clock jump or a stall, votes are dropped and nothing is started for this long.
@@ -56,206 +55,207 @@ pub struct Settings {
     pub safety_percent: u32,
     /// The probes.
     pub probes: Vec<ProbeSettings>,
-    /// The probes that are Up unless we are cut off ourselves, and how many of them have to be.
+    /// Probes that are Up unless this daemon is isolated.
     pub anchors: Vec<ProbeName>,
-    /// See `anchors`; 0 where there are no anchors.
+    /// The number of `anchors` that must be Up; 0 if there are none.
     pub anchors_at_least: u32,
-    /// The severities, as declared; empty where they are only words.
+    /// The declared severities; empty if severities are only labels.
     #[serde(default)]
     pub severities: Vec<SeveritySettings>,
-    /// The services that something is known of.
+    /// The services that have settings.
     #[serde(default)]
     pub services: Vec<ServiceSettings>,
     /// The scenarios, the most severe first.
     pub scenarios: Vec<ScenarioSettings>,
     /// The plans.
     pub plans: Vec<Plan>,
-    /// The scenario that SIGUSR1 carries out.
+    /// The scenario that SIGUSR1 executes.
     pub manual_scenario: Option<ScenarioName>,
-    /// The rehearsals of the plans.
+    /// The drills of the plans.
     #[serde(default)]
     pub drills: Drills,
-    /// Whose approval counts, by name or `group N`; `None`: everybody's who was let in.
+    /// The users (by name or `group N`) whose approvals count; `None` means any authenticated user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approvers: Option<Vec<String>>,
-    /// The routes to those who use the service.
+    /// The receivers that reach the service's users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub public_routes: Vec<RouteName>,
 }
 
 impl Settings {
-    /// The plan of this name.
+    /// Returns the plan with the given name.
     pub fn plan(&self, name: &PlanName) -> Option<&Plan> {
-        find(&self.plans, name, |plan| &plan.name)
+        find_by_name(&self.plans, name, |plan| &plan.name)
     }
 
-    /// What a severity promises, where it is declared.
+    /// Returns the settings of a severity, if it is declared.
     pub fn severity(&self, name: &Severity) -> Option<&SeveritySettings> {
         self.severities.iter().find(|severity| severity.name == *name)
     }
 
-    /// The scenario of this name.
+    /// Returns the scenario with the given name.
     pub fn scenario(&self, name: &ScenarioName) -> Option<&ScenarioSettings> {
-        find(&self.scenarios, name, |scenario| &scenario.name)
+        find_by_name(&self.scenarios, name, |scenario| &scenario.name)
     }
 
-    /// Its place among the scenarios, of which the first is the most severe.
-    pub fn place_of(&self, name: &ScenarioName) -> Option<usize> {
-        place(&self.scenarios, name, |scenario| &scenario.name)
+    /// Returns the index of a scenario; index 0 is the most severe.
+    pub fn scenario_index(&self, name: &ScenarioName) -> Option<usize> {
+        index_by_name(&self.scenarios, name, |scenario| &scenario.name)
     }
 
-    /// The probe of this name.
+    /// Returns the probe with the given name.
     pub fn probe(&self, name: &ProbeName) -> Option<&ProbeSettings> {
-        find(&self.probes, name, |probe| &probe.name)
+        find_by_name(&self.probes, name, |probe| &probe.name)
     }
 }
 
-/// The configuration has its tables in the order of their names, and some more behind them: so nearly everything is
-/// found without looking at all of a thousand.
-fn place<T, N: Ord>(all: &[T], name: &N, of: impl Fn(&T) -> &N) -> Option<usize> {
-    let near = all.binary_search_by(|one| of(one).cmp(name)).ok();
-    near.or_else(|| all.iter().position(|one| of(one) == name))
+/// Finds an item by name. The configuration's tables are sorted by name, with some extra items appended, so a binary
+/// search almost always succeeds and the linear scan is a fallback.
+fn index_by_name<T, N: Ord>(items: &[T], name: &N, name_of: impl Fn(&T) -> &N) -> Option<usize> {
+    let index = items.binary_search_by(|item| name_of(item).cmp(name)).ok();
+    index.or_else(|| items.iter().position(|item| name_of(item) == name))
 }
 
-fn find<'s, T, N: Ord>(all: &'s [T], name: &N, of: impl Fn(&T) -> &N) -> Option<&'s T> {
-    all.get(place(all, name, of)?)
+fn find_by_name<'s, T, N: Ord>(items: &'s [T], name: &N, name_of: impl Fn(&T) -> &N) -> Option<&'s T> {
+    items.get(index_by_name(items, name, name_of)?)
 }
 
-/// Route flap damping (RFC 2439), for probes: each change of a verdict costs a penalty, which decays.
+/// Route flap damping (RFC 2439) applied to probes: each verdict change adds a penalty, which decays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FlapDamping {
-    /// In so long a penalty halves.
+    /// The half-life of the penalty.
     pub half_life: HumanDuration,
-    /// Above this penalty a probe is held back; each change adds 1000.
+    /// The penalty above which a probe is suppressed. Each change adds 1000.
     pub suppress: u32,
-    /// Below this penalty it no longer is.
+    /// The penalty below which suppression ends.
     pub reuse: u32,
-    /// It is held back for no longer than this after its last change.
+    /// Maximum duration of suppression after the probe's last change.
     pub max_suppress: HumanDuration,
-    /// Nor is one that has been down for so long without interruption: that is an outage.
+    /// A probe that is continuously down for this long is no longer suppressed, because that is an outage.
     pub steady_for: HumanDuration,
 }
 
 impl FlapDamping {
-    /// The highest penalty: from it, it decays to the reuse threshold within `max_suppress`.
+    /// Returns the maximum penalty, which decays to the reuse threshold within `max_suppress`.
     pub fn ceiling(&self) -> f64 {
         let halvings = self.max_suppress.get().as_secs_f64() / self.half_life.get().as_secs_f64();
         f64::from(self.reuse) * halvings.exp2()
     }
 
-    /// Is the highest penalty one that nobody is held back for?
+    /// Returns true if the maximum penalty is too low to suppress any probe.
     pub fn never_suppresses(&self) -> bool {
         self.ceiling() <= f64::from(self.suppress)
     }
 }
 
-/// What the brain knows of another vantage.
+/// The settings of another vantage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WitnessSettings {
-    /// Its name.
+    /// The vantage's name.
     pub name: VantageId,
-    /// What fails together with it: the name of its region, where it stands in one.
+    /// The vantage's failure domain: the name of its region, if it is in one.
     pub domain: FailureDomain,
 }
 
-/// What the brain knows of a probe.
+/// The settings of a probe.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ProbeSettings {
-    /// Its name.
+    /// The probe's name.
     pub name: ProbeName,
-    /// Where its target is.
+    /// The target's region.
     pub region: Option<RegionName>,
-    /// In which zone of it.
+    /// The target's zone.
     #[serde(default)]
     pub zone: Option<ZoneName>,
-    /// What is asked of whom: what was seen of one target says nothing of another, and a reload may
-    /// keep the name.
+    /// A hash of the target and request. A reload may change the target but keep the name, which invalidates earlier
+    /// observations.
     pub target: TargetHash,
-    /// From start to start.
+    /// The time between the starts of two attempts.
     pub interval: HumanDuration,
-    /// From start to start while in doubt (a bad observation that has not fallen yet, or a last look).
+    /// The interval while in doubt: after a failed observation that has not yet reached `fall`, or during a precheck.
     pub fast_interval: HumanDuration,
-    /// For a whole attempt.
+    /// The timeout for a whole attempt.
     pub timeout: HumanDuration,
-    /// So many bad observations in a row make it Down.
+    /// The number of consecutive failed observations that make the probe Down.
     pub fall: u32,
-    /// So many good observations in a row make it Up again.
+    /// The number of consecutive successful observations that make the probe Up again.
     pub rise: u32,
-    /// A vote whose newest observation was started longer ago does not count.
+    /// Maximum age of a vote, measured from the start of its newest observation.
     pub max_age: HumanDuration,
-    /// What the owner says that causes mean; the others mean what the probe's kind says.
+    /// Configured meanings of causes. Other causes keep the default meaning for the probe's kind.
     #[serde(default)]
     pub causes: BTreeMap<CauseKind, Meaning>,
-    /// It asks nobody, and is computed from what other probes saw.
+    /// Set if the probe is computed from other probes' observations instead of contacting a target.
     #[serde(default)]
     pub window: Option<Box<WindowSettings>>,
 }
 
-/// What the brain knows of a scenario.
+/// The settings of a scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ScenarioSettings {
-    /// Its name.
+    /// The scenario's name.
     pub name: ScenarioName,
-    /// In the owner's words.
+    /// The user-defined severity.
     pub severity: Severity,
     /// The service that it moves; cool-down and "one active run" are per service.
     pub service: ServiceName,
-    /// Its own mode; `auto` where it has none, and the daemon's mode decides. Of the two the more
-    /// careful one holds.
+    /// The scenario's mode; `auto` if unset, which leaves it to the daemon's mode. The more cautious of the two
+    /// applies.
     pub mode: Mode,
-    /// What is done when nobody answers.
+    /// The behavior when an approval request gets no response.
     pub on_no_answer: OnNoAnswer,
-    /// So many persons have to approve, and no fewer can fail over by hand; at least 1.
+    /// The number of distinct approvers required, also for a manual failover; at least 1.
     #[serde(default = "one")]
     pub approvals: u32,
-    /// It trips while this holds.
+    /// The condition that triggers the scenario.
     pub when: Condition,
-    /// It does not act while one of these holds or cannot be told.
+    /// Vetoes: the scenario does not act while one of these is met or cannot be evaluated.
     pub unless: Vec<Condition>,
-    /// It acts only while each of these holds: the backup is healthy.
+    /// Conditions that must all be met for the scenario to act, showing that the backup is healthy.
     pub requires: Vec<Condition>,
-    /// The condition must have held for this long.
+    /// The time for which the condition must be met before acting.
     pub confirm_for: HumanDuration,
-    /// What is below it may mend the outage by itself first.
+    /// A lower-level failover mechanism that gets a chance to recover the service first.
     #[serde(default)]
-    pub local_failover_first: Option<LowerLayers>,
+    pub local_failover_first: Option<LocalFailover>,
     /// The recovery-time objective.
     pub rto: HumanDuration,
     /// The recovery-point objective; `None` where no data is moved.
     pub rpo: Option<HumanDuration>,
-    /// Where the predicted loss is read from; all of them have to meet the RPO.
+    /// The sources of the predicted loss; all of them must meet the RPO.
     pub replication: Vec<ReplicationPair>,
-    /// Does a standby that still hears from its primary veto that it is down?
+    /// True if a standby that still receives from its primary vetoes the primary's Down verdict.
     #[serde(default = "yes")]
     pub replica_veto: bool,
-    /// What is carried out; `None` alerts only.
+    /// The plan to execute; `None` if the scenario only alerts.
     pub plan: Option<PlanName>,
-    /// What brings the service back once its region is well again; only ever by hand.
+    /// The plan that fails the service back after its region has recovered. It is only started manually.
     #[serde(default)]
     pub failback: Option<PlanName>,
-    /// What fences an old primary that takes writes beside the new one.
+    /// The plan that fences an old primary that accepts writes alongside the new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence_returned: Option<PlanName>,
-    /// It watches what this scenario's service runs on after a failover, and is asleep at all other times.
+    /// If set, this scenario monitors the side that the named scenario's service has failed over to, and is inactive at
+    /// all other times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watches_after: Option<ScenarioName>,
 }
 
-/// A failover below ours that may mend the outage by itself: Multi-AZ, Sentinel, Patroni.
+/// A lower-level failover mechanism that may end the outage by itself: Multi-AZ, Sentinel, Patroni.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LowerLayers {
-    /// So long from the first bad observation on it may take.
+pub struct LocalFailover {
+    /// The time that it is given, from the first failed observation.
     pub grace: HumanDuration,
-    /// What it is, in the owner's words.
+    /// The user-defined name of the mechanism.
     pub layer: String,
 }
 
-/// A standby and the primary that it follows.
+/// A standby and the primary that it replicates from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationPair {
     /// The probe that measures the standby's lag.
     pub standby: ProbeName,
-    /// The probe that tells whether the primary's commits wait for the standby.
+    /// The probe that reports whether the primary's commits wait for the standby.
     pub primary: Option<ProbeName>,
 }
 

@@ -1,4 +1,4 @@
-//! What a severity promises: objectives, who is told when, how often, and what is left to do afterwards.
+//! The obligations of a severity: response time, escalation, status updates and follow-up duties.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,82 +6,82 @@ use super::ids::{DutyName, RouteName};
 use super::policy::Severity;
 use super::time::HumanDuration;
 
-/// One severity, as the owner declares it.
+/// The settings of one severity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeveritySettings {
-    /// The owner's word for it: `P0`, `SEV-1`, `critical`.
+    /// The user-defined name: `P0`, `SEV-1`, `critical`.
     pub name: Severity,
-    /// Within so long after its incident opened somebody has to answer; `None`: nobody has to.
+    /// The time after an incident opens within which an operator must respond; `None` if no response is required.
     #[serde(default)]
     pub respond_within: Option<HumanDuration>,
-    /// So often people are told how it stands, until it is over; `None`: only when something happens.
+    /// The interval between status updates until the incident ends; `None` notifies only on changes.
     #[serde(default)]
     pub update_every: Option<HumanDuration>,
-    /// The routes that hear of its incidents; `None`: all of them.
+    /// The receivers of this severity's incidents; `None` means all.
     #[serde(default)]
     pub routes: Option<Vec<RouteName>>,
-    /// Who is told while nobody answers, the first rung first.
+    /// The escalation levels that are notified while nobody responds, in order.
     #[serde(default)]
-    pub escalate: Vec<Rung>,
-    /// What ends the ladder.
+    pub escalate: Vec<EscalationLevel>,
+    /// The event that ends the escalation.
     #[serde(default)]
     pub escalate_until: EscalateUntil,
-    /// What people have to do afterwards.
+    /// The follow-up duties.
     #[serde(default)]
     pub duties: Vec<Duty>,
 }
 
-/// What ends an escalation, beside the end of the incident.
+/// The event that ends an escalation, apart from the end of the incident.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EscalateUntil {
-    /// Somebody has answered: `ack`, `approve` or `deny`.
+    /// An operator responded with `ack`, `approve` or `deny`.
     #[default]
     Answered,
-    /// The service is back.
+    /// The service recovered.
     Recovered,
 }
 
-/// One rung of an escalation ladder. Within a ladder `after` only grows, and so tells the rungs apart.
+/// One level of an escalation policy. `after` increases strictly within a policy, so it identifies the level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rung {
-    /// So long after the incident opened.
+pub struct EscalationLevel {
+    /// The delay after the incident opens.
     pub after: HumanDuration,
-    /// Who it is: `L1`, `the head of operations`.
+    /// The recipient's name: `L1`, `the head of operations`.
     #[serde(default)]
     pub to: Option<String>,
-    /// The routes that they are told through.
+    /// The receivers to notify.
     pub routes: Vec<RouteName>,
 }
 
-impl Rung {
-    /// What it is called: its `to`, else when it is told.
+impl EscalationLevel {
+    /// Returns the level's label: `to`, or else its delay.
     pub fn label(&self) -> String {
         self.to.clone().unwrap_or_else(|| format!("after {}", self.after))
     }
 }
 
-/// Something that people have to do for an incident: a post-mortem, a report to an authority.
+/// A follow-up obligation of an incident, such as a post-mortem or a report to an authority.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Duty {
-    /// Its name.
+    /// The duty's name.
     pub name: DutyName,
-    /// So long it may take.
+    /// The time allowed.
     pub after: HumanDuration,
-    /// From when on.
+    /// The event from which the time is counted.
     pub from: DutyFrom,
-    /// The job, in the owner's words.
+    /// The user-defined description.
     pub message: String,
-    /// So long before it is due it is told again.
+    /// The lead time of the reminder before the duty is due.
     pub remind_before: HumanDuration,
 }
 
-/// Where the time for a duty begins.
+/// The event from which a duty's time is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DutyFrom {
-    /// With the opening of the incident.
+    /// The opening of the incident.
     Opened,
-    /// With its end.
+    /// The closing of the incident.
     Closed,
 }

@@ -1,4 +1,4 @@
-//! Service-level objectives: for how much of a window a service has to be available.
+//! Service-level objectives: the share of a window in which a service must be available.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,17 +15,17 @@ use super::time::HumanDuration;
 #[schemars(with = "String")]
 pub struct SloTarget(u32);
 
-/// What stands for all of the window.
-const WHOLE: u32 = 1_000_000;
+/// 100 %, in parts per million.
+const PPM_SCALE: u32 = 1_000_000;
 
 impl SloTarget {
-    /// From 0 to 1.
+    /// Returns the target as a ratio between 0 and 1.
     pub fn ratio(self) -> f64 {
-        f64::from(self.0) / f64::from(WHOLE)
+        f64::from(self.0) / f64::from(PPM_SCALE)
     }
 }
 
-/// Why a text is no objective.
+/// The error returned when parsing an invalid service-level objective.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{text}` is no service-level objective: write a percentage above 0% and below 100%, with four decimals at most, for example `99.95%`"
@@ -39,14 +39,14 @@ impl FromStr for SloTarget {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let error = || SloError { text: text.to_owned() };
         let number = text.trim().strip_suffix('%').ok_or_else(error)?.trim();
-        let (whole, decimals) = number.split_once('.').unwrap_or((number, "0"));
+        let (integer, decimals) = number.split_once('.').unwrap_or((number, "0"));
         let digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-        if !digits(whole) || !digits(decimals) || whole.len() > 3 || decimals.len() > 4 {
+        if !digits(integer) || !digits(decimals) || integer.len() > 3 || decimals.len() > 4 {
             return Err(error());
         }
-        let parts: u32 = format!("{whole}{decimals:0<4}").parse().map_err(|_| error())?;
-        // All of it would leave no budget, so that any second is more than allowed.
-        if 0 < parts && parts < WHOLE { Ok(Self(parts)) } else { Err(error()) }
+        let parts: u32 = format!("{integer}{decimals:0<4}").parse().map_err(|_| error())?;
+        // 100 % would leave no error budget, so any downtime would violate it.
+        if 0 < parts && parts < PPM_SCALE { Ok(Self(parts)) } else { Err(error()) }
     }
 }
 
@@ -72,24 +72,24 @@ impl fmt::Display for SloTarget {
     }
 }
 
-/// What was promised of a service's availability.
+/// A service's availability objective.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slo {
-    /// For how much of the window.
+    /// The required share of the window.
     pub target: SloTarget,
-    /// The window, up to now.
+    /// The length of the rolling window.
     pub window: HumanDuration,
 }
 
-/// What the brain knows of a service.
+/// The settings of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSettings {
-    /// Its name, as scenarios have it.
+    /// The service's name, as used by scenarios.
     pub name: ServiceName,
-    /// What was promised of it.
+    /// The service's availability objective.
     #[serde(default)]
     pub slo: Option<Slo>,
-    /// The services that it needs: they come back first.
+    /// The services that it depends on, which recover first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<ServiceName>,
 }
@@ -99,14 +99,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_percentages_that_leave_a_budget() {
-        for (text, parts, shown) in [("99.95%", 999_500, "99.95%"), ("99 %", 990_000, "99%"), ("0.0001%", 1, "0.0001%")]
+    fn parses_percentages_between_0_and_100() {
+        for (text, parts, formatted) in
+            [("99.95%", 999_500, "99.95%"), ("99 %", 990_000, "99%"), ("0.0001%", 1, "0.0001%")]
         {
-            let read: SloTarget = text.parse().expect("an objective");
-            assert_eq!((read.0, read.to_string().as_str()), (parts, shown), "{text}");
+            let target: SloTarget = text.parse().expect("an objective");
+            assert_eq!((target.0, target.to_string().as_str()), (parts, formatted), "{text}");
         }
-        for wrong in ["100%", "0%", "99.95", "0.9995", "-1%", "99.99999%", "1000%", "%", ".5%", "99.%", "nan%"] {
-            assert!(wrong.parse::<SloTarget>().is_err(), "{wrong}");
+        for invalid in ["100%", "0%", "99.95", "0.9995", "-1%", "99.99999%", "1000%", "%", ".5%", "99.%", "nan%"] {
+            assert!(invalid.parse::<SloTarget>().is_err(), "{invalid}");
         }
     }
 }

@@ -1,29 +1,29 @@
-//! A value within a statement of PostgreSQL: quoted as the place where it stands wants it.
+//! Quotes a value according to its position in a PostgreSQL statement.
 //! <https://www.postgresql.org/docs/current/sql-syntax-lexical.html>
 
-/// What the end of a piece of a statement is.
+/// The lexical state at the end of a statement prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
-    /// Between the words: what is expected next, and whether a word goes on.
-    Bare { next: Next, within_word: bool },
-    /// Within `'…'` or `"…"`; some of them read a backslash.
+enum LexState {
+    /// Outside quotes and comments, with the expected token and whether a word is in progress.
+    Bare { next: ExpectedToken, within_word: bool },
+    /// Within `'…'` or `"…"`; `escapes` is true if backslash escapes apply.
     Quoted { quote: char, escapes: bool },
     /// Within `$tag$…$tag$`.
-    Dollars,
+    DollarQuoted,
     /// Within a comment.
     Comment,
 }
 
-/// What a word stands for that comes next.
+/// The kind of token that is expected next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
+enum ExpectedToken {
     Name,
     Value,
     Anything,
 }
 
-/// After these comes the name of something.
-const NAMES: [&str; 24] = [
+/// Keywords that are followed by an identifier.
+const IDENTIFIER_KEYWORDS: [&str; 24] = [
     "FROM",
     "INTO",
     "UPDATE",
@@ -49,75 +49,76 @@ const NAMES: [&str; 24] = [
     "ON",
     "EXTENSION",
 ];
-/// After these comes a value.
-const VALUES: [&str; 11] =
+/// Keywords that are followed by a value.
+const VALUE_KEYWORDS: [&str; 11] =
     ["VALUES", "IN", "LIKE", "ILIKE", "LIMIT", "OFFSET", "BETWEEN", "ANY", "ALL", "THEN", "ELSE"];
 
-fn is_word(c: char) -> bool {
+fn is_word_char(c: char) -> bool {
     c.is_alphanumeric() || c == '_' || c == '$'
 }
 
-/// Reads a statement up to the place where a value comes.
-fn place(text: &str) -> Place {
+/// Scans a statement prefix and returns the lexical state at its end.
+fn lex_state(text: &str) -> LexState {
     let chars: Vec<char> = text.chars().collect();
-    let starts = |at: usize, with: &str| with.chars().enumerate().all(|(n, c)| chars.get(at + n) == Some(&c));
-    // What is next, and what a comma brings back, in each pair of brackets.
-    let (mut next, mut lists, mut at) = (Next::Anything, vec![Next::Anything], 0);
-    while let Some(&c) = chars.get(at) {
-        let word_before = at.checked_sub(1).is_some_and(|before| is_word(chars[before]));
-        if starts(at, "--") {
-            match chars[at..].iter().position(|c| matches!(c, '\n' | '\r')) {
-                Some(end) => at += end + 1,
-                None => return Place::Comment,
+    let matches_at =
+        |pos: usize, pattern: &str| pattern.chars().enumerate().all(|(n, c)| chars.get(pos + n) == Some(&c));
+    // Track the expected token and, for each level of parentheses, the token expected after a comma.
+    let (mut next, mut lists, mut pos) = (ExpectedToken::Anything, vec![ExpectedToken::Anything], 0);
+    while let Some(&c) = chars.get(pos) {
+        let word_before = pos.checked_sub(1).is_some_and(|before| is_word_char(chars[before]));
+        if matches_at(pos, "--") {
+            match chars[pos..].iter().position(|c| matches!(c, '\n' | '\r')) {
+                Some(end) => pos += end + 1,
+                None => return LexState::Comment,
             }
-        } else if starts(at, "/*") {
+        } else if matches_at(pos, "/*") {
             let mut depth = 0;
             loop {
-                match (starts(at, "/*"), starts(at, "*/")) {
-                    (true, _) => (depth, at) = (depth + 1, at + 2),
-                    (_, true) => (depth, at) = (depth - 1, at + 2),
-                    _ => at += 1,
+                match (matches_at(pos, "/*"), matches_at(pos, "*/")) {
+                    (true, _) => (depth, pos) = (depth + 1, pos + 2),
+                    (_, true) => (depth, pos) = (depth - 1, pos + 2),
+                    _ => pos += 1,
                 }
                 if depth == 0 {
                     break;
                 }
-                if at >= chars.len() {
-                    return Place::Comment;
+                if pos >= chars.len() {
+                    return LexState::Comment;
                 }
             }
         } else if matches!(c, '\'' | '"') {
-            // E'…' and U&'…' read a backslash, also in U&"…".
-            let unicode = at >= 2 && chars[at - 1] == '&' && matches!(chars[at - 2], 'u' | 'U');
-            let prefixed = c == '\'' && at >= 1 && matches!(chars[at - 1], 'e' | 'E');
-            let escapes = unicode || (prefixed && !(at >= 2 && is_word(chars[at - 2])));
-            at += 1;
+            // Backslash escapes apply in E'…', U&'…' and U&"…".
+            let unicode = pos >= 2 && chars[pos - 1] == '&' && matches!(chars[pos - 2], 'u' | 'U');
+            let prefixed = c == '\'' && pos >= 1 && matches!(chars[pos - 1], 'e' | 'E');
+            let escapes = unicode || (prefixed && !(pos >= 2 && is_word_char(chars[pos - 2])));
+            pos += 1;
             loop {
-                match chars.get(at) {
-                    None => return Place::Quoted { quote: c, escapes },
-                    Some('\\') if escapes => at += 2,
-                    Some(other) if *other == c && chars.get(at + 1) == Some(&c) => at += 2,
+                match chars.get(pos) {
+                    None => return LexState::Quoted { quote: c, escapes },
+                    Some('\\') if escapes => pos += 2,
+                    Some(other) if *other == c && chars.get(pos + 1) == Some(&c) => pos += 2,
                     Some(other) if *other == c => break,
-                    Some(_) => at += 1,
+                    Some(_) => pos += 1,
                 }
             }
-            (at, next) = (at + 1, Next::Anything);
-        } else if let Some(tag) = (c == '$' && !word_before).then(|| tag(&chars[at..])).flatten() {
-            let from = at + tag.chars().count();
-            match (from..chars.len()).find(|at| starts(*at, &tag)) {
-                Some(end) => (at, next) = (end + tag.chars().count(), Next::Anything),
-                None => return Place::Dollars,
+            (pos, next) = (pos + 1, ExpectedToken::Anything);
+        } else if let Some(tag) = (c == '$' && !word_before).then(|| dollar_tag(&chars[pos..])).flatten() {
+            let from = pos + tag.chars().count();
+            match (from..chars.len()).find(|pos| matches_at(*pos, &tag)) {
+                Some(end) => (pos, next) = (end + tag.chars().count(), ExpectedToken::Anything),
+                None => return LexState::DollarQuoted,
             }
-        } else if is_word(c) {
-            let word: String = chars[at..].iter().take_while(|c| is_word(**c)).collect();
-            at += word.chars().count();
+        } else if is_word_char(c) {
+            let word: String = chars[pos..].iter().take_while(|c| is_word_char(**c)).collect();
+            pos += word.chars().count();
             let upper = word.to_uppercase();
             next = match upper.as_str() {
-                word if NAMES.contains(&word) => Next::Name,
-                word if VALUES.contains(&word) => Next::Value,
-                _ => Next::Anything,
+                word if IDENTIFIER_KEYWORDS.contains(&word) => ExpectedToken::Name,
+                word if VALUE_KEYWORDS.contains(&word) => ExpectedToken::Value,
+                _ => ExpectedToken::Anything,
             };
             let clause = ["SELECT", "WHERE", "SET", "BY", "HAVING", "RETURNING", "USING"].contains(&upper.as_str());
-            if let Some(list) = lists.last_mut().filter(|_| clause || next != Next::Anything) {
+            if let Some(list) = lists.last_mut().filter(|_| clause || next != ExpectedToken::Anything) {
                 *list = next;
             }
         } else {
@@ -125,22 +126,25 @@ fn place(text: &str) -> Place {
                 '(' => lists.push(next),
                 ')' => {
                     lists.pop();
-                    next = Next::Anything;
+                    next = ExpectedToken::Anything;
                 }
-                ',' => next = lists.last().copied().unwrap_or(Next::Anything),
-                '.' => next = Next::Name,
-                '=' | '<' | '>' | '~' | '+' | '-' | '*' | '/' | '%' | '|' | '!' => next = Next::Value,
+                ',' => next = lists.last().copied().unwrap_or(ExpectedToken::Anything),
+                '.' => next = ExpectedToken::Name,
+                '=' | '<' | '>' | '~' | '+' | '-' | '*' | '/' | '%' | '|' | '!' => next = ExpectedToken::Value,
                 c if c.is_whitespace() => {}
-                _ => next = Next::Anything,
+                _ => next = ExpectedToken::Anything,
             }
-            at += 1;
+            pos += 1;
         }
     }
-    Place::Bare { next, within_word: chars.last().is_some_and(|c| is_word(*c) || matches!(c, '\'' | '"' | '&')) }
+    LexState::Bare {
+        next,
+        within_word: chars.last().is_some_and(|c| is_word_char(*c) || matches!(c, '\'' | '"' | '&')),
+    }
 }
 
-/// `$tag$`, if the text begins with one.
-fn tag(chars: &[char]) -> Option<String> {
+/// Returns the `$tag$` at the start of `chars`, if any.
+fn dollar_tag(chars: &[char]) -> Option<String> {
     let end = chars.iter().skip(1).position(|c| *c == '$')? + 1;
     let name = &chars[1..end];
     let is_name =
@@ -148,64 +152,64 @@ fn tag(chars: &[char]) -> Option<String> {
     is_name.then(|| chars[..=end].iter().collect())
 }
 
-/// Does a value of its own come after this text, as `$1` could stand for?
-pub(super) fn is_value(text: &str) -> bool {
-    match place(text) {
-        Place::Quoted { quote, .. } => quote == '\'',
-        Place::Bare { next, within_word } => next == Next::Value && !within_word,
-        Place::Dollars | Place::Comment => false,
+/// Returns true if a value follows `text`, so that `$1` could be used there.
+pub(super) fn expects_value(text: &str) -> bool {
+    match lex_state(text) {
+        LexState::Quoted { quote, .. } => quote == '\'',
+        LexState::Bare { next, within_word } => next == ExpectedToken::Value && !within_word,
+        LexState::DollarQuoted | LexState::Comment => false,
     }
 }
 
-/// The value as it has to be written after this text.
+/// Escapes `value` for insertion after `text`.
 ///
 /// # Errors
-/// Why it cannot stand there.
-pub(super) fn write(text: &str, value: &str) -> Result<String, String> {
-    let refused = |place: &str| {
-        Err(format!("`{value}` cannot stand {place} of a statement: write $1 there, and the value in `parameters`"))
+/// Fails if the value cannot be escaped at that position.
+pub(super) fn escape(text: &str, value: &str) -> Result<String, String> {
+    let reject = |position: &str| {
+        Err(format!("`{value}` cannot stand {position} of a statement: write $1 there, and the value in `parameters`"))
     };
     let is_number = value.parse::<f64>().is_ok() && value.chars().all(|c| c.is_ascii_digit() || "+-.eE".contains(c));
     let is_name = |name: &str| {
-        name.chars().all(|c| is_word(c) && c != '$') && name.chars().next().is_some_and(|c| !c.is_ascii_digit())
+        name.chars().all(|c| is_word_char(c) && c != '$') && name.chars().next().is_some_and(|c| !c.is_ascii_digit())
     };
     let is_path = value.split('.').all(is_name);
-    match place(text) {
-        Place::Quoted { quote, escapes } => {
+    match lex_state(text) {
+        LexState::Quoted { quote, escapes } => {
             let doubled = value.replace(quote, &format!("{quote}{quote}"));
             Ok(if escapes { doubled.replace('\\', "\\\\") } else { doubled })
         }
-        Place::Dollars if is_code(text) => {
+        LexState::DollarQuoted if is_code(text) => {
             let plain = value.chars().all(|c| c.is_alphanumeric() || "_.:".contains(c));
-            if plain { Ok(value.to_owned()) } else { refused("in the code") }
+            if plain { Ok(value.to_owned()) } else { reject("in the code") }
         }
-        Place::Dollars if value.contains('$') => refused("between the dollars"),
-        Place::Dollars => Ok(value.to_owned()),
-        Place::Comment if value.contains(['*', '/', '\n', '\r']) => refused("in a comment"),
-        Place::Comment => Ok(value.to_owned()),
-        Place::Bare { within_word: true, .. } => {
-            if value.chars().all(|c| is_word(c) && c != '$') {
+        LexState::DollarQuoted if value.contains('$') => reject("between the dollars"),
+        LexState::DollarQuoted => Ok(value.to_owned()),
+        LexState::Comment if value.contains(['*', '/', '\n', '\r']) => reject("in a comment"),
+        LexState::Comment => Ok(value.to_owned()),
+        LexState::Bare { within_word: true, .. } => {
+            if value.chars().all(|c| is_word_char(c) && c != '$') {
                 Ok(value.to_owned())
             } else {
-                refused("within a word")
+                reject("within a word")
             }
         }
-        Place::Bare { .. } if is_number => Ok(format!("{}{value}", if text.ends_with('-') { " " } else { "" })),
-        Place::Bare { next: Next::Name, .. } if is_path => Ok(value.to_owned()),
-        Place::Bare { next: Next::Name, .. } => Ok(format!("\"{}\"", value.replace('"', "\"\""))),
-        Place::Bare { next: Next::Value, .. } => Ok(literal(value)),
-        Place::Bare { next: Next::Anything, .. } if is_path => Ok(value.to_owned()),
-        Place::Bare { next: Next::Anything, .. } => refused("at this place"),
+        LexState::Bare { .. } if is_number => Ok(format!("{}{value}", if text.ends_with('-') { " " } else { "" })),
+        LexState::Bare { next: ExpectedToken::Name, .. } if is_path => Ok(value.to_owned()),
+        LexState::Bare { next: ExpectedToken::Name, .. } => Ok(format!("\"{}\"", value.replace('"', "\"\""))),
+        LexState::Bare { next: ExpectedToken::Value, .. } => Ok(literal(value)),
+        LexState::Bare { next: ExpectedToken::Anything, .. } if is_path => Ok(value.to_owned()),
+        LexState::Bare { next: ExpectedToken::Anything, .. } => reject("at this place"),
     }
 }
 
-/// Is what stands between dollars a program?
+/// Returns true if the statement's dollar-quoted string contains code.
 fn is_code(text: &str) -> bool {
     let first = text.split_whitespace().next().unwrap_or_default().to_uppercase();
     matches!(first.as_str(), "DO" | "CREATE")
 }
 
-/// A value as a literal, however the server reads backslashes in plain ones.
+/// Quotes a value as a literal that is valid whether or not the server treats backslashes in plain literals as escapes.
 pub fn literal(value: &str) -> String {
     let doubled = value.replace('\'', "''");
     if doubled.contains('\\') { format!(" E'{}'", doubled.replace('\\', "\\\\")) } else { format!("'{doubled}'") }
@@ -213,11 +217,11 @@ pub fn literal(value: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::write;
+    use super::escape;
 
     #[test]
-    fn a_value_is_quoted_as_its_place_wants_it() {
-        for (text, value, is) in [
+    fn quotes_value_by_position() {
+        for (text, value, expected) in [
             ("INSERT INTO notes VALUES ('", "Conan O'Brien", "Conan O''Brien"),
             ("INSERT INTO notes VALUES ('", "x'), ('y", "x''), (''y"),
             ("INSERT INTO notes VALUES ('", r"a\", r"a\"),
@@ -241,13 +245,13 @@ mod tests {
             ("SELECT 1 /* by ", "Anna", "Anna"),
             ("SELECT 'a -- b' /* 'c */ FROM x WHERE y = '", "'", "''"),
         ] {
-            assert_eq!(write(text, value).as_deref(), Ok(is), "{text}");
+            assert_eq!(escape(text, value).as_deref(), Ok(expected), "{text}");
         }
     }
 
     #[test]
-    fn a_value_can_be_bound_where_the_statement_takes_one() {
-        for (text, is) in [
+    fn detects_bindable_positions() {
+        for (text, expected) in [
             ("INSERT INTO notes VALUES ('", true),
             ("DELETE FROM notes WHERE who = ", true),
             ("SELECT * FROM ", false),
@@ -255,12 +259,12 @@ mod tests {
             ("SELECT count(*) FROM notes_", false),
             ("DO $$ BEGIN DELETE FROM x WHERE y = '", false),
         ] {
-            assert_eq!(super::is_value(text), is, "{text}");
+            assert_eq!(super::expects_value(text), expected, "{text}");
         }
     }
 
     #[test]
-    fn what_cannot_be_quoted_is_refused_and_told_what_to_do() {
+    fn rejects_unquotable_values_with_hint() {
         for (text, value) in [
             ("SELECT ", "1; DROP TABLE x"),
             ("SELECT * FROM notes_", "x, y"),
@@ -269,7 +273,7 @@ mod tests {
             ("SELECT 1 -- ", "a\nDROP TABLE x"),
             ("SELECT 1 /* /* a */ ", "*/ , 2"),
         ] {
-            assert!(write(text, value).is_err_and(|why| why.contains("`parameters`")), "{text}");
+            assert!(escape(text, value).is_err_and(|reason| reason.contains("`parameters`")), "{text}");
         }
     }
 }

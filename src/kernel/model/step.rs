@@ -1,4 +1,4 @@
-//! What passes between the brain and an action: one phase at a time.
+//! The calls and outcomes exchanged between the engine and an action, one phase at a time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,175 +10,175 @@ use super::ids::{CallId, Epoch, RunId, StepName};
 use super::plan::ActionSpec;
 use super::time::WallTime;
 
-/// What a step hands to later ones: names and values.
+/// Named values that a step passes to later steps.
 pub type Outputs = BTreeMap<String, String>;
 
 /// The phases of a step. Only `Apply` and `Compensate` change anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// Looks whether it is done already, and what stood before.
+    /// Checks whether the change is already made, and records the prior state.
     Observe,
     /// Makes the change.
     Apply,
-    /// Waits until the change is seen from outside.
+    /// Waits until the change is externally visible.
     Verify,
     /// Undoes the change.
     Compensate,
 }
 
-/// A phase that the executor carries out.
+/// A request for the executor to run one phase.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StepCall {
-    /// This call.
+    /// The call's ID.
     pub call: CallId,
     /// The run.
     pub run: RunId,
     /// The step.
     pub step: StepName,
-    /// From 1.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
     /// The epoch that the call is made under.
     pub epoch: Epoch,
-    /// Which phase.
+    /// The phase to run.
     pub phase: Phase,
-    /// What to do.
+    /// The action to run.
     pub spec: ActionSpec,
-    /// What stood before the apply, as `Observe` told it; `Null` where nothing was told.
+    /// The state before the apply, as reported by `Observe`; `Null` if none was reported.
     pub before: Value,
-    /// For this phase.
+    /// The timeout for this phase.
     pub timeout: Duration,
-    /// How long the step is expected to take: what is soon over may be looked at more often.
+    /// The step's expected duration. Short steps may be polled more often.
     pub estimate: Duration,
-    /// Who goes first where an API limits the rate.
+    /// The call's priority when an API is rate-limited.
     #[serde(skip)]
     pub urgency: Urgency,
 }
 
-/// The lesser goes first: what changes something or has to be known for it before what is only waited for, then the
-/// run with the least time left, then the more severe.
+/// The priority of a call; lower goes first. Changes and the observations they need precede polling, then the run with
+/// the least time left, then the more severe scenario.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Urgency {
-    /// It looks whether a change has come about.
+    /// True if the call only polls for a change to take effect.
     pub is_waited_for: bool,
     /// The end of the run's recovery-time objective.
     pub due: WallTime,
-    /// The place of its scenario, of which the first is the most severe.
+    /// The index of the run's scenario; 0 is the most severe.
     pub severity: usize,
 }
 
-/// What `observe` saw.
+/// The result of `observe`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Observed {
-    /// Nothing to do: it is as the step wants it.
+    /// The target is already in the desired state.
     Done {
-        /// What was seen.
+        /// A description of the observed state.
         evidence: String,
     },
-    /// It can be done.
+    /// The change is needed and can be made.
     NotDone {
-        /// What was seen.
+        /// A description of the observed state.
         evidence: String,
-        /// What `compensate` needs to bring it back; `Null` where it cannot.
+        /// The state that `compensate` needs to undo the change; `Null` if it cannot be undone.
         before: Value,
     },
-    /// It is under way already (a promotion that was asked for before a crash): verify only.
+    /// The change is already in progress (a promotion requested before a crash) and only needs verifying.
     InProgress {
-        /// What was seen.
+        /// A description of the observed state.
         evidence: String,
     },
-    /// It cannot be done, and waiting will not help: the target is missing, or is another one.
+    /// The change cannot be made, and waiting will not help: the target is missing or is not the expected one.
     Impossible {
-        /// Why.
+        /// The reason that the change is impossible.
         reason: String,
     },
-    /// We could not look; look again.
+    /// The target could not be observed; try again.
     Unknown {
-        /// Why.
+        /// The reason that the observation failed.
         reason: String,
     },
-    /// This kind of change leaves nothing to look at (a message was sent, a request was made).
+    /// This kind of change leaves no observable state (a sent message, a request).
     Unobservable,
 }
 
-/// What `apply` or `compensate` came to.
+/// The result of `apply` or `compensate`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Applied {
-    /// The target took it.
+    /// The target accepted the change.
     Accepted {
-        /// What the target said.
+        /// The target's response.
         evidence: String,
     },
-    /// The target refused it: nothing was changed.
+    /// The target rejected the change; nothing was changed.
     Refused {
-        /// Why.
+        /// The reason for the rejection.
         reason: String,
-        /// May it be accepted later (throttled, busy)?
+        /// True if a retry may succeed (throttled, busy).
         again: bool,
     },
-    /// Nobody knows: observe before anything else.
+    /// The outcome is unknown, so the target must be observed before anything else.
     Unknown {
-        /// Why.
+        /// The reason that the outcome is unknown.
         reason: String,
     },
 }
 
-/// What `verify` came to.
+/// The result of `verify`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verified {
-    /// The change is seen from outside.
+    /// The change is externally visible.
     Yes {
-        /// What was seen.
+        /// A description of the observed state.
         evidence: String,
-        /// What later steps can use, by name. No secrets: it is journalled.
+        /// Named outputs for later steps. They are journaled, so they must not contain secrets.
         #[serde(default, skip_serializing_if = "Outputs::is_empty")]
         outputs: Outputs,
     },
-    /// Not yet; the executor asks again until the step's timeout.
+    /// The change is not visible yet. The executor polls until the step's timeout.
     NotYet {
-        /// What was seen.
+        /// A description of the observed state.
         evidence: String,
     },
-    /// It will not come: the change failed at the target.
+    /// The change failed at the target.
     Failed {
-        /// Why.
+        /// The reason for the failure.
         reason: String,
     },
     /// The target accepted the change and then dropped it. The step observes again, and may send it again.
     Lost {
-        /// What was seen.
+        /// A description of the observed state.
         reason: String,
     },
 }
 
 impl Verified {
-    /// Seen from outside; later steps are handed nothing.
+    /// Creates a successful verification without outputs.
     pub fn yes(evidence: impl Into<String>) -> Self {
         Self::Yes { evidence: evidence.into(), outputs: Outputs::new() }
     }
 }
 
-/// The answer to a [`StepCall`].
+/// The outcome of a [`StepCall`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CallOutcome {
-    /// To `Observe`.
+    /// The outcome of `Observe`.
     Observed(Observed),
-    /// To `Apply` and `Compensate`.
+    /// The outcome of `Apply` or `Compensate`.
     Applied(Applied),
-    /// To `Verify`; `NotYet` means that its time ran out.
+    /// The outcome of `Verify`; `NotYet` means that it timed out.
     Verified(Verified),
     /// A verification is still under way; its outcome follows.
     Progress {
-        /// What it waits for.
+        /// A description of what it is waiting for.
         evidence: String,
     },
-    /// The call was not made: the permit was refused (epoch overtaken, lease over).
+    /// The call was not made because the permit was denied (superseded epoch, expired lease).
     NotPermitted {
-        /// Why.
+        /// The reason for the denial.
         reason: String,
     },
 }

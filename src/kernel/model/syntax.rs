@@ -1,77 +1,77 @@
-//! Where a value from outside becomes a part of a text that somebody reads by rules: an address, a path, a
-//! template, a statement. There it stays one value, or is refused.
+//! Escaping of external values that are inserted into a URL, path, template, shell command or SQL statement. A value
+//! either stays a single value or is rejected.
 
 use serde::{Deserialize, Serialize};
 
 use super::sql;
 
-/// By which rules a text is read.
+/// The syntax of a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Syntax {
-    /// A message, which is filled in when its step begins.
+    /// A message template, rendered when its step starts.
     Template,
-    /// An address.
+    /// A URL.
     Url,
-    /// A statement of PostgreSQL.
+    /// A PostgreSQL statement.
     Sql,
-    /// What a shell reads.
+    /// A shell command.
     Shell,
-    /// The path of a file.
+    /// A file path.
     Path,
 }
 
 impl Syntax {
-    /// Would a value after this text be better bound to the statement than written into it?
+    /// Returns true if a value after `text` could be a bound parameter instead of being inlined.
     pub fn can_bind(self, text: &str) -> bool {
-        self == Self::Sql && sql::is_value(text)
+        self == Self::Sql && sql::expects_value(text)
     }
 
-    /// Writes a value at the end of a text. `text` is what stands before it, as far as that is known.
+    /// Escapes `value` for insertion after `text`, which is the preceding string as far as it is known.
     ///
     /// # Errors
-    /// Why the value cannot stand there, in one line.
-    pub fn write(self, text: &str, value: &str) -> Result<Written, String> {
+    /// Returns a one-line reason if the value cannot be escaped at that position.
+    pub fn escape(self, text: &str, value: &str) -> Result<Escaped, String> {
         if value.contains('\0') {
             return Err("a value holds a NUL character".into());
         }
         match self {
-            Self::Template => template(text, value),
-            Self::Url => url(text, value).map(Written::from),
-            Self::Sql => sql::write(text, value).map(Written::from),
-            Self::Shell => shell(text, value).map(Written::from),
-            Self::Path => path(text, value).map(Written::from),
+            Self::Template => escape_template(text, value),
+            Self::Url => escape_url(text, value).map(Escaped::from),
+            Self::Sql => sql::escape(text, value).map(Escaped::from),
+            Self::Shell => escape_shell(text, value).map(Escaped::from),
+            Self::Path => validate_path(text, value).map(Escaped::from),
         }
     }
 }
 
-/// A value as it is written at its place.
+/// A value escaped for its position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Written {
-    /// What takes the place of the value.
+pub struct Escaped {
+    /// The escaped value.
     pub text: String,
-    /// Is the last character before it a part of this text now?
+    /// True if `text` includes, and replaces, the preceding character.
     pub takes_last: bool,
 }
 
-impl From<String> for Written {
+impl From<String> for Escaped {
     fn from(text: String) -> Self {
         Self { text, takes_last: false }
     }
 }
 
-/// A quoted text of the template language, wherever the value could be read as more than text.
-fn template(text: &str, value: &str) -> Result<Written, String> {
+/// Escapes a value as a quoted template string if it could be interpreted as template syntax.
+fn escape_template(text: &str, value: &str) -> Result<Escaped, String> {
     let plain = |c: char| c.is_alphanumeric() || " -._~:/,@".contains(c);
     let is_plain = value.chars().all(plain) && value.trim() == value;
     let opened = ["{{", "{%", "{#"].iter().filter_map(|open| text.rfind(open)).max();
     let closed = ["}}", "%}", "#}"].iter().filter_map(|close| text.rfind(close)).max();
     if opened > closed {
-        let why =
+        let reason =
             format!("`{value}` cannot stand within {{{{ … }}}} of a message: name the value there as `param.NAME`");
-        return if is_plain { Ok(value.to_owned().into()) } else { Err(why) };
+        return if is_plain { Ok(value.to_owned().into()) } else { Err(reason) };
     }
-    // A brace before it would open a tag together with what follows.
+    // A preceding brace would open a tag together with the inserted text.
     let takes_last = text.ends_with('{');
     if is_plain && !takes_last {
         return Ok(value.to_owned().into());
@@ -85,41 +85,41 @@ fn template(text: &str, value: &str) -> Result<Written, String> {
         }
     }
     quoted.push_str("\" }}");
-    Ok(Written { text: quoted, takes_last })
+    Ok(Escaped { text: quoted, takes_last })
 }
 
-/// Percent-encoded, where it would end the part of the address that it stands in.
-fn url(text: &str, value: &str) -> Result<String, String> {
-    // The address itself, or what it begins with.
+/// Percent-encodes the characters that would end the current URL component.
+fn escape_url(text: &str, value: &str) -> Result<String, String> {
+    // The value is the whole URL or its prefix.
     if text.is_empty() {
         return Ok(value.to_owned());
     }
     let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
     let in_host = text.contains("://") && !rest.contains(['/', '?', '#']);
     if in_host {
-        let fits = value.chars().all(|c| c.is_alphanumeric() || "-._:,[]".contains(c));
-        return if fits { Ok(value.to_owned()) } else { Err(format!("`{value}` is not the name of a host")) };
+        let is_valid = value.chars().all(|c| c.is_alphanumeric() || "-._:,[]".contains(c));
+        return if is_valid { Ok(value.to_owned()) } else { Err(format!("`{value}` is not the name of a host")) };
     }
     let in_path = !rest.contains(['?', '#']);
-    let of_dots = |part: &str| matches!(part, "." | ".." | "");
+    let is_dot_or_empty = |part: &str| matches!(part, "." | ".." | "");
     if in_path && text.ends_with('/') && matches!(value, "." | "..") {
         return Err(format!("`{value}` in the path of an address would name another path"));
     }
-    let slashes = !in_path || !value.split('/').any(of_dots);
-    let stays = |c: char| c.is_ascii_alphanumeric() || "-._~:@,".contains(c) || (c == '/' && slashes);
-    let mut written = String::new();
+    let keep_slashes = !in_path || !value.split('/').any(is_dot_or_empty);
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || "-._~:@,".contains(c) || (c == '/' && keep_slashes);
+    let mut encoded = String::new();
     for c in value.chars() {
-        if stays(c) {
-            written.push(c);
+        if is_safe(c) {
+            encoded.push(c);
         } else {
-            c.encode_utf8(&mut [0; 4]).bytes().for_each(|byte| written.push_str(&format!("%{byte:02X}")));
+            c.encode_utf8(&mut [0; 4]).bytes().for_each(|byte| encoded.push_str(&format!("%{byte:02X}")));
         }
     }
-    Ok(written)
+    Ok(encoded)
 }
 
-/// One word of a shell, whatever is in it.
-fn shell(text: &str, value: &str) -> Result<String, String> {
+/// Quotes a value as a single shell word.
+fn escape_shell(text: &str, value: &str) -> Result<String, String> {
     let is_plain = !value.is_empty() && value.chars().all(|c| c.is_alphanumeric() || "_@%+=:,./-".contains(c));
     if is_plain {
         return Ok(value.to_owned());
@@ -141,13 +141,13 @@ fn shell(text: &str, value: &str) -> Result<String, String> {
     Ok(match quote {
         None => format!("'{single}'"),
         Some('\'') => single,
-        // The quotes are left for the value, and opened again.
+        // Close the double quotes around the value, then reopen them.
         Some(_) => format!("\"'{single}'\""),
     })
 }
 
-/// A value may name a file, and no way out of the folder that it stands in.
-fn path(text: &str, value: &str) -> Result<String, String> {
+/// Rejects a value that would escape the directory that precedes it.
+fn validate_path(text: &str, value: &str) -> Result<String, String> {
     if !text.is_empty() && value.split('/').any(|part| part == "..") {
         return Err(format!("`{value}` leads out of the folder {text}"));
     }
@@ -158,13 +158,13 @@ fn path(text: &str, value: &str) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    fn written(syntax: Syntax, text: &str, value: &str) -> String {
-        syntax.write(text, value).map_or_else(|why| format!("refused: {why}"), |written| written.text)
+    fn escaped(syntax: Syntax, text: &str, value: &str) -> String {
+        syntax.escape(text, value).map_or_else(|reason| format!("refused: {reason}"), |result| result.text)
     }
 
     #[test]
-    fn a_value_stays_in_its_part_of_an_address() {
-        for (text, value, is) in [
+    fn value_stays_within_url_component() {
+        for (text, value, expected) in [
             ("", "https://api.example/a?b=c", "https://api.example/a?b=c"),
             ("https://", "db-1.example:8080", "db-1.example:8080"),
             ("https://api/items/", "eu/one", "eu/one"),
@@ -173,24 +173,24 @@ mod tests {
             ("https://api/items?name=", "Müller & Söhne", "M%C3%BCller%20%26%20S%C3%B6hne"),
             ("https://api/items?name=", "50%", "50%25"),
         ] {
-            assert_eq!(written(Syntax::Url, text, value), is);
+            assert_eq!(escaped(Syntax::Url, text, value), expected);
         }
-        assert!(written(Syntax::Url, "https://", "good.example/@evil").starts_with("refused"));
-        assert!(written(Syntax::Url, "https://api/items/", "..").starts_with("refused"));
+        assert!(escaped(Syntax::Url, "https://", "good.example/@evil").starts_with("refused"));
+        assert!(escaped(Syntax::Url, "https://api/items/", "..").starts_with("refused"));
     }
 
     #[test]
-    fn a_shell_reads_one_word() {
-        assert_eq!(written(Syntax::Shell, "echo ", "eu-west-1"), "eu-west-1");
-        assert_eq!(written(Syntax::Shell, "echo ", "a; rm 'b'"), r"'a; rm '\''b'\'''");
-        assert_eq!(written(Syntax::Shell, "echo 'x ", "it's"), r"it'\''s");
-        assert_eq!(written(Syntax::Shell, "echo \"x ", "$HOME"), "\"'$HOME'\"");
-        assert!(written(Syntax::Shell, "echo $(date ", "a b").starts_with("refused"));
+    fn value_is_one_shell_word() {
+        assert_eq!(escaped(Syntax::Shell, "echo ", "eu-west-1"), "eu-west-1");
+        assert_eq!(escaped(Syntax::Shell, "echo ", "a; rm 'b'"), r"'a; rm '\''b'\'''");
+        assert_eq!(escaped(Syntax::Shell, "echo 'x ", "it's"), r"it'\''s");
+        assert_eq!(escaped(Syntax::Shell, "echo \"x ", "$HOME"), "\"'$HOME'\"");
+        assert!(escaped(Syntax::Shell, "echo $(date ", "a b").starts_with("refused"));
     }
 
     #[test]
-    fn a_value_does_not_lead_out_of_its_folder() {
-        assert_eq!(written(Syntax::Path, "/var/dumps/", "2026/shop.dump"), "2026/shop.dump");
-        assert!(written(Syntax::Path, "/var/dumps/", "../../etc/passwd").starts_with("refused"));
+    fn rejects_path_traversal() {
+        assert_eq!(escaped(Syntax::Path, "/var/dumps/", "2026/shop.dump"), "2026/shop.dump");
+        assert!(escaped(Syntax::Path, "/var/dumps/", "../../etc/passwd").starts_with("refused"));
     }
 }

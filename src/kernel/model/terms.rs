@@ -1,4 +1,4 @@
-//! When a step is done at all: its conditions, the kind of run, before or after the recovery.
+//! The terms under which a step runs: its conditions, the kind of run, and whether it follows the recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,57 +12,57 @@ use super::drill::DrillPart;
 use super::ids::{ProbeName, StepName};
 use super::reference::{self, Reference};
 
-/// When a step is done. A step whose terms do not hold is left out, and the run says why.
+/// The terms under which a step runs. If they are not met, the step is skipped and the run records why.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Terms {
-    /// All of these have to hold when its turn comes.
+    /// Conditions that must all be met when the step is due to start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub when: Vec<StepGuard>,
-    /// Only in such a run.
+    /// Restricts the step to one kind of run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_in: Option<RunKind>,
-    /// It comes after the recovery, and does not count for the RTO.
+    /// True if the step follows the recovery and does not count towards the RTO.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub post_recovery: bool,
-    /// What the names of its child plan's steps begin with; empty where it comes from none.
+    /// The step-name prefix of the child plan that the step comes from; empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub scope: String,
-    /// The parameters of the child plan that it comes from, for its messages.
+    /// The parameters of that child plan, for use in the step's messages.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub values: BTreeMap<String, Value>,
-    /// What a drill makes of it.
+    /// The step's role in a drill.
     #[serde(default, skip_serializing_if = "DrillPart::is_rehearsed")]
     pub drill: DrillPart,
 }
 
 impl Terms {
-    /// Is it done in any case, and before the recovery?
-    pub fn are_none(&self) -> bool {
+    /// Returns true for the default terms: the step always runs, as part of the recovery.
+    pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
-    /// The probes whose verdicts it hangs on, each once.
+    /// Returns the probes whose verdicts the terms depend on.
     pub fn probes(&self) -> BTreeSet<ProbeName> {
-        let of = |guard: &StepGuard| match guard {
+        let guard_probes = |guard: &StepGuard| match guard {
             StepGuard::Holds(condition) => condition.subjects().iter().map(|subject| subject.probe.clone()).collect(),
             StepGuard::Parameter { .. } | StepGuard::Step { .. } => Vec::new(),
         };
-        self.when.iter().flat_map(of).collect()
+        self.when.iter().flat_map(guard_probes).collect()
     }
 
-    /// May it be left out?
-    pub fn may_leave_out(&self) -> bool {
+    /// Returns true if the terms can cause the step to be skipped.
+    pub fn is_conditional(&self) -> bool {
         !self.when.is_empty() || self.only_in.is_some()
     }
 }
 
-/// How a run goes about it.
+/// The kind of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RunKind {
-    /// The primary still answers: drain it, demote it, lose nothing.
+    /// The primary still responds, so it is drained and demoted without data loss.
     Graceful,
-    /// The primary is gone, or counts as gone.
+    /// The primary is unavailable, or is treated as such.
     #[default]
     Ungraceful,
 }
@@ -82,26 +82,26 @@ impl fmt::Display for RunKind {
 pub enum StepGuard {
     /// A parameter has one of these values.
     Parameter {
-        /// Its name while it is open, then its value.
+        /// A reference to the parameter until it is bound, then its value.
         value: Value,
-        /// For people.
+        /// The parameter's name, for display.
         name: String,
-        /// The values.
+        /// The accepted values.
         is: Vec<Value>,
     },
-    /// An earlier step ended so.
+    /// An earlier step ended with a given status.
     Step {
-        /// Which.
+        /// The earlier step.
         step: StepName,
-        /// How.
-        ended: Ended,
+        /// The required status.
+        ended: StepEndKind,
     },
-    /// The verdicts say so.
+    /// A condition over probe verdicts is met.
     Holds(Condition),
 }
 
 impl StepGuard {
-    /// The earlier step whose end decides; only the run itself can tell.
+    /// Returns the earlier step whose result decides this guard. Such a guard can only be evaluated during the run.
     pub fn decided_by(&self) -> Option<&StepName> {
         match self {
             Self::Step { step, .. } => Some(step),
@@ -109,13 +109,13 @@ impl StepGuard {
         }
     }
 
-    /// Fills in the parameter.
-    pub(super) fn give(
+    /// Resolves the guard's parameter reference.
+    pub(super) fn bind(
         &mut self,
-        fill: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
+        resolver: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
     ) -> Result<(), String> {
         if let Self::Parameter { value, .. } = self {
-            *value = reference::resolve(value, fill)?;
+            *value = reference::resolve(value, resolver)?;
         }
         Ok(())
     }
@@ -125,7 +125,7 @@ impl fmt::Display for StepGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Parameter { name, is, .. } => {
-                let values: Vec<String> = is.iter().map(reference::shown).collect();
+                let values: Vec<String> = is.iter().map(reference::format_value).collect();
                 write!(f, "{name} is {}", values.join(" or "))
             }
             Self::Step { step, ended } => write!(f, "step {step} {ended}"),
@@ -134,19 +134,19 @@ impl fmt::Display for StepGuard {
     }
 }
 
-/// How a step ended.
+/// The final status of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Ended {
-    /// It was done.
+#[serde(rename = "Ended", rename_all = "snake_case")]
+pub enum StepEndKind {
+    /// The step completed.
     Done,
-    /// It failed, and its `on_error` let the run go on.
+    /// The step failed, and its `on_error` let the run continue.
     Failed,
-    /// It was left out.
+    /// The step was skipped.
     Skipped,
 }
 
-impl fmt::Display for Ended {
+impl fmt::Display for StepEndKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Done => "was done",

@@ -1,40 +1,40 @@
-//! Text from outside (a server's answer, a person's note) where people read it: one line, and nothing but text.
+//! Sanitizes external text (a server's response, an operator's note) for display.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-/// One line: what would begin another one, move the cursor, turn the direction or not be seen is written out.
-pub fn line(text: &str) -> Cow<'_, str> {
-    visible(text, false)
+/// Escapes line breaks, control characters, bidirectional overrides and invisible characters, leaving one line.
+pub fn escape_line(text: &str) -> Cow<'_, str> {
+    escape_hidden(text, false)
 }
 
-/// The same of a text that may have several lines.
-pub fn lines(text: &str) -> Cow<'_, str> {
-    visible(text, true)
+/// Escapes control and invisible characters, but keeps newlines.
+pub fn escape_lines(text: &str) -> Cow<'_, str> {
+    escape_hidden(text, true)
 }
 
-/// A text of somebody else within a sentence of ours.
+/// Escapes and quotes external text for use within a message.
 pub fn quoted(text: &str) -> String {
-    format!("\"{}\"", line(text).replace('"', "\\\""))
+    format!("\"{}\"", escape_line(text).replace('"', "\\\""))
 }
 
-/// The longest note that is kept, in characters.
-const NOTE: usize = 1000;
+/// Maximum length of a note, in characters.
+const MAX_NOTE_CHARS: usize = 1000;
 
-/// May a person's note be written down? It is kept whole or not at all.
+/// Checks that an operator's note is short enough to store. Notes are never truncated.
 ///
 /// # Errors
-/// What to do about it.
-pub fn note(note: Option<&str>) -> Result<(), String> {
+/// Returns a message that asks for a shorter note.
+pub fn validate_note(note: Option<&str>) -> Result<(), String> {
     match note.map_or(0, |note| note.chars().count()) {
-        length if length > NOTE => Err(format!(
-            "the note has {length} characters, and at most {NOTE} are kept: shorten it, and link to the rest"
+        length if length > MAX_NOTE_CHARS => Err(format!(
+            "the note has {length} characters, and at most {MAX_NOTE_CHARS} are kept: shorten it, and link to the rest"
         )),
         _ => Ok(()),
     }
 }
 
-/// Does a character do something in place of being seen?
+/// Returns true for control and invisible formatting characters.
 pub fn is_hidden(c: char) -> bool {
     c.is_control()
         || matches!(c,
@@ -42,24 +42,24 @@ pub fn is_hidden(c: char) -> bool {
             | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }
 
-fn visible(text: &str, several: bool) -> Cow<'_, str> {
-    let stays = |c: char| !is_hidden(c) || (several && c == '\n');
-    if text.chars().all(stays) {
+fn escape_hidden(text: &str, keep_newlines: bool) -> Cow<'_, str> {
+    let is_safe = |c: char| !is_hidden(c) || (keep_newlines && c == '\n');
+    if text.chars().all(is_safe) {
         return Cow::Borrowed(text);
     }
-    let mut seen = String::with_capacity(text.len() + 8);
+    let mut escaped = String::with_capacity(text.len() + 8);
     for c in text.chars() {
         match c {
-            c if stays(c) => seen.push(c),
-            '\n' => seen.push_str("\\n"),
-            '\r' => seen.push_str("\\r"),
-            '\t' => seen.push_str("\\t"),
+            c if is_safe(c) => escaped.push(c),
+            '\n' => escaped.push_str("\\n"),
+            '\r' => escaped.push_str("\\r"),
+            '\t' => escaped.push_str("\\t"),
             c => {
-                let _written = write!(seen, "\\u{{{:x}}}", u32::from(c));
+                let _written = write!(escaped, "\\u{{{:x}}}", u32::from(c));
             }
         }
     }
-    Cow::Owned(seen)
+    Cow::Owned(escaped)
 }
 
 #[cfg(test)]
@@ -67,14 +67,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_seen_is_written_out() {
+    fn escapes_hidden_characters() {
         assert_eq!(
-            line("a\r\nb\u{1b}[2J\u{202e}c\u{200b}d\u{2028}"),
+            escape_line("a\r\nb\u{1b}[2J\u{202e}c\u{200b}d\u{2028}"),
             "a\\r\\nb\\u{1b}[2J\\u{202e}c\\u{200b}d\\u{2028}"
         );
-        assert_eq!(lines("a\nb\t"), "a\nb\\t");
+        assert_eq!(escape_lines("a\nb\t"), "a\nb\\t");
         assert_eq!(quoted("x\" y\n"), "\"x\\\" y\\n\"");
-        assert!(note(Some(&"ü".repeat(NOTE))).is_ok() && note(Some(&"x".repeat(NOTE + 1))).is_err());
-        assert!(matches!(line("übung 日本 🔴"), Cow::Borrowed(_)));
+        assert!(
+            validate_note(Some(&"ü".repeat(MAX_NOTE_CHARS))).is_ok()
+                && validate_note(Some(&"x".repeat(MAX_NOTE_CHARS + 1))).is_err()
+        );
+        assert!(matches!(escape_line("übung 日本 🔴"), Cow::Borrowed(_)));
     }
 }

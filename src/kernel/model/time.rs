@@ -1,4 +1,4 @@
-//! Time: a monotonic clock for decisions, a wall clock for people and for what outlives a restart.
+//! Time types: a monotonic clock for decisions, and a wall clock for display and for values that outlive a restart.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// A point on the monotonic clock: nanoseconds since an arbitrary start that is fixed for one life
-/// of the daemon. Never compared across restarts.
+/// A point on the monotonic clock: nanoseconds since an arbitrary start that is fixed for one incarnation of the
+/// daemon. Never compared across restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MonoTime(pub u64);
@@ -17,12 +17,12 @@ impl MonoTime {
     /// The start of the clock.
     pub const ZERO: Self = Self(0);
 
-    /// The time that has passed since `earlier`; zero where `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// This point moved back by `by`, at most to the start of the clock.
+    /// Subtracts `by`, saturating at the start of the clock.
     pub fn minus(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -40,13 +40,12 @@ impl std::ops::Add<Duration> for MonoTime {
 pub struct WallTime(pub i64);
 
 impl WallTime {
-    /// The time that has passed since `earlier`; zero where `earlier` is later (the wall clock may
-    /// step back).
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later (the wall clock may step back).
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }
 
-    /// This point moved back by `by`.
+    /// Subtracts `by`.
     pub fn minus(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(i64::try_from(by.as_millis()).unwrap_or(i64::MAX)))
     }
@@ -109,7 +108,7 @@ impl JsonSchema for WallTime {
     }
 }
 
-/// Both clocks, read together by the shell and handed to the brain.
+/// Simultaneous readings of both clocks, which the caller passes to the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Now {
     /// The monotonic clock.
@@ -119,36 +118,36 @@ pub struct Now {
 }
 
 impl Now {
-    /// The wall time of a monotonic point that is not in the future.
+    /// Converts a monotonic time to wall time.
     pub fn wall_of(&self, at: MonoTime) -> WallTime {
         if at > self.mono { self.wall + at.since(self.mono) } else { self.wall.minus(self.mono.since(at)) }
     }
 
-    /// The monotonic point of a wall time, clamped to the start of the clock.
+    /// Converts a wall time to monotonic time, clamped to the start of the clock.
     pub fn mono_of(&self, at: WallTime) -> MonoTime {
         if at > self.wall { self.mono + at.since(self.wall) } else { self.mono.minus(self.wall.since(at)) }
     }
 }
 
-/// A length of time that a person writes with units: `250ms`, `2s`, `1m 30s`, `15m`, `1h`.
+/// A duration written with units: `250ms`, `2s`, `1m 30s`, `15m`, `1h`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HumanDuration(pub Duration);
 
 impl HumanDuration {
-    /// No time.
+    /// A zero duration.
     pub const ZERO: Self = Self(Duration::ZERO);
 
-    /// Whole seconds.
+    /// Creates a duration from whole seconds.
     pub const fn secs(seconds: u64) -> Self {
         Self(Duration::from_secs(seconds))
     }
 
-    /// Whole milliseconds.
+    /// Creates a duration from whole milliseconds.
     pub const fn millis(milliseconds: u64) -> Self {
         Self(Duration::from_millis(milliseconds))
     }
 
-    /// The plain duration.
+    /// Returns the inner `Duration`.
     pub const fn get(self) -> Duration {
         self.0
     }
@@ -160,7 +159,7 @@ impl From<Duration> for HumanDuration {
     }
 }
 
-/// Why a text is not a duration.
+/// The error returned when parsing an invalid duration.
 #[derive(Debug, thiserror::Error)]
 #[error("`{text}` is not a duration; write a number with a unit, for example `250ms`, `2s`, `1m 30s`, `15m` or `1h`")]
 pub struct DurationError {
@@ -171,11 +170,11 @@ impl FromStr for HumanDuration {
     type Err = DurationError;
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let error = || DurationError { text: text.to_owned() };
-        // jiff also reads ISO 8601 (`PT2S`) and `2s ago`; a setting has neither.
+        // jiff also accepts ISO 8601 (`PT2S`) and `2s ago`, which are not valid in settings.
         if !text.trim_start().starts_with(|c: char| c.is_ascii_digit()) {
             return Err(error());
         }
-        // jiff's durations end with hours: days have no fixed length in a calendar. In a setting a day is 24 h.
+        // jiff's largest unit is hours, because calendar days vary in length. In settings, a day is 24 h.
         let (days, rest) = match text.trim().split_once('d') {
             Some((days, rest)) if !days.is_empty() && days.bytes().all(|c| c.is_ascii_digit()) => {
                 (days.parse::<u64>().map_err(|_| error())?, rest.trim_start())
@@ -189,9 +188,9 @@ impl FromStr for HumanDuration {
             let parsed: jiff::SignedDuration = rest.parse().map_err(|_| error())?;
             Duration::try_from(parsed).map_err(|_| error())?
         };
-        // What is longer than any that can be written would be another one when it is read again.
-        let can_be_written = |all: &Duration| jiff::SignedDuration::try_from(*all).is_ok();
-        days.checked_add(rest).filter(can_be_written).map(Self).ok_or_else(error)
+        // A duration too long to format would not round-trip.
+        let is_representable = |total: &Duration| jiff::SignedDuration::try_from(*total).is_ok();
+        days.checked_add(rest).filter(is_representable).map(Self).ok_or_else(error)
     }
 }
 
@@ -200,7 +199,7 @@ impl fmt::Display for HumanDuration {
         if self.0.is_zero() {
             return f.pad("0s");
         }
-        // Finer than a millisecond tells a person nothing about an outage.
+        // Sub-millisecond precision is noise to a human reader.
         let rounded = if self.0 >= Duration::from_millis(1) {
             Duration::from_millis(u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX))
         } else {

@@ -1,4 +1,4 @@
-//! API tokens. Only the hash of one is ever known here.
+//! API tokens. Only their hashes are stored.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,38 +7,38 @@ use super::access::Role;
 use super::record::Entry;
 use super::time::WallTime;
 
-/// No command has this result.
-const RECORDED: &str = "token recorded";
+/// The result string that marks a command record as a token change. No real command has this result.
+const TOKEN_CHANGE_MARKER: &str = "token recorded";
 
 /// An API token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Token {
-    /// Its name.
+    /// The token's name.
     pub name: String,
-    /// What it may do at most.
+    /// The highest role that the token grants.
     pub role: Role,
-    /// Who created it. It acts as this person, so that it is no second approver.
+    /// The user who created the token. It acts as this user, so it cannot be a second approver.
     pub owner: String,
-    /// When it was created.
+    /// The creation time.
     pub created: WallTime,
-    /// When it expires.
+    /// The expiry time.
     pub expires: WallTime,
     /// The SHA-256 of its secret, in hexadecimal.
     pub hash: String,
 }
 
 impl Token {
-    /// How its use is named in the journal: `ann (token ci, uid 1000)`.
-    pub fn by(&self) -> String {
+    /// Returns the identity that the journal records for uses of this token: `ann (token ci, uid 1000)`.
+    pub fn identity(&self) -> String {
         match self.owner.split_once(" (") {
-            Some((person, rest)) => format!("{person} (token {}, {rest}", self.name),
+            Some((user, details)) => format!("{user} (token {}, {details}", self.name),
             None => format!("{} (token {})", self.owner, self.name),
         }
     }
 }
 
-/// What happens to the tokens. It is written as the record of a command, which every release reads and copies unchanged:
-/// tokens need no new format of the journal.
+/// A change to the set of tokens. It is stored as a command record, which every release reads and copies unchanged, so
+/// tokens need no new journal format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum TokenChange {
@@ -47,13 +47,13 @@ pub(crate) enum TokenChange {
 }
 
 impl TokenChange {
-    pub(crate) fn entry(&self, by: &str) -> Entry {
+    pub(crate) fn to_entry(&self, by: &str) -> Entry {
         let command = serde_json::to_string(self).unwrap_or_default();
-        Entry::Command { by: by.to_owned(), command, result: RECORDED.to_owned() }
+        Entry::Command { by: by.to_owned(), command, result: TOKEN_CHANGE_MARKER.to_owned() }
     }
 
-    /// The change that the record of a command holds.
-    pub(crate) fn read(command: &str, result: &str) -> Option<Self> {
-        if result == RECORDED { serde_json::from_str(command).ok() } else { None }
+    /// Parses the change from a command record, if the record holds one.
+    pub(crate) fn from_command(command: &str, result: &str) -> Option<Self> {
+        if result == TOKEN_CHANGE_MARKER { serde_json::from_str(command).ok() } else { None }
     }
 }

@@ -1,27 +1,27 @@
-//! The identity of what a step changes. Steps whose touches overlap change the same thing: a drill then
-//! works on production, and two runs are in each other's way.
+//! Identifies the resources that a step changes. Steps with overlapping touches change the same resource: a drill would
+//! then affect production, and two runs would conflict.
 //!
-//! Lives here: the vocabulary and the comparison. Does not live here: what an action touches; that
-//! stands beside its parameters (`services`).
+//! This module holds the types and the comparison. Each action declares its own touches beside its parameters
+//! (`services`).
 
 use std::fmt;
 
-/// Stands in a name for what is known only in a run. No text of a configuration has it: it is none of
-/// Unicode's characters.
-pub const OPEN: &str = "\u{FFFF}";
+/// Marks the part of a name that is known only at run time. It is a Unicode noncharacter, so no configuration string
+/// contains it.
+pub const UNRESOLVED: &str = "\u{FFFF}";
 
-/// What kind of thing it is; with it, what the names of a [`Touch`] mean.
+/// The kind of a resource, which determines the meaning of the names in a [`Touch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Thing {
-    /// A resource of AWS: service, region, account, and the resource as its ARN has it.
+pub enum ResourceKind {
+    /// An AWS resource: service, region, account, and the resource part of its ARN.
     Aws,
-    /// A record of the DNS: who serves the zone, the zone, the name.
+    /// A DNS record: the zone's provider, the zone, the name.
     DnsRecord,
-    /// A file or folder of this machine: each part of its path.
+    /// A local file or directory: the components of its path.
     File,
     /// A health switch of failoverd: its name.
     HealthSwitch,
-    /// Objects of Kubernetes: cluster, namespace, resource, name, and the labels that choose among them.
+    /// Kubernetes objects: cluster, namespace, resource, name, and label selector.
     Kubernetes,
     /// A PostgreSQL server: its address, and a database.
     Postgres,
@@ -29,74 +29,75 @@ pub enum Thing {
     Program,
     /// A Redis server: its address, and a database.
     Redis,
-    /// What somebody's web server does when it is asked: the URL, and its query.
+    /// An HTTP endpoint with side effects: the URL, and its query.
     Url,
-    /// What only the line for people names.
+    /// A resource identified only by its human-readable target line.
     Other,
 }
 
-/// One thing that a step changes, or several that have all in common but the narrowest names.
+/// A resource that a step changes, or a set of resources that differ only in their narrowest names.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Touch {
-    thing: Thing,
+    kind: ResourceKind,
     names: Vec<String>,
 }
 
 impl Touch {
-    /// The thing of these names, the widest first. With fewer of them it is all that is below.
-    pub fn new<N: Into<String>>(thing: Thing, names: impl IntoIterator<Item = N>) -> Self {
-        Self { thing, names: names.into_iter().map(Into::into).collect() }
+    /// Creates a touch from its names, widest first. Omitting trailing names covers everything below.
+    pub fn new<N: Into<String>>(kind: ResourceKind, names: impl IntoIterator<Item = N>) -> Self {
+        Self { kind, names: names.into_iter().map(Into::into).collect() }
     }
 
-    /// What both have alike where they overlap: the kind, and the widest name; `None` for a name that is not known.
-    pub fn bucket(&self) -> (Thing, Option<&str>) {
-        (self.thing, self.names.first().map(String::as_str).filter(|name| !name.contains(OPEN)))
+    /// Returns the key that overlapping touches share: the kind and the widest name. The name is `None` if it is not
+    /// known yet.
+    pub fn bucket(&self) -> (ResourceKind, Option<&str>) {
+        (self.kind, self.names.first().map(String::as_str).filter(|name| !name.contains(UNRESOLVED)))
     }
 
-    /// May both be the same thing, or one be a part of the other? What is not known may be anything.
+    /// Returns true if both may be the same resource, or one may contain the other. Unknown parts match anything.
     pub fn overlaps(&self, other: &Self) -> bool {
-        self.thing == other.thing && self.names.iter().zip(&other.names).all(|(mine, theirs)| may_be(mine, theirs))
+        self.kind == other.kind && self.names.iter().zip(&other.names).all(|(left, right)| may_match(left, right))
     }
 }
 
-/// May two names be the same, once all of them is known?
-fn may_be(one: &str, other: &str) -> bool {
-    let ends = |name: &'_ str| {
-        let (begin, rest) = name.split_once(OPEN)?;
-        Some((begin.to_owned(), rest.rsplit(OPEN).next().unwrap_or_default().to_owned()))
+/// Returns true if two names may be equal once their unknown parts are resolved.
+fn may_match(left: &str, right: &str) -> bool {
+    let affixes = |name: &'_ str| {
+        let (prefix, rest) = name.split_once(UNRESOLVED)?;
+        Some((prefix.to_owned(), rest.rsplit(UNRESOLVED).next().unwrap_or_default().to_owned()))
     };
-    let fits = |name: &str, (begin, end): (String, String)| {
-        name.len() >= begin.len() + end.len() && name.starts_with(&begin) && name.ends_with(&end)
+    let fits = |name: &str, (prefix, suffix): (String, String)| {
+        name.len() >= prefix.len() + suffix.len() && name.starts_with(&prefix) && name.ends_with(&suffix)
     };
-    match (ends(one), ends(other)) {
-        (None, None) => one == other,
-        (None, Some(open)) => fits(one, open),
-        (Some(open), None) => fits(other, open),
-        (Some((begin, end)), Some((other_begin, other_end))) => {
-            (begin.starts_with(&other_begin) || other_begin.starts_with(&begin))
-                && (end.ends_with(&other_end) || other_end.ends_with(&end))
+    match (affixes(left), affixes(right)) {
+        (None, None) => left == right,
+        (None, Some(pattern)) => fits(left, pattern),
+        (Some(pattern), None) => fits(right, pattern),
+        (Some((prefix, suffix)), Some((other_prefix, other_suffix))) => {
+            (prefix.starts_with(&other_prefix) || other_prefix.starts_with(&prefix))
+                && (suffix.ends_with(&other_suffix) || other_suffix.ends_with(&suffix))
         }
     }
 }
 
 impl fmt::Display for Touch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (what, separator) = match self.thing {
-            Thing::Aws => ("AWS ", ":"),
-            Thing::DnsRecord => ("DNS record ", "/"),
-            Thing::File => ("file /", "/"),
-            Thing::HealthSwitch => ("health switch ", "/"),
-            Thing::Kubernetes => ("Kubernetes ", "/"),
-            Thing::Postgres => ("PostgreSQL ", "/"),
-            Thing::Program => ("program ", " "),
-            Thing::Redis => ("Redis ", "/"),
-            Thing::Url | Thing::Other => ("", "/"),
+        let (label, separator) = match self.kind {
+            ResourceKind::Aws => ("AWS ", ":"),
+            ResourceKind::DnsRecord => ("DNS record ", "/"),
+            ResourceKind::File => ("file /", "/"),
+            ResourceKind::HealthSwitch => ("health switch ", "/"),
+            ResourceKind::Kubernetes => ("Kubernetes ", "/"),
+            ResourceKind::Postgres => ("PostgreSQL ", "/"),
+            ResourceKind::Program => ("program ", " "),
+            ResourceKind::Redis => ("Redis ", "/"),
+            ResourceKind::Url | ResourceKind::Other => ("", "/"),
         };
-        // What follows the address of a URL may be secret.
-        let shown = if self.thing == Thing::Url { 1 } else { self.names.len() };
-        let named = self.names.iter().take(shown).filter(|name| !name.is_empty());
-        let names: Vec<String> = named.map(|name| name.replace(OPEN, "*")).collect();
-        write!(f, "{what}{}", names.join(separator))
+        // The query of a URL may contain secrets.
+        let visible_count = if self.kind == ResourceKind::Url { 1 } else { self.names.len() };
+        let non_empty = self.names.iter().take(visible_count).filter(|name| !name.is_empty());
+        let names: Vec<String> = non_empty.map(|name| name.replace(UNRESOLVED, "*")).collect();
+        write!(f, "{label}{}", names.join(separator))
     }
 }
 
@@ -105,30 +106,30 @@ mod tests {
     use super::*;
 
     fn file(path: &str) -> Touch {
-        Touch::new(Thing::File, path.split('/').skip(1))
+        Touch::new(ResourceKind::File, path.split('/').skip(1))
     }
 
     #[test]
-    fn a_thing_is_itself_and_all_that_is_in_it() {
+    fn resource_overlaps_itself_and_its_children() {
         assert!(file("/a/b").overlaps(&file("/a/b")));
         assert!(file("/a").overlaps(&file("/a/b")) && file("/a/b").overlaps(&file("/a")));
         assert!(!file("/a/b").overlaps(&file("/a/c")) && !file("/a").overlaps(&file("/ab")));
-        assert!(!file("/a").overlaps(&Touch::new(Thing::Program, ["a"])));
+        assert!(!file("/a").overlaps(&Touch::new(ResourceKind::Program, ["a"])));
         assert_eq!(file("/a/b").to_string(), "file /a/b");
     }
 
     #[test]
-    fn what_is_not_known_may_be_anything_that_fits() {
-        let same = |one: &str, other: &str| {
-            let named = |name: &str| Touch::new(Thing::Redis, [name.replace('?', OPEN)]);
-            assert_eq!(named(one).overlaps(&named(other)), named(other).overlaps(&named(one)));
-            named(one).overlaps(&named(other))
+    fn unresolved_part_matches_any_string() {
+        let same = |left: &str, right: &str| {
+            let touch = |name: &str| Touch::new(ResourceKind::Redis, [name.replace('?', UNRESOLVED)]);
+            assert_eq!(touch(left).overlaps(&touch(right)), touch(right).overlaps(&touch(left)));
+            touch(left).overlaps(&touch(right))
         };
-        for (one, other) in [("?", "shop"), ("?", "?"), ("shop-?", "shop-2"), ("shop-?", "?-2"), ("a?b?c", "abxbc")] {
-            assert!(same(one, other), "{one} {other}");
+        for (left, right) in [("?", "shop"), ("?", "?"), ("shop-?", "shop-2"), ("shop-?", "?-2"), ("a?b?c", "abxbc")] {
+            assert!(same(left, right), "{left} {right}");
         }
-        for (one, other) in [("shop-?", "shop"), ("shop-?", "auth-?"), ("?-1", "?-2"), ("ab?ba", "aba")] {
-            assert!(!same(one, other), "{one} {other}");
+        for (left, right) in [("shop-?", "shop"), ("shop-?", "auth-?"), ("?-1", "?-2"), ("ab?ba", "aba")] {
+            assert!(!same(left, right), "{left} {right}");
         }
     }
 }

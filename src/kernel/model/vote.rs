@@ -10,49 +10,49 @@ use super::health::{Cause, Health};
 use super::ids::{FailureDomain, ProbeName, VantageId};
 use super::time::{MonoTime, WallTime};
 
-/// One vantage's present health of one probe, after rise/fall hysteresis.
+/// One vantage's current health for one probe, after rise/fall hysteresis.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Vote {
     /// Up, Down, or Unknown.
     pub health: Health,
-    /// It is Up, but not well.
+    /// True if the target is Up but degraded.
     pub degraded: bool,
-    /// When this health was concluded.
+    /// The time at which this health was concluded.
     pub since: MonoTime,
-    /// The first bad observation of the series that made it Down.
+    /// The first failed observation of the series that made the vote Down.
     pub first_bad: Option<MonoTime>,
-    /// When the newest observation behind this vote was started.
+    /// The start time of the newest observation behind this vote.
     pub seen: MonoTime,
-    /// Why it is not Up.
+    /// The cause, if the target is not Up.
     pub cause: Option<Cause>,
 }
 
-/// A vote as written into the journal beside the trip that it carried (S4).
+/// A vote as journaled with the decision that it supported (S4).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VoteEvidence {
     /// The probe.
     pub probe: ProbeName,
-    /// Who voted.
+    /// The voting vantage.
     pub vantage: VantageId,
-    /// Where from.
+    /// The voter's failure domain.
     pub domain: FailureDomain,
-    /// What.
+    /// The health that it voted for.
     pub health: Health,
-    /// When the newest observation behind the vote was started.
+    /// The start time of the newest observation behind the vote.
     pub seen: WallTime,
-    /// Why it is not Up.
+    /// The cause, if the target is not Up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
 }
 
-/// What a quorum of fresh votes says of one probe.
+/// The conclusion of a quorum of fresh votes about one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A quorum says Up.
+    /// A quorum votes Up.
     Up,
-    /// A quorum says Down.
+    /// A quorum votes Down.
     Down {
-        /// The first bad observation of the voters that made the verdict.
+        /// The first failed observation of the voters that made the verdict.
         outage_start: MonoTime,
     },
     /// No quorum either way: alert, never act.
@@ -60,7 +60,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// The verdict as health: Inconclusive is Unknown.
+    /// Converts the verdict to a health; Inconclusive becomes Unknown.
     pub fn health(&self) -> Health {
         match self {
             Self::Up => Health::Up,
@@ -70,33 +70,33 @@ impl Verdict {
     }
 }
 
-/// What was known of a standby's data when an incident opened, or when its primary fell after that.
+/// The known replication state of a standby when an incident opened, or when its primary failed after that.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicationEvidence {
     /// The probe of the standby.
     pub standby: ProbeName,
-    /// The newest lag that is to be believed, and when it was measured.
+    /// The newest trustworthy lag, and the time of its measurement.
     pub lag: Option<(WallTime, Lag)>,
-    /// When the primary was last seen up.
+    /// The last time that the primary was observed up.
     pub primary_up: Option<WallTime>,
-    /// Since when the primary was seen down. `None` where it was not, and may have taken writes after
-    /// this was written down.
+    /// The time since which the primary was observed down. `None` if it was not, in which case it may have accepted
+    /// writes after this record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_since: Option<WallTime>,
-    /// Did each commit of the primary wait for this standby, until it fell?
+    /// True if every commit waited for this standby until the primary failed.
     pub synchronous: bool,
-    /// How far the primary's log was when last seen, in bytes.
+    /// The primary's last observed log position, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub written: Option<(WallTime, u64)>,
-    /// How much of it the standby had received when last asked, in bytes.
+    /// The position that the standby had received at its last observation, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub received: Option<(WallTime, u64)>,
-    /// From where the standby received it: the primary, or a replica in between.
+    /// The standby's source: the primary or an intermediate replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
 }
 
-/// Why there is no verdict.
+/// The reason that there is no verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Inconclusive {
@@ -104,15 +104,15 @@ pub enum Inconclusive {
     NotYet,
     /// The votes are too old.
     Expired,
-    /// Too few vantages could look.
+    /// Too few vantages could check the target.
     TooFewVotes,
     /// The vantages do not agree.
     Split,
-    /// The anchors do not answer: we may be the ones who are cut off.
+    /// The anchors do not respond, so this daemon may be isolated.
     Isolated,
-    /// There are no anchors, and no witness answers: we may be the ones who are cut off.
+    /// There are no anchors and no witness responds, so this daemon may be isolated.
     NoWitness,
-    /// The clock jumped or the loop stood still; the votes were dropped.
+    /// The clock jumped or the event loop stalled, so the votes were dropped.
     Tilt,
 }
 

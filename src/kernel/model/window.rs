@@ -1,4 +1,4 @@
-//! A window over what other probes saw: the settings of gray failure.
+//! Settings of window probes, which detect gray failure from other probes' observations.
 
 use std::time::Duration;
 
@@ -7,88 +7,87 @@ use serde::{Deserialize, Serialize};
 use super::ids::ProbeName;
 use super::time::HumanDuration;
 
-/// What the brain knows of a probe that asks nobody, and is computed from what others saw. Its parts are
-/// probes that ask somebody: never windows, never anchors.
+/// The settings of a probe that is computed from other probes' observations. Its sources are direct probes, never
+/// windows or anchors.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WindowSettings {
-    /// The probes whose looks are counted.
+    /// The probes whose observations are counted.
     pub of: Vec<ProbeName>,
-    /// Looks that began longer ago do not count.
+    /// The length of the window; observations that started earlier are ignored.
     pub over: HumanDuration,
-    /// With fewer looks nothing is concluded; at least 1.
+    /// Minimum number of observations for a conclusion; at least 1.
     pub at_least: u32,
-    /// How slow the answers may be.
+    /// The latency limits.
     pub latency: Vec<LatencyLimit>,
-    /// A greater share of the looks may not fail, between 0 and 1.
+    /// Maximum share of failed observations, between 0 and 1.
     pub error_ratio: Option<f64>,
-    /// How fast the error budget may burn.
+    /// The limit on the error budget's burn rate.
     pub burn_rate: Option<BurnRate>,
 }
 
-/// How slow the answers in a window may be.
+/// A limit on a latency percentile within a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LatencyLimit {
-    /// Of a hundred answers so many …
+    /// The percentile, out of 100.
     pub percentile: u8,
-    /// … take no longer than this.
+    /// Maximum latency at that percentile.
     pub at_most: HumanDuration,
 }
 
-/// How fast an error budget may burn: 1 uses up exactly the budget of an objective, and 14.4 that of a
-/// month in two days.
+/// A limit on the error budget's burn rate. A rate of 1 uses exactly the objective's budget; 14.4 uses a month's budget
+/// in two days.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BurnRate {
-    /// The share of looks that have to be good, between 0 and 1.
+    /// The required share of successful observations, between 0 and 1.
     pub slo: f64,
-    /// It burns too fast above this in both windows.
+    /// The limit, which must be exceeded in both windows.
     pub above: f64,
-    /// The window that tells that it still burns.
+    /// The short window, which shows that the burn is ongoing.
     pub short: HumanDuration,
-    /// The window that tells that it matters.
+    /// The long window, which shows that the burn is significant.
     pub long: HumanDuration,
 }
 
 impl BurnRate {
-    /// The share of failed looks at which it burns too fast.
+    /// Returns the share of failed observations at which the limit is reached.
     pub fn ratio(&self) -> f64 {
         self.above * (1.0 - self.slo)
     }
 }
 
 impl WindowSettings {
-    /// The smallest number of looks with which one of them alone crosses no limit.
-    pub fn needed(&self) -> f64 {
+    /// Returns the minimum number of observations at which a single bad one crosses no limit.
+    pub fn required_samples(&self) -> f64 {
         let tail = |limit: &LatencyLimit| 100.0 / f64::from(100 - limit.percentile.min(99));
         let latency = self.latency.iter().map(tail);
         let ratios = self.error_ratio.into_iter().chain(self.burn_rate.map(|burn| burn.ratio()));
         latency.chain(ratios.map(|ratio| 1.0 / ratio)).fold(1.0, f64::max).ceil()
     }
 
-    /// The shortest of its windows: there have to be enough looks in it.
-    pub fn shortest(&self) -> Duration {
+    /// Returns the shortest window, which must hold enough observations.
+    pub fn shortest_window(&self) -> Duration {
         let burn = self.burn_rate.map(|burn| burn.short.get());
         let over = Some(self.over.get()).filter(|_| !self.latency.is_empty() || self.error_ratio.is_some());
         over.into_iter().chain(burn).min().unwrap_or(self.over.get())
     }
 
-    /// How long it takes at most until every limit is crossed, from the moment in which each look of each
-    /// part is bad.
-    pub fn crossed_after(&self) -> Duration {
+    /// Returns the maximum time until every limit is crossed, once all observations of all sources are bad.
+    pub fn time_to_breach(&self) -> Duration {
         let over = self.over.get();
         let tail = |limit: &LatencyLimit| over.mul_f64(f64::from(100 - limit.percentile.min(99)) / 100.0);
         let latency = self.latency.iter().map(tail);
-        let errors = self.error_ratio.map(|ratio| over.mul_f64(share(ratio)));
-        let burn = self.burn_rate.map(|burn| burn.long.get().mul_f64(share(burn.ratio())));
+        let errors = self.error_ratio.map(|ratio| over.mul_f64(clamp_ratio(ratio)));
+        let burn = self.burn_rate.map(|burn| burn.long.get().mul_f64(clamp_ratio(burn.ratio())));
         latency.chain(errors).chain(burn).max().unwrap_or_default()
     }
 
-    /// How long bad looks are remembered.
-    pub fn forgotten_after(&self) -> Duration {
+    /// Returns the time for which bad observations are retained.
+    pub fn retention(&self) -> Duration {
         self.over.get().max(self.burn_rate.map(|burn| burn.short.get()).unwrap_or_default())
     }
 }
 
-/// What is none was refused; until somebody reads that, it is as good as nothing.
-fn share(ratio: f64) -> f64 {
+/// Clamps a ratio to 0..=1. Validation rejects non-finite ratios; until then they count as 0.
+fn clamp_ratio(ratio: f64) -> f64 {
     if ratio.is_finite() { ratio.clamp(0.0, 1.0) } else { 0.0 }
 }

@@ -1,27 +1,28 @@
-//! Incidents that a person declares and ends: what no probe can see. All else is as of any other: who is told, who has
-//! to answer, updates, duties, the report.
+//! Incidents that an operator declares and closes, for problems that no probe can detect. Notification, escalation,
+//! updates, duties and reports work as for any other incident.
 
-use crate::event::rights::Allowed;
+use crate::event::rights::Authorized;
 use crate::event::{Answer, Command, Refusal, refuse};
 use crate::journal::book::Journal;
 use crate::journal::incident::Incident;
-use crate::model::{Declared, Entry, Importance, IncidentId, NoticeKind, Now, ScenarioName, Severity, text};
+use crate::model::{Declaration, Entry, Importance, IncidentId, NoticeKind, Now, ScenarioName, Severity, text};
 
-/// The longest description, in characters: it is a line of its own in every message.
-const LONGEST: usize = 120;
+/// Maximum length of a description, which takes one line in every message.
+const MAX_DESCRIPTION_CHARS: usize = 120;
 
 impl Journal {
-    /// `failoverd declare`.
-    pub(crate) fn declare(&mut self, now: Now, by: Allowed<'_>, command: &Command) -> Result<Answer, Refusal> {
-        let Command::Declare { severity, what, since, public } = command else {
+    /// Handles `failoverd declare`.
+    pub(crate) fn declare(&mut self, now: Now, by: Authorized<'_>, command: &Command) -> Result<Answer, Refusal> {
+        let Command::Declare { severity, what: description, since, public } = command else {
             return Err(refuse("internal", "nothing is declared"));
         };
-        self.is_severity(severity)?;
-        let what = text::line(what.trim()).into_owned();
-        match what.chars().count() {
+        self.validate_severity(severity)?;
+        let description = text::escape_line(description.trim()).into_owned();
+        match description.chars().count() {
             0 => return Err(refuse("bad_text", "say in a few words what has happened")),
-            length if length > LONGEST => {
-                let message = format!("it has {length} characters, and at most {LONGEST} are told: shorten it");
+            length if length > MAX_DESCRIPTION_CHARS => {
+                let message =
+                    format!("it has {length} characters, and at most {MAX_DESCRIPTION_CHARS} are told: shorten it");
                 return Err(refuse("bad_text", message));
             }
             _ => {}
@@ -30,8 +31,8 @@ impl Journal {
         if outage_start > now.wall {
             return Err(refuse("bad_time", format!("{outage_start} is still to come")));
         }
-        // No scenario of the configuration has a space in its name.
-        let name = if what.contains(' ') { what.clone() } else { format!("{what} (declared)") };
+        // Configured scenario names contain no spaces, so this name cannot collide.
+        let name = if description.contains(' ') { description.clone() } else { format!("{description} (declared)") };
         if let Some(open) = self.ledger.open_incident(&name.as_str().into()) {
             return Err(refuse("not_now", format!("{} is open, and says the same", open.id)));
         }
@@ -45,13 +46,13 @@ impl Journal {
             replication: Vec::new(),
             extent: None,
             objectives: None,
-            declared: Some(Declared { by: by.to_string(), what, public: *public }),
+            declared: Some(Declaration { by: by.to_string(), what: description, public: *public }),
         };
         if !self.commit(now, entry) {
             return Err(refuse("state", "the journal cannot be written: nothing was declared"));
         }
         self.stop_drill(now, &format!("incident {id} was declared"));
-        self.take_duties(now, severity, &id);
+        self.assign_duties(now, severity, &id);
         let incident = self.ledger.incidents.get(&id).cloned();
         let subject = format!("{severity} {name}: declared by {by}");
         self.notify(now, NoticeKind::IncidentOpened, Importance::Page, incident.as_ref(), subject);
@@ -60,34 +61,34 @@ impl Journal {
         Ok(Answer { text, run: None })
     }
 
-    fn is_severity(&self, severity: &Severity) -> Result<(), Refusal> {
-        let known: Vec<&str> = self.settings.severities.iter().map(|known| known.name.0.as_str()).collect();
-        if known.is_empty() || known.contains(&severity.0.as_str()) {
+    fn validate_severity(&self, severity: &Severity) -> Result<(), Refusal> {
+        let defined: Vec<&str> = self.settings.severities.iter().map(|defined| defined.name.0.as_str()).collect();
+        if defined.is_empty() || defined.contains(&severity.0.as_str()) {
             return Ok(());
         }
-        Err(refuse("not_found", format!("there is no severity {severity}; there are: {}", known.join(", "))))
+        Err(refuse("not_found", format!("there is no severity {severity}; there are: {}", defined.join(", "))))
     }
 
-    /// `failoverd close`.
+    /// Handles `failoverd close`.
     pub(crate) fn close_declared(
         &mut self,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         id: &IncidentId,
         note: Option<&str>,
     ) -> Result<Answer, Refusal> {
-        let incident = self.open(id)?;
+        let incident = self.require_open(id)?;
         if incident.declared.is_none() {
-            let what = format!("{id} closes by itself as soon as {} holds no longer", incident.scenario);
-            return Err(refuse("not_now", what));
+            let message = format!("{id} closes by itself as soon as {} holds no longer", incident.scenario);
+            return Err(refuse("not_now", message));
         }
         if let Some(run) = incident.run.as_ref().filter(|run| self.ledger.is_active(run)) {
             return Err(refuse("not_now", format!("run {run} is carried out for it: wait for its end, or abort it")));
         }
-        text::note(note).map_err(|why| refuse("bad_note", why))?;
-        let note = note.map(|note| format!(": {}", text::line(note))).unwrap_or_default();
-        let why = format!("by {by}{note}");
-        if !self.commit(now, Entry::IncidentClosed { incident: id.clone(), why }) {
+        text::validate_note(note).map_err(|reason| refuse("bad_note", reason))?;
+        let note = note.map(|note| format!(": {}", text::escape_line(note))).unwrap_or_default();
+        let reason = format!("by {by}{note}");
+        if !self.commit(now, Entry::IncidentClosed { incident: id.clone(), why: reason }) {
             return Err(refuse("state", "the journal cannot be written: it is still open"));
         }
         let subject = format!("{} {} is over", incident.severity, incident.scenario);
@@ -96,19 +97,24 @@ impl Journal {
         Ok(Answer { text: format!("{id} is closed"), run: None })
     }
 
-    /// An incident that a plan of this scenario can be carried out for: another scenario would take it for its own.
-    pub(crate) fn open_for(&self, id: &IncidentId, scenario: &ScenarioName) -> Result<Incident, Refusal> {
-        let incident = self.open(id)?;
+    /// Returns the open incident if a plan of `scenario` may be run for it. An incident of another scenario with a plan
+    /// is refused, because that scenario would treat the run as its own.
+    pub(crate) fn require_open_for_scenario(
+        &self,
+        id: &IncidentId,
+        scenario: &ScenarioName,
+    ) -> Result<Incident, Refusal> {
+        let incident = self.require_open(id)?;
         let has_plan = self.settings.scenario(&incident.scenario).is_some_and(|scenario| scenario.plan.is_some());
         if incident.declared.is_none() && incident.scenario != *scenario && has_plan {
-            let what = format!("{id} is of scenario {}, which has another plan", incident.scenario);
-            return Err(refuse("not_now", what));
+            let message = format!("{id} is of scenario {}, which has another plan", incident.scenario);
+            return Err(refuse("not_now", message));
         }
         Ok(incident)
     }
 
-    /// An incident that is open.
-    pub(crate) fn open(&self, id: &IncidentId) -> Result<Incident, Refusal> {
+    /// Returns the incident, or a refusal if it does not exist or is closed.
+    pub(crate) fn require_open(&self, id: &IncidentId) -> Result<Incident, Refusal> {
         let incident = self.ledger.incidents.get(id);
         let incident = incident.ok_or_else(|| refuse("not_found", format!("there is no incident {id}")))?;
         if incident.closed.is_some() {

@@ -1,4 +1,4 @@
-//! What people ask, are told, and see.
+//! Operator-facing logic: commands, notifications, escalation, tasks and status summaries.
 
 pub(crate) mod declared;
 pub(crate) mod duties;

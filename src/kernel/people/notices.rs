@@ -1,14 +1,14 @@
-//! Notices to people, with all that their routes need to know.
+//! Builds notices with the context that their receivers need.
 
 use crate::event::Effect;
 use crate::journal::book::Journal;
 use crate::journal::run::RunLedger;
-use crate::model::said::second;
+use crate::model::said::format_clock_seconds;
 use crate::model::text;
 use crate::model::{Importance, Notice, NoticeKind, Now, RunId, ScenarioName, Severity, Situation};
 
 impl Journal {
-    /// Tells people.
+    /// Queues a notice, optionally about an incident.
     pub(crate) fn notify(
         &mut self,
         now: Now,
@@ -17,32 +17,32 @@ impl Journal {
         about: Option<&crate::journal::incident::Incident>,
         subject: String,
     ) {
-        // As it stands now: what is told may be its end.
+        // Use the incident's current state, because the notice may announce its end.
         let current = about.and_then(|incident| self.ledger.incidents.get(&incident.id));
         let situation = current.map(|incident| {
-            let is_internal = !self.is_for_everybody(kind, incident);
+            let is_internal = !self.is_customer_facing(kind, incident);
             Box::new(Situation { is_internal, ..self.situation(now, incident) })
         });
         let routes = match current {
-            Some(incident) => self.routes_of(incident),
-            None => self.usual_routes(),
+            Some(incident) => self.incident_receivers(incident),
+            None => self.default_receivers(),
         };
         let repeated = about.is_some_and(|incident| self.is_repeated(kind, incident));
-        let subject = text::line(&subject).into_owned();
+        let subject = text::escape_line(&subject).into_owned();
         let importance = if repeated { Importance::Info } else { importance };
         self.effects.push(Effect::Notify(Notice {
             scenario: about.map(|incident| incident.scenario.clone()),
             severity: about.map(|incident| incident.severity.clone()),
             incident: about.map(|incident| incident.id.clone()),
             run: about.and_then(|incident| incident.run.clone()),
-            body: about.map(|incident| body(now, incident)).unwrap_or_default(),
+            body: about.map(|incident| format_timeline(now, incident)).unwrap_or_default(),
             routes,
             situation,
-            ..Notice::of_daemon(now.wall, kind, importance, subject)
+            ..Notice::for_daemon(now.wall, kind, importance, subject)
         }));
     }
 
-    /// Tells people of a scenario that has no incident for it: of a drill, of a plan's budget.
+    /// Queues a notice about a scenario without an incident, such as a drill or a plan's budget.
     pub(crate) fn notify_of_scenario(
         &mut self,
         now: Now,
@@ -57,7 +57,7 @@ impl Journal {
         }
     }
 
-    /// Tells people of a run, and of its incident.
+    /// Queues a notice about a run and its incident.
     pub(crate) fn notify_run(
         &mut self,
         now: Now,
@@ -77,26 +77,26 @@ impl Journal {
         }
     }
 
-    /// Is it the beginning or the end of one more run that did not get past its last look? The first
-    /// one pages; what comes of many has a page of its own, with the reason.
+    /// True for the start or end of a repeated run that failed its precheck. Only the first one pages. Repeated
+    /// failures have their own page, with the reason.
     fn is_repeated(&self, kind: NoticeKind, incident: &crate::journal::incident::Incident) -> bool {
-        let Some(place) = self.settings.place_of(&incident.scenario) else { return false };
+        let Some(index) = self.settings.scenario_index(&incident.scenario) else { return false };
         let Some(run) = incident.run.as_ref().and_then(|run| self.ledger.runs.get(run)) else { return false };
-        let vain = self.notices[place].failed_prechecks;
+        let failed_prechecks = self.notices[index].failed_prechecks;
         match kind {
-            NoticeKind::RunStarted => vain > 0 && !run.trigger.is_by_hand() && !run.changed(),
-            NoticeKind::RunEnded => vain > 1 && !run.counts(),
+            NoticeKind::RunStarted => failed_prechecks > 0 && !run.trigger.is_manual() && !run.has_changes(),
+            NoticeKind::RunEnded => failed_prechecks > 1 && !run.counts(),
             _ => false,
         }
     }
 }
 
-/// The newest lines of an incident's timeline.
-fn body(now: Now, incident: &crate::journal::incident::Incident) -> String {
+/// Formats the newest lines of an incident's timeline.
+fn format_timeline(now: Now, incident: &crate::journal::incident::Incident) -> String {
     let from = incident.timeline.len().saturating_sub(12);
     let lines: Vec<String> = incident.timeline[from..]
         .iter()
-        .map(|(at, line)| format!("{} {}", second(now.wall, *at), text::line(line)))
+        .map(|(at, line)| format!("{} {}", format_clock_seconds(now.wall, *at), text::escape_line(line)))
         .collect();
     lines.join("\n")
 }

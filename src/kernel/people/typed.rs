@@ -1,11 +1,11 @@
-//! How a command is typed: what a second person is told.
+//! Formats a command as a command line for a second approver to repeat.
 
 use crate::event::Command;
 use crate::model::{HumanDuration, Mode, RunKind};
 
 impl Command {
-    /// As it is typed, where several persons have to; for any other command its name.
-    pub(crate) fn typed(&self) -> String {
+    /// Returns the full command line if the command can need several approvers, and otherwise only its name.
+    pub(crate) fn to_command_line(&self) -> String {
         let loss = |loss: &Option<HumanDuration>| {
             loss.map(|loss| format!(" --allow-data-loss {}", loss.to_string().replace(' ', ""))).unwrap_or_default()
         };
@@ -22,10 +22,10 @@ impl Command {
                     format!(" --set '{name}={}'", value.replace('\'', r"'\''"))
                 });
                 let kind = if *kind == RunKind::Graceful { " --graceful" } else { "" };
-                let of = incident.as_ref().map(|id| format!(" --incident {id}")).unwrap_or_default();
+                let incident_flag = incident.as_ref().map(|id| format!(" --incident {id}")).unwrap_or_default();
                 let anyway = if *anyway { " --anyway" } else { "" };
                 format!(
-                    "failoverd execute {plan}{}{kind}{}{of}{anyway}",
+                    "failoverd execute {plan}{}{kind}{}{incident_flag}{anyway}",
                     set.collect::<String>(),
                     loss(allow_data_loss)
                 )

@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::{ActionSpec, EffectKind, Is, Mode, OnError, ProbeName, Repeat, Retry, Subject, Weighted};
+use crate::model::{ActionSpec, EffectKind, ExpectedState, Mode, OnError, ProbeName, Repeat, Retry, Subject, Weighted};
 
 fn step(name: &str, after: &[&str], seconds: u64) -> Step {
     Step {
@@ -27,7 +27,7 @@ fn names(steps: &[StepName]) -> Vec<&str> {
 }
 
 #[test]
-fn the_longest_chain_counts_and_not_the_sum() {
+fn critical_path_is_longest_chain() {
     let plan = plan(vec![
         step("promote", &[], 300),
         step("scale", &[], 60),
@@ -40,7 +40,7 @@ fn the_longest_chain_counts_and_not_the_sum() {
 }
 
 #[test]
-fn what_the_parameters_leave_out_takes_no_time() {
+fn steps_skipped_by_parameters_take_no_time() {
     let mut restore = step("restore", &[], 1800);
     let value = crate::model::Reference::Parameter("from".into()).to_value();
     restore.terms.when =
@@ -56,8 +56,8 @@ fn what_the_parameters_leave_out_takes_no_time() {
         value: Some("replica".into()),
     }];
     assert_eq!(total(&plan), Duration::from_secs(360));
-    let given = plan.with(&[("from".to_owned(), "dump".into())].into()).unwrap();
-    assert_eq!(total(&given), Duration::from_secs(1860));
+    let bound = plan.bind(&[("from".to_owned(), "dump".into())].into()).unwrap();
+    assert_eq!(total(&bound), Duration::from_secs(1860));
 }
 
 #[test]
@@ -66,13 +66,13 @@ fn an_empty_plan_takes_no_time() {
 }
 
 #[test]
-fn the_order_is_as_written_where_nothing_else_is_asked() {
+fn topological_order_is_stable() {
     let plan = plan(vec![step("route", &["promote"], 1), step("z", &[], 1), step("promote", &["z"], 1)]);
-    assert_eq!(topological(&plan), Ok(vec![1, 2, 0]));
+    assert_eq!(topological_order(&plan), Ok(vec![1, 2, 0]));
 }
 
 #[test]
-fn a_cycle_is_named_without_what_only_leads_to_it() {
+fn cycle_excludes_adjacent_steps() {
     let plan = plan(vec![
         step("lead", &[], 1),
         step("a", &["c", "lead"], 1),
@@ -80,19 +80,19 @@ fn a_cycle_is_named_without_what_only_leads_to_it() {
         step("c", &["b"], 1),
         step("tail", &["c"], 1),
     ]);
-    let cycle = topological(&plan).unwrap_err();
+    let cycle = topological_order(&plan).unwrap_err();
     assert_eq!(cycle.to_string(), "a → b → c → a");
     assert_eq!(critical_path(&plan, estimate).total, Duration::from_secs(5));
 }
 
 #[test]
 fn a_step_after_itself_is_a_cycle() {
-    let cycle = topological(&plan(vec![step("a", &["a"], 1)])).unwrap_err();
+    let cycle = topological_order(&plan(vec![step("a", &["a"], 1)])).unwrap_err();
     assert_eq!(cycle.to_string(), "a → a");
 }
 
 #[test]
-fn ancestors_are_found_through_others() {
+fn ancestors_are_transitive() {
     let plan = plan(vec![step("a", &[], 1), step("b", &["a"], 1), step("c", &["b"], 1)]);
     let found: Vec<StepName> = ancestors(&plan, &"c".into()).into_iter().collect();
     assert_eq!(names(&found), ["a", "b"]);
@@ -146,7 +146,7 @@ fn settings() -> Settings {
 }
 
 fn down(name: &str) -> Condition {
-    Condition::Probe(Subject { probe: name.into(), is: Is::Down })
+    Condition::Probe(Subject { probe: name.into(), is: ExpectedState::Down })
 }
 
 fn seconds(condition: &Condition) -> u64 {
@@ -154,14 +154,14 @@ fn seconds(condition: &Condition) -> u64 {
 }
 
 #[test]
-fn one_probe_needs_its_interval_its_confirmations_and_a_hanging_last_attempt() {
+fn probe_budget_includes_interval_confirmations_and_timeout() {
     assert_eq!(seconds(&down("quick")), 2 + 2 + 1);
     assert_eq!(seconds(&down("slow")), 10 + 2 + 1);
-    assert_eq!(seconds(&Condition::Probe(Subject { probe: "slow".into(), is: Is::Up })), 10 + 10 + 1);
+    assert_eq!(seconds(&Condition::Probe(Subject { probe: "slow".into(), is: ExpectedState::Up })), 10 + 10 + 1);
 }
 
-/// In seconds: interval, fast interval, timeout, fall.
-fn timed(interval: u64, fast: u64, timeout: u64, fall: u32) -> ProbeSettings {
+/// Builds a probe from its interval, fast interval and timeout in seconds, and its `fall`.
+fn timed_probe(interval: u64, fast: u64, timeout: u64, fall: u32) -> ProbeSettings {
     ProbeSettings {
         fast_interval: HumanDuration::secs(fast),
         timeout: HumanDuration::secs(timeout),
@@ -170,9 +170,9 @@ fn timed(interval: u64, fast: u64, timeout: u64, fall: u32) -> ProbeSettings {
 }
 
 #[test]
-fn a_target_that_hangs_delays_the_fast_pace_by_its_timeout() {
+fn hanging_target_delays_fast_pace() {
     for (interval, fast, timeout, fall, expected) in [
-        // The starts that count; the last one takes its timeout.
+        // The comments list the start times that count. The last attempt takes its full timeout.
         (2, 1, 1, 1, 2 + 1),
         (2, 1, 1, 3, 4 + 1),              // 2, 3, 4
         (10, 1, 5, 3, 16 + 5),            // 10; told at 15, then 15, 16
@@ -181,31 +181,31 @@ fn a_target_that_hangs_delays_the_fast_pace_by_its_timeout() {
         (10, 1, 8, 6, 27 + 8),            // 10; told at 18, then 18, 19, 20, 21; one ends at 26, then 27
         (1, 1, 1, 2000, 1000 + 2000 + 1), // the rougher bound
     ] {
-        let budget = fall_budget(&timed(interval, fast, timeout, fall));
+        let budget = fall_budget(&timed_probe(interval, fast, timeout, fall));
         assert_eq!(budget.as_secs(), expected, "interval {interval}, fast {fast}, timeout {timeout}, fall {fall}");
     }
 }
 
-/// How many seconds the runner needs for `fall` bad answers, from an answered attempt at 0 on, where
-/// each one after it hangs: second by second, as it does it.
-fn paced(interval: u64, fast: u64, timeout: u64, fall: u32) -> u64 {
-    let (mut due, mut last, mut told, mut step) = (interval, 0, 0, interval);
+/// Simulates the runner second by second. Returns the time until `fall` failures, if the attempt at 0 succeeds and all
+/// later ones hang.
+fn simulate_runner(interval: u64, fast: u64, timeout: u64, fall: u32) -> u64 {
+    let (mut due, mut last, mut failures, mut step) = (interval, 0, 0, interval);
     let mut running: Vec<u64> = Vec::new();
     for now in 1.. {
         let before = running.len();
         running.retain(|start| start + timeout > now);
         for _ in running.len()..before {
-            told += 1;
-            if told == 1 {
+            failures += 1;
+            if failures == 1 {
                 (step, due) = (fast, (last + fast).max(now).min(due));
             }
-            if told == fall {
+            if failures == fall {
                 return now;
             }
         }
         if due <= now {
             due += step;
-            if running.len() < MOST_IN_FLIGHT {
+            if running.len() < MAX_IN_FLIGHT {
                 running.push(now);
                 last = now;
             }
@@ -215,17 +215,17 @@ fn paced(interval: u64, fast: u64, timeout: u64, fall: u32) -> u64 {
 }
 
 #[test]
-fn the_budget_is_never_shorter_than_what_the_runner_needs() {
+fn budget_covers_simulated_runner() {
     for interval in 1..12 {
         for fast in 1..=interval {
             for timeout in 1..30 {
                 for fall in 1..9 {
-                    let needed = paced(interval, fast, timeout, fall);
-                    let budget = fall_budget(&timed(interval, fast, timeout, fall)).as_secs();
-                    let told = format!("interval {interval}, fast {fast}, timeout {timeout}, fall {fall}");
-                    assert!(budget >= needed, "{told}: {budget} s, and {needed} are needed");
+                    let needed = simulate_runner(interval, fast, timeout, fall);
+                    let budget = fall_budget(&timed_probe(interval, fast, timeout, fall)).as_secs();
+                    let case = format!("interval {interval}, fast {fast}, timeout {timeout}, fall {fall}");
+                    assert!(budget >= needed, "{case}: {budget} s, and {needed} are needed");
                     let spare = fast * u64::from(fall.div_ceil(4));
-                    assert!(budget <= needed + spare, "{told}: {budget} s, and only {needed} are needed");
+                    assert!(budget <= needed + spare, "{case}: {budget} s, and only {needed} are needed");
                 }
             }
         }
@@ -237,19 +237,19 @@ fn all_is_the_slowest_any_the_quickest() {
     let parts = vec![down("quick"), down("slow")];
     assert_eq!(seconds(&Condition::All(parts.clone())), 13);
     assert_eq!(seconds(&Condition::Any(parts.clone())), 5);
-    // Not all down: the quickest to come up; not any down: the slowest.
+    // "Not all down" needs the fastest probe to rise; "not any down" needs the slowest.
     assert_eq!(seconds(&Condition::Not(Box::new(Condition::All(parts.clone())))), 5);
     assert_eq!(seconds(&Condition::Not(Box::new(Condition::Any(parts)))), 21);
 }
 
 #[test]
-fn at_least_is_as_many_of_the_quickest_as_weigh_enough() {
-    let of = vec![
+fn at_least_uses_fastest_parts_that_reach_weight() {
+    let parts = vec![
         Weighted { weight: 1, condition: down("quick") },
         Weighted { weight: 1, condition: down("slow") },
         Weighted { weight: 2, condition: down("slowest") },
     ];
-    let at_least = |weight| Condition::AtLeast { weight, of: of.clone() };
+    let at_least = |weight| Condition::AtLeast { weight, of: parts.clone() };
     assert_eq!(seconds(&at_least(1)), 5);
     assert_eq!(seconds(&at_least(2)), 13);
     assert_eq!(seconds(&at_least(3)), 32);
@@ -257,7 +257,7 @@ fn at_least_is_as_many_of_the_quickest_as_weigh_enough() {
 }
 
 #[test]
-fn a_probe_that_is_not_there_is_never_seen() {
+fn unknown_probe_has_infinite_budget() {
     assert_eq!(detection_budget(&settings(), &down("nobody")), Duration::MAX);
 }
 

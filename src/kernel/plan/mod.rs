@@ -1,4 +1,4 @@
-//! What follows from the settings alone: the order of steps, the longest path, how long it takes to notice.
+//! Values derived from the settings alone: step order, critical path and detection time.
 
 pub mod arithmetic;
 pub(crate) mod moves;
@@ -8,7 +8,7 @@ pub(crate) mod related;
 pub(crate) mod together;
 
 pub use arithmetic::*;
-pub use new_home::{home_region, new_region, shared_regions, with_new_homes};
-pub use region::{RegionOutlook, Tightest, Wave, outlooks, recovery_budgets, region_outlooks};
+pub use new_home::{home_region, shared_regions, target_region, with_target_scenarios};
+pub use region::{RegionOutlook, TightestService, Wave, outlooks, recovery_budgets, region_outlooks};
 pub use related::correlation_budget;
-pub use together::{Back, Late, back_together, late_together};
+pub use together::{DelayedRecovery, ScheduledRecovery, delayed_recoveries, schedule_recoveries};

@@ -1,4 +1,4 @@
-//! The steps of a plan that move a service, and where its guards stand.
+//! Finds the steps of a plan that move a service, and the gates at which guards are evaluated.
 
 use std::collections::BTreeSet;
 
@@ -10,33 +10,33 @@ pub(crate) fn is_move(spec: &ActionSpec) -> bool {
     spec.effect == EffectKind::Route || (spec.effect == EffectKind::Promote && !spec.in_place)
 }
 
-/// The actions of a plan that move its service.
+/// Returns the actions of a plan that move its service.
 pub(crate) fn moves(plan: &Plan) -> impl Iterator<Item = &ActionSpec> {
     plan.steps.iter().filter_map(|step| step.work.action()).filter(|spec| is_move(spec))
 }
 
 /// True if both promote the same server, or send the same traffic to the same place.
-pub(crate) fn is_same_move(one: &ActionSpec, other: &ActionSpec) -> bool {
-    let is_same_target = one.kind == other.kind && one.effect == other.effect && one.target == other.target;
-    is_same_target && (one.effect == EffectKind::Promote || one.params == other.params)
+pub(crate) fn is_same_move(spec: &ActionSpec, other: &ActionSpec) -> bool {
+    let is_same_target = spec.kind == other.kind && spec.effect == other.effect && spec.target == other.target;
+    is_same_target && (spec.effect == EffectKind::Promote || spec.params == other.params)
 }
 
 /// True if `wider` makes every move that `narrower` makes.
 pub(crate) fn includes_moves(wider: &Plan, narrower: &Plan) -> bool {
-    moves(narrower).all(|one| moves(wider).any(|other| is_same_move(one, other)))
+    moves(narrower).all(|spec| moves(wider).any(|other| is_same_move(spec, other)))
 }
 
 pub(crate) fn effect(step: &Step) -> Option<EffectKind> {
     step.work.action().map(|spec| spec.effect)
 }
 
-/// The steps that come before any step with this effect.
-fn steps_before(plan: &Plan, wanted: EffectKind) -> BTreeSet<StepName> {
-    let steps = plan.steps.iter().filter(|step| effect(step) == Some(wanted) && !step.terms.post_recovery);
+/// Returns the steps that precede any step with this effect.
+fn steps_before(plan: &Plan, kind: EffectKind) -> BTreeSet<StepName> {
+    let steps = plan.steps.iter().filter(|step| effect(step) == Some(kind) && !step.terms.post_recovery);
     steps.flat_map(|step| ancestors(plan, &step.name)).collect()
 }
 
-/// True if a pending step before the move may repair the target: it has one of these effects, or is a person's.
+/// True if a pending step before the move may repair the target: it has one of these effects, or is a manual step.
 pub(crate) fn may_prepare_target(plan: &Plan, effects: &[EffectKind], is_pending: impl Fn(usize) -> bool) -> bool {
     let before = steps_before_move(plan);
     plan.steps.iter().enumerate().any(|(index, step)| {
@@ -46,13 +46,13 @@ pub(crate) fn may_prepare_target(plan: &Plan, effects: &[EffectKind], is_pending
     })
 }
 
-/// The steps before the promotions, or before the traffic changes of a plan that promotes nothing.
+/// Returns the steps before the promotions, or before the traffic changes of a plan that promotes nothing.
 fn steps_before_move(plan: &Plan) -> BTreeSet<StepName> {
     let promotes = plan.steps.iter().any(|step| effect(step) == Some(EffectKind::Promote));
     steps_before(plan, if promotes { EffectKind::Promote } else { EffectKind::Route })
 }
 
-/// The gate in front of each step, in the order of the plan.
+/// Returns the gate before each step, in plan order.
 pub(crate) fn gates(plan: &Plan) -> Vec<Option<Gate>> {
     let (before_promotion, before_move) = (steps_before(plan, EffectKind::Promote), steps_before_move(plan));
     let is_traffic = |step: &Step| effect(step) == Some(EffectKind::Route) && !before_promotion.contains(&step.name);
@@ -72,7 +72,8 @@ pub(crate) fn gates(plan: &Plan) -> Vec<Option<Gate>> {
     plan.steps.iter().map(gate).collect()
 }
 
-/// The scenario's pairs for the way back. A pair that names no primary has no way back that can be measured.
+/// Returns the scenario's replication pairs reversed for failback. A pair that names no primary cannot be measured in
+/// reverse and is omitted.
 pub(crate) fn reversed_pairs(scenario: &ScenarioSettings) -> Vec<ReplicationPair> {
     let reverse = |pair: &ReplicationPair| {
         Some(ReplicationPair { standby: pair.primary.clone()?, primary: Some(pair.standby.clone()) })

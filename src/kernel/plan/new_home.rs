@@ -1,41 +1,44 @@
-//! What a service runs on after its failover: from then on it is watched as its home was before.
+//! Derives scenarios that monitor a service's failover target, as its home region was monitored before the failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::{Condition, Is, ProbeName, RegionName, ScenarioSettings, ServiceName, Settings, Subject, Work};
+use crate::model::{
+    Condition, ExpectedState, ProbeName, RegionName, ScenarioSettings, ServiceName, Settings, Subject, Work,
+};
 use crate::plan::moves::reversed_pairs;
 
-/// The probes of what a scenario fails over to: those that have to be up for it, its standbys, and those that its plan
-/// waits for.
-fn probes(settings: &Settings, scenario: &ScenarioSettings) -> Vec<ProbeName> {
+/// Returns the probes of a scenario's failover target: those required to be up, its standbys, and those that its plan
+/// verifies.
+fn target_probes(settings: &Settings, scenario: &ScenarioSettings) -> Vec<ProbeName> {
     let plan = scenario.plan.as_ref().and_then(|plan| settings.plan(plan));
     let Some(plan) = plan else { return Vec::new() };
-    let needed = scenario.requires.iter().flat_map(Condition::subjects).filter(|subject| subject.is == Is::Up);
-    let waited_for = plan.steps.iter().filter_map(|step| match &step.work {
+    let required =
+        scenario.requires.iter().flat_map(Condition::subjects).filter(|subject| subject.is == ExpectedState::Up);
+    let verified = plan.steps.iter().filter_map(|step| match &step.work {
         Work::VerifyProbe { probe, .. } => Some(probe),
         _ => None,
     });
-    let old = scenario.when.wanted_down();
+    let source_probes = scenario.when.down_probes();
     let standbys = scenario.replication.iter().map(|pair| &pair.standby);
-    let all = needed.map(|subject| &subject.probe).chain(standbys).chain(waited_for);
-    let mut all: Vec<ProbeName> = all.cloned().collect();
-    all.retain(|probe| !old.contains(probe) && !settings.anchors.contains(probe));
-    all.sort_unstable();
-    all.dedup();
-    all
+    let candidates = required.map(|subject| &subject.probe).chain(standbys).chain(verified);
+    let mut candidates: Vec<ProbeName> = candidates.cloned().collect();
+    candidates.retain(|probe| !source_probes.contains(probe) && !settings.anchors.contains(probe));
+    candidates.sort_unstable();
+    candidates.dedup();
+    candidates
 }
 
-/// The region that a scenario fails its service over to, where its probes are all of one.
-pub fn new_region(settings: &Settings, scenario: &ScenarioSettings) -> Option<RegionName> {
-    only_region(settings, &probes(settings, scenario))
+/// Returns the region that a scenario fails over to, if all target probes are in one region.
+pub fn target_region(settings: &Settings, scenario: &ScenarioSettings) -> Option<RegionName> {
+    only_region(settings, &target_probes(settings, scenario))
 }
 
-/// The region whose faults a scenario waits for, where there is just one.
+/// Returns the region whose outage triggers a scenario, if there is exactly one.
 pub fn home_region(settings: &Settings, scenario: &ScenarioSettings) -> Option<RegionName> {
-    only_region(settings, &scenario.when.wanted_down())
+    only_region(settings, &scenario.when.down_probes())
 }
 
-/// The regions in which more than one service is watched: they may fall together.
+/// Returns the regions with more than one monitored service. Those services may fail together.
 pub fn shared_regions(settings: &Settings) -> BTreeSet<RegionName> {
     let mut services: BTreeMap<RegionName, BTreeSet<&ServiceName>> = BTreeMap::new();
     for scenario in &settings.scenarios {
@@ -52,29 +55,29 @@ fn only_region(settings: &Settings, probes: &[ProbeName]) -> Option<RegionName> 
     regions.all(|region| region == first).then(|| first.clone())
 }
 
-/// The settings with one scenario more for each that fails a service over: is what it runs on then down? It is asked only
-/// while the service is there, and has no plan: the way back is for people.
+/// Adds a scenario that monitors the target of each failover scenario. It is active only while the service runs there,
+/// and has no plan, because failback is manual.
 #[must_use]
-pub fn with_new_homes(mut settings: Settings) -> Settings {
-    let mut all = Vec::with_capacity(settings.scenarios.len() * 2);
+pub fn with_target_scenarios(mut settings: Settings) -> Settings {
+    let mut scenarios = Vec::with_capacity(settings.scenarios.len() * 2);
     for scenario in settings.scenarios.clone() {
-        let new = new_home(&settings, &scenario);
-        all.push(scenario);
-        all.extend(new);
+        let derived = target_scenario(&settings, &scenario);
+        scenarios.push(scenario);
+        scenarios.extend(derived);
     }
-    settings.scenarios = all;
+    settings.scenarios = scenarios;
     settings
 }
 
-fn new_home(settings: &Settings, scenario: &ScenarioSettings) -> Option<ScenarioSettings> {
-    let down = |probe: ProbeName| Condition::Probe(Subject { probe, is: Is::Down });
-    let mut conditions: Vec<Condition> = probes(settings, scenario).into_iter().map(down).collect();
+fn target_scenario(settings: &Settings, scenario: &ScenarioSettings) -> Option<ScenarioSettings> {
+    let down = |probe: ProbeName| Condition::Probe(Subject { probe, is: ExpectedState::Down });
+    let mut conditions: Vec<Condition> = target_probes(settings, scenario).into_iter().map(down).collect();
     let when = match conditions.len() {
         0 => return None,
         1 => conditions.remove(0),
         _ => Condition::Any(conditions),
     };
-    let region = new_region(settings, scenario);
+    let region = target_region(settings, scenario);
     let name = format!("{}@{}", scenario.name, region.as_ref().map_or("backup", RegionName::as_str));
     Some(ScenarioSettings {
         name: name.as_str().into(),
@@ -82,7 +85,7 @@ fn new_home(settings: &Settings, scenario: &ScenarioSettings) -> Option<Scenario
         unless: Vec::new(),
         requires: Vec::new(),
         local_failover_first: None,
-        // The way back is measured, and its positions are stored when this side falls.
+        // The loss of a failback is measured too, and its positions are stored when this side fails.
         replication: reversed_pairs(scenario),
         replica_veto: false,
         plan: None,

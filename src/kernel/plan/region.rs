@@ -1,70 +1,81 @@
-//! What the loss of a region comes to, by the settings alone: in how many waves its services come back, and when.
+//! Predicts the recovery from a region loss, from the settings alone: the waves in which services recover, and their
+//! times.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{HumanDuration, RegionName, ScenarioName, ServiceName, Settings};
-use crate::plan::{Back, RecoveryBudget, back_together, home_region, recovery_budget, shared_regions};
+use crate::plan::{
+    RecoveryBudget, ScheduledRecovery, home_region, recovery_budget, schedule_recoveries, shared_regions,
+};
 
-/// The loss of a region.
+/// The predicted recovery from the loss of a region.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RegionOutlook {
-    /// Which.
+    /// The lost region.
     pub region: RegionName,
-    /// Its services with a plan, in the waves in which they come back.
+    /// The region's services that have a plan, grouped into recovery waves.
     pub waves: Vec<Wave>,
-    /// Until all of them are back, at most.
+    /// Maximum time until all of them have recovered.
     pub back: HumanDuration,
-    /// The one with the least to spare.
-    pub tightest: Tightest,
+    /// The service with the smallest RTO margin.
+    pub tightest: TightestService,
 }
 
-/// Services that come back side by side.
+/// Services that recover in parallel.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Wave {
-    /// Which.
+    /// The services in the wave.
     pub services: Vec<ServiceName>,
-    /// Until the last of them is back, at most.
+    /// Maximum time until the last of them has recovered.
     pub back: HumanDuration,
 }
 
-/// The service that misses its objective first.
+/// The service that would miss its RTO first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Tightest {
-    /// What fails it over.
+#[serde(rename = "Tightest")]
+pub struct TightestService {
+    /// The scenario that fails the service over.
     pub scenario: ScenarioName,
-    /// Until it is back, at most.
+    /// Maximum time until the service has recovered.
     pub back: HumanDuration,
-    /// Its objective.
+    /// The service's recovery-time objective.
     pub rto: HumanDuration,
     /// The service that it waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<ServiceName>,
 }
 
-/// Of each region in which several services are watched.
+/// Returns the outlook of each region with several monitored services.
 pub fn region_outlooks(settings: &Settings, budgets: &[Option<RecoveryBudget>]) -> Vec<RegionOutlook> {
     let shared = shared_regions(settings);
     if shared.is_empty() {
         return Vec::new();
     }
-    let all: Vec<(Option<RegionName>, Back<'_>)> =
-        back_together(settings, budgets).into_iter().map(|back| (home_region(settings, back.scenario), back)).collect();
+    let recoveries: Vec<(Option<RegionName>, ScheduledRecovery<'_>)> = schedule_recoveries(settings, budgets)
+        .into_iter()
+        .map(|recovery| (home_region(settings, recovery.scenario), recovery))
+        .collect();
     let outlook = |region: RegionName| {
-        let here: Vec<&Back<'_>> =
-            all.iter().filter(|(home, _)| home.as_ref() == Some(&region)).map(|(_, back)| back).collect();
-        let tightest = here.iter().min_by_key(|one| one.scenario.rto.get().saturating_sub(one.back))?;
-        let waves = (1..=here.iter().map(|one| one.wave).max()?).map(|wave| {
-            let of_wave: Vec<&&Back<'_>> = here.iter().filter(|one| one.wave == wave).collect();
+        let in_region: Vec<&ScheduledRecovery<'_>> = recoveries
+            .iter()
+            .filter(|(home, _)| home.as_ref() == Some(&region))
+            .map(|(_, recovery)| recovery)
+            .collect();
+        let tightest =
+            in_region.iter().min_by_key(|recovery| recovery.scenario.rto.get().saturating_sub(recovery.back))?;
+        let waves = (1..=in_region.iter().map(|recovery| recovery.wave).max()?).map(|wave| {
+            let in_wave: Vec<&&ScheduledRecovery<'_>> =
+                in_region.iter().filter(|recovery| recovery.wave == wave).collect();
             Wave {
-                services: of_wave.iter().map(|one| one.scenario.service.clone()).collect(),
-                back: of_wave.iter().map(|one| one.back).max().unwrap_or_default().into(),
+                services: in_wave.iter().map(|recovery| recovery.scenario.service.clone()).collect(),
+                back: in_wave.iter().map(|recovery| recovery.back).max().unwrap_or_default().into(),
             }
         });
         Some(RegionOutlook {
             waves: waves.filter(|wave| !wave.services.is_empty()).collect(),
-            back: here.iter().map(|one| one.back).max()?.into(),
-            tightest: Tightest {
+            back: in_region.iter().map(|recovery| recovery.back).max()?.into(),
+            tightest: TightestService {
                 scenario: tightest.scenario.name.clone(),
                 back: tightest.back.into(),
                 rto: tightest.scenario.rto,
@@ -76,12 +87,12 @@ pub fn region_outlooks(settings: &Settings, budgets: &[Option<RecoveryBudget>]) 
     shared.into_iter().filter_map(outlook).collect()
 }
 
-/// What the recovery of each scenario takes at most, in their order.
+/// Returns the recovery budget of each scenario, in scenario order.
 pub fn recovery_budgets(settings: &Settings) -> Vec<Option<RecoveryBudget>> {
     settings.scenarios.iter().map(|scenario| recovery_budget(settings, scenario)).collect()
 }
 
-/// The same, for those who have no use for the budgets themselves.
+/// Returns the region outlooks, computing the recovery budgets only if they are needed.
 pub fn outlooks(settings: &Settings) -> Vec<RegionOutlook> {
     if shared_regions(settings).is_empty() {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! Which scenarios may explain one outage, and how long a narrow one waits for a broader one.
+//! Finds the scenarios that may explain the same outage, and how long a narrow scenario waits for a broader one.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -6,72 +6,74 @@ use std::time::Duration;
 use crate::model::{Mode, ProbeName, RegionName, ScenarioSettings, Settings};
 use crate::plan::fall_budget;
 
-/// What is known of a scenario before anything happens: places in the settings.
+/// A scenario's precomputed relations, as indices into the settings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RelatedScenarios {
-    /// The probes that it wants down, sorted.
-    pub(crate) wanted: Vec<usize>,
-    /// The scenarios that it may have to hold back for.
+    /// The probes that its condition requires to be down, sorted.
+    pub(crate) down_probes: Vec<usize>,
+    /// The scenarios that it may have to defer to.
     pub(crate) rivals: Vec<usize>,
-    /// The broader ones among them.
+    /// The rivals that are broader.
     pub(crate) broader: Vec<usize>,
 }
 
-/// The related of each scenario.
-pub(crate) fn related(settings: &Settings) -> Vec<RelatedScenarios> {
-    let places_of_probes: HashMap<&ProbeName, usize> =
-        settings.probes.iter().enumerate().map(|(place, probe)| (&probe.name, place)).collect();
-    let place = |probe: &ProbeName| places_of_probes.get(probe).copied();
-    let wanted = |scenario: &ScenarioSettings| {
-        let mut wanted: Vec<usize> = scenario.when.wanted_down().iter().filter_map(place).collect();
-        wanted.sort_unstable();
-        wanted
+/// Returns the relations of each scenario.
+pub(crate) fn related_scenarios(settings: &Settings) -> Vec<RelatedScenarios> {
+    let probe_indices: HashMap<&ProbeName, usize> =
+        settings.probes.iter().enumerate().map(|(index, probe)| (&probe.name, index)).collect();
+    let index = |probe: &ProbeName| probe_indices.get(probe).copied();
+    let down_probes = |scenario: &ScenarioSettings| {
+        let mut down_probes: Vec<usize> = scenario.when.down_probes().iter().filter_map(index).collect();
+        down_probes.sort_unstable();
+        down_probes
     };
-    let places = |keep: &dyn Fn(&ScenarioSettings) -> bool| {
-        let all = settings.scenarios.iter().enumerate();
-        all.filter(|(_, other)| keep(other)).map(|(place, _)| place).collect()
+    let matching_indices = |predicate: &dyn Fn(&ScenarioSettings) -> bool| {
+        let scenarios = settings.scenarios.iter().enumerate();
+        scenarios.filter(|(_, other)| predicate(other)).map(|(index, _)| index).collect()
     };
-    let one = |scenario: &ScenarioSettings| RelatedScenarios {
-        wanted: wanted(scenario),
-        rivals: places(&|other| is_rival(settings, scenario, other)),
-        broader: places(&|other| is_broader(settings, scenario, other)),
+    let relations = |scenario: &ScenarioSettings| RelatedScenarios {
+        down_probes: down_probes(scenario),
+        rivals: matching_indices(&|other| is_rival(settings, scenario, other)),
+        broader: matching_indices(&|other| is_broader(settings, scenario, other)),
     };
-    settings.scenarios.iter().map(one).collect()
+    settings.scenarios.iter().map(relations).collect()
 }
 
-/// May `other` be the explanation that `scenario` has to hold back for? By their own modes: what the
-/// daemon's mode makes of them is the same for both, and a daemon that may only alert has to tell the
-/// truth about what it would do.
+/// Returns true if `scenario` may have to defer to `other`. Uses the scenarios' own modes: the daemon's mode affects
+/// both equally, and an alert-only daemon must report what it would really do.
 fn is_rival(settings: &Settings, scenario: &ScenarioSettings, other: &ScenarioSettings) -> bool {
-    // First what is quickly said: of a thousand services each scenario is asked about each other one.
+    // Cheap checks first, because this runs for every pair of scenarios.
     if other.service != scenario.service || other.name == scenario.name {
         return false;
     }
-    let has_plan = |one: &ScenarioSettings| one.plan.as_ref().is_some_and(|plan| settings.plan(plan).is_some());
+    let has_plan =
+        |candidate: &ScenarioSettings| candidate.plan.as_ref().is_some_and(|plan| settings.plan(plan).is_some());
     let may_hide = other.mode != Mode::AlertOnly || scenario.mode == Mode::AlertOnly;
     has_plan(other) && may_hide
 }
 
-/// Does `other` want more down, and some of the same, or of the same region?
+/// Returns true if `other` is a rival that requires more probes to be down, and shares a probe or a region with
+/// `scenario`.
 fn is_broader(settings: &Settings, scenario: &ScenarioSettings, other: &ScenarioSettings) -> bool {
     if !is_rival(settings, scenario, other) {
         return false;
     }
-    let (own, theirs) = (scenario.when.wanted_down(), other.when.wanted_down());
-    let regions = |wanted: &[ProbeName]| -> Vec<RegionName> {
-        wanted.iter().filter_map(|probe| settings.probe(probe)?.region.clone()).collect()
+    let (probes, other_probes) = (scenario.when.down_probes(), other.when.down_probes());
+    let regions = |down_probes: &[ProbeName]| -> Vec<RegionName> {
+        down_probes.iter().filter_map(|probe| settings.probe(probe)?.region.clone()).collect()
     };
-    let (near, far) = (regions(&own), regions(&theirs));
-    let related = own.iter().any(|probe| theirs.contains(probe)) || near.iter().any(|region| far.contains(region));
-    theirs.len() > own.len() && related
+    let (own_regions, other_regions) = (regions(&probes), regions(&other_probes));
+    let related = probes.iter().any(|probe| other_probes.contains(probe))
+        || own_regions.iter().any(|region| other_regions.contains(region));
+    other_probes.len() > probes.len() && related
 }
 
-/// How much longer than `confirm_for` a scenario may have to wait until it is clear that no broader one
-/// is meant: until the slowest probe that one of those wants down besides its own has fallen.
+/// Returns the maximum time beyond `confirm_for` that a scenario waits to rule out a broader one: the fall time of the
+/// slowest additional probe of any broader scenario.
 pub fn correlation_budget(settings: &Settings, scenario: &ScenarioSettings) -> Duration {
-    let own = scenario.when.wanted_down();
+    let own_probes = scenario.when.down_probes();
     let broader = settings.scenarios.iter().filter(|other| is_broader(settings, scenario, other));
-    let probes = broader.flat_map(|other| other.when.wanted_down()).filter(|probe| !own.contains(probe));
+    let probes = broader.flat_map(|other| other.when.down_probes()).filter(|probe| !own_probes.contains(probe));
     let times = probes.filter_map(|probe| settings.probe(&probe)).map(fall_budget);
     times.max().unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! When is each service back, where all of them fall in the same moment? Some wait for others, by
-//! `[services.NAME] after`, or since no more may move at a time (`policy.failovers_at_once`).
+//! Predicts each service's recovery time if all fail at once. Services may wait for their dependencies
+//! (`[services.NAME] after`) or for the concurrency limit (`policy.failovers_at_once`).
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -8,112 +8,121 @@ use std::time::Duration;
 use crate::model::{ScenarioSettings, ServiceName, Settings};
 use crate::plan::{RecoveryBudget, recovery_budgets};
 
-/// A service that comes back later than it would by itself.
+/// A service that recovers later than it would alone.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Late<'s> {
-    /// What fails it over.
+pub struct DelayedRecovery<'s> {
+    /// The scenario that fails the service over.
     pub scenario: &'s ScenarioSettings,
-    /// So long after the outage began, at most.
+    /// Maximum time from the start of the outage to the recovery.
     pub back: Duration,
-    /// The service that it waits for last; `None`: for its turn.
+    /// The last dependency that it waits for; `None` if it waits for the concurrency limit.
     pub after: Option<&'s ServiceName>,
 }
 
-/// A service, and when it is back.
+/// A service's predicted recovery.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Back<'s> {
-    /// What fails it over.
+pub struct ScheduledRecovery<'s> {
+    /// The scenario that fails the service over.
     pub scenario: &'s ScenarioSettings,
-    /// So long after the outage began, at most.
+    /// Maximum time from the start of the outage to the recovery.
     pub back: Duration,
-    /// The service that it waits for last.
+    /// The last dependency that it waits for.
     pub after: Option<&'s ServiceName>,
-    /// From 1: those that wait for nobody.
+    /// The recovery wave; wave 1 has no dependencies.
     pub wave: usize,
-    /// Is it later than it would be by itself?
+    /// True if the service recovers later than it would alone.
     pub is_late: bool,
 }
 
-/// The service of the first scenario that has a plan, and what that takes.
-struct Moves<'s> {
+/// A service's first scenario that has a plan, with its durations.
+struct Failover<'s> {
     scenario: &'s ScenarioSettings,
-    before: Duration,
+    lead_time: Duration,
     plan: Duration,
     after: &'s [ServiceName],
 }
 
-/// Those that are back later than by themselves, in the order of the scenarios.
-pub fn late_together(settings: &Settings) -> Vec<Late<'_>> {
-    // Without an order and a brake nobody waits.
+/// Returns the services that recover later than they would alone, in scenario order.
+pub fn delayed_recoveries(settings: &Settings) -> Vec<DelayedRecovery<'_>> {
+    // Without dependencies or a concurrency limit, no service waits.
     if settings.failovers_at_once.is_none() && settings.services.iter().all(|service| service.after.is_empty()) {
         return Vec::new();
     }
-    let late = back_together(settings, &recovery_budgets(settings)).into_iter().filter(|one| one.is_late);
-    late.map(|Back { scenario, back, after, .. }| Late { scenario, back, after }).collect()
+    let late =
+        schedule_recoveries(settings, &recovery_budgets(settings)).into_iter().filter(|recovery| recovery.is_late);
+    late.map(|ScheduledRecovery { scenario, back, after, .. }| DelayedRecovery { scenario, back, after }).collect()
 }
 
-/// When each service is back, in the order of the scenarios. `budgets`: what the recovery of each scenario takes.
-pub fn back_together<'s>(settings: &'s Settings, budgets: &[Option<RecoveryBudget>]) -> Vec<Back<'s>> {
-    let order: HashMap<&ServiceName, &[ServiceName]> =
+/// Returns each service's recovery, in scenario order. `budgets` holds the recovery budget of each scenario.
+pub fn schedule_recoveries<'s>(
+    settings: &'s Settings,
+    budgets: &[Option<RecoveryBudget>],
+) -> Vec<ScheduledRecovery<'s>> {
+    let dependencies: HashMap<&ServiceName, &[ServiceName]> =
         settings.services.iter().map(|service| (&service.name, service.after.as_slice())).collect();
-    let mut places: HashMap<&ServiceName, usize> = HashMap::new();
-    let mut all: Vec<Moves<'_>> = Vec::new();
+    let mut indices: HashMap<&ServiceName, usize> = HashMap::new();
+    let mut failovers: Vec<Failover<'_>> = Vec::new();
     for (scenario, budget) in settings.scenarios.iter().zip(budgets) {
         let Some(budget) = budget else { continue };
-        if places.contains_key(&scenario.service) {
+        if indices.contains_key(&scenario.service) {
             continue;
         }
-        places.insert(&scenario.service, all.len());
-        let after = order.get(&scenario.service).copied().unwrap_or_default();
-        let before = budget.total.saturating_sub(budget.plan_with_safety);
-        all.push(Moves { scenario, before, plan: budget.plan_with_safety, after });
+        indices.insert(&scenario.service, failovers.len());
+        let after = dependencies.get(&scenario.service).copied().unwrap_or_default();
+        let lead_time = budget.total.saturating_sub(budget.plan_with_safety);
+        failovers.push(Failover { scenario, lead_time, plan: budget.plan_with_safety, after });
     }
-    let mut back = move_all(&all, &places, settings.failovers_at_once);
-    back.sort_by_key(|(place, _)| *place);
-    back.into_iter().map(|(_, one)| one).collect()
+    let mut scheduled = simulate(&failovers, &indices, settings.failovers_at_once);
+    scheduled.sort_by_key(|(index, _)| *index);
+    scheduled.into_iter().map(|(_, recovery)| recovery).collect()
 }
 
-/// Begins each as soon as those before it are back and a place is free.
-fn move_all<'s>(
-    all: &[Moves<'s>],
-    places: &HashMap<&ServiceName, usize>,
-    at_once: Option<u32>,
-) -> Vec<(usize, Back<'s>)> {
-    let mut missing: Vec<usize> = Vec::with_capacity(all.len());
-    let mut needed_by: Vec<Vec<usize>> = vec![Vec::new(); all.len()];
-    for (place, one) in all.iter().enumerate() {
-        let needed: Vec<usize> = one.after.iter().filter_map(|service| places.get(service).copied()).collect();
-        needed.iter().for_each(|before| needed_by[*before].push(place));
-        missing.push(needed.len());
+/// Starts each failover as soon as its dependencies have recovered and a slot is free.
+fn simulate<'s>(
+    failovers: &[Failover<'s>],
+    indices: &HashMap<&ServiceName, usize>,
+    concurrency: Option<u32>,
+) -> Vec<(usize, ScheduledRecovery<'s>)> {
+    let mut unmet_dependencies: Vec<usize> = Vec::with_capacity(failovers.len());
+    let mut dependents: Vec<Vec<usize>> = vec![Vec::new(); failovers.len()];
+    for (index, failover) in failovers.iter().enumerate() {
+        let needed: Vec<usize> = failover.after.iter().filter_map(|service| indices.get(service).copied()).collect();
+        needed.iter().for_each(|dependency| dependents[*dependency].push(index));
+        unmet_dependencies.push(needed.len());
     }
-    let mut ready: BinaryHeap<Reverse<(Duration, usize)>> =
-        (0..all.len()).filter(|place| missing[*place] == 0).map(|place| Reverse((all[place].before, place))).collect();
-    let mut free: BinaryHeap<Reverse<Duration>> = at_once
+    let mut ready: BinaryHeap<Reverse<(Duration, usize)>> = (0..failovers.len())
+        .filter(|index| unmet_dependencies[*index] == 0)
+        .map(|index| Reverse((failovers[index].lead_time, index)))
+        .collect();
+    let mut free: BinaryHeap<Reverse<Duration>> = concurrency
         .into_iter()
-        .flat_map(|most| (0..most as usize).take(all.len()))
+        .flat_map(|limit| (0..limit as usize).take(failovers.len()))
         .map(|_| Reverse(Duration::ZERO))
         .collect();
-    let mut waits: Vec<Option<&'s ServiceName>> = vec![None; all.len()];
-    let mut wave = vec![1; all.len()];
-    let mut told = Vec::with_capacity(all.len());
-    while let Some(Reverse((from, place))) = ready.pop() {
-        let turn = free.pop().map_or(from, |Reverse(free)| free.max(from));
-        let back = turn.saturating_add(all[place].plan);
-        if at_once.is_some() {
+    let mut waits_for: Vec<Option<&'s ServiceName>> = vec![None; failovers.len()];
+    let mut wave = vec![1; failovers.len()];
+    let mut recoveries = Vec::with_capacity(failovers.len());
+    while let Some(Reverse((ready_at, index))) = ready.pop() {
+        let start = free.pop().map_or(ready_at, |Reverse(free)| free.max(ready_at));
+        let back = start.saturating_add(failovers[index].plan);
+        if concurrency.is_some() {
             free.push(Reverse(back));
         }
-        let is_late = turn > all[place].before;
-        let after = waits[place].filter(|_| is_late && turn == from);
-        told.push((place, Back { scenario: all[place].scenario, back, after, wave: wave[place], is_late }));
-        for next in std::mem::take(&mut needed_by[place]) {
-            missing[next] -= 1;
-            // The last one that comes back is the one that it waits for.
-            waits[next] = Some(&all[place].scenario.service);
-            wave[next] = wave[next].max(wave[place] + 1);
-            if missing[next] == 0 {
-                ready.push(Reverse((all[next].before.max(back), next)));
+        let is_late = start > failovers[index].lead_time;
+        let after = waits_for[index].filter(|_| is_late && start == ready_at);
+        recoveries.push((
+            index,
+            ScheduledRecovery { scenario: failovers[index].scenario, back, after, wave: wave[index], is_late },
+        ));
+        for next in std::mem::take(&mut dependents[index]) {
+            unmet_dependencies[next] -= 1;
+            // The dependency that recovers last is the one that it waits for.
+            waits_for[next] = Some(&failovers[index].scenario.service);
+            wave[next] = wave[next].max(wave[index] + 1);
+            if unmet_dependencies[next] == 0 {
+                ready.push(Reverse((failovers[next].lead_time.max(back), next)));
             }
         }
     }
-    told
+    recoveries
 }

@@ -1,4 +1,4 @@
-//! Votes and steps over time, as lanes of spans: what the pages draw.
+//! The timeline chart of an incident: votes and steps as lanes of spans.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,38 +6,38 @@ use serde::{Deserialize, Serialize};
 use crate::journal::incident::Incident;
 use crate::journal::run::{RunLedger, StepLedger, StepState};
 use crate::model::{Entry, Health, StepEnd, StepName, VoteEvidence, WallTime};
-use crate::report::incident::Linked;
+use crate::report::incident::ChainedRecord;
 
-/// So many lanes at most: nobody reads more.
-const MOST_LANES: usize = 60;
+/// Maximum number of lanes, to keep the chart readable.
+const MAX_LANES: usize = 60;
 
-/// Lanes over the time of an incident.
+/// The timeline chart of an incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Chart {
-    /// Where it begins.
+    /// The start of the time axis.
     pub from: WallTime,
-    /// Where it ends.
+    /// The end of the time axis.
     pub to: WallTime,
-    /// What is drawn, from top to bottom.
+    /// The lanes, from top to bottom.
     pub lanes: Vec<Lane>,
-    /// The moments that everything is measured by.
+    /// The reference points on the time axis.
     pub marks: Vec<Mark>,
-    /// So many lanes were left out.
+    /// The number of omitted lanes.
     pub left_out: usize,
 }
 
-/// One lane.
+/// One row of the chart.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Lane {
-    /// Of whom.
+    /// The lane's label.
     pub name: String,
-    /// Of what.
+    /// The kind of lane.
     pub kind: LaneKind,
-    /// What is drawn in it.
+    /// The lane's spans.
     pub spans: Vec<Span>,
 }
 
-/// What a lane shows.
+/// The kind of data that a lane shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LaneKind {
@@ -47,57 +47,62 @@ pub enum LaneKind {
     Step,
 }
 
-/// A length of time.
+/// A time interval in a lane.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Span {
-    /// From then.
+    /// The start.
     pub from: WallTime,
-    /// To then.
+    /// The end.
     pub to: WallTime,
-    /// How it is drawn.
+    /// The display style.
     pub tone: Tone,
-    /// What it is.
+    /// The description.
     pub words: String,
 }
 
-/// How a span is drawn.
+/// The display style of a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Tone {
-    /// A vote for up.
+    /// An Up vote.
     Up,
-    /// A vote for down.
+    /// A Down vote.
     Down,
-    /// A vote that could not look.
+    /// An Unknown vote.
     Unknown,
-    /// A step that was done.
+    /// A completed step.
     Done,
     /// A step that failed or was undone.
     Failed,
-    /// A step that is under way.
+    /// A step in progress.
     Busy,
-    /// A step that waited for a person.
+    /// A step that stopped and waited for an operator.
     Parked,
 }
 
-/// A moment.
+/// A labeled point in time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Mark {
-    /// When.
+    /// The time.
     pub at: WallTime,
-    /// What.
+    /// The label.
     pub name: String,
 }
 
-pub(crate) fn chart(incident: &Incident, runs: &[&RunLedger], own: &[&Linked], until: WallTime) -> Chart {
+pub(crate) fn build_chart(
+    incident: &Incident,
+    runs: &[&RunLedger],
+    records: &[&ChainedRecord],
+    until: WallTime,
+) -> Chart {
     let end = incident.closed.unwrap_or(until).max(until);
-    let mut lanes = vote_lanes(incident, own, end);
+    let mut lanes = vote_lanes(incident, records, end);
     for run in runs {
         let steps = run.plan.steps.iter().zip(&run.steps);
-        lanes.extend(steps.filter_map(|(step, ledger)| step_lane(run, &step.name, ledger, own, end)));
+        lanes.extend(steps.filter_map(|(step, ledger)| step_lane(run, &step.name, ledger, records, end)));
     }
-    let left_out = lanes.len().saturating_sub(MOST_LANES);
-    lanes.truncate(MOST_LANES);
+    let omitted = lanes.len().saturating_sub(MAX_LANES);
+    lanes.truncate(MAX_LANES);
     let mut marks = vec![Mark { at: incident.outage_start, name: "first bad observation".into() }];
     marks.push(Mark { at: incident.opened, name: "incident opened".into() });
     for run in runs {
@@ -107,26 +112,26 @@ pub(crate) fn chart(incident: &Incident, runs: &[&RunLedger], own: &[&Linked], u
     marks.extend(incident.closed.map(|at| Mark { at, name: "incident closed".into() }));
     let length = end.since(incident.outage_start);
     let margin = (length / 20).max(std::time::Duration::from_millis(500));
-    Chart { from: incident.outage_start.minus(margin), to: end + margin, lanes, marks, left_out }
+    Chart { from: incident.outage_start.minus(margin), to: end + margin, lanes, marks, left_out: omitted }
 }
 
-/// A vote holds from the record that it stands in to the next one that says otherwise.
-fn vote_lanes(incident: &Incident, own: &[&Linked], end: WallTime) -> Vec<Lane> {
+/// Builds the vote lanes. A vote lasts from its record to the next record with a different vote.
+fn vote_lanes(incident: &Incident, records: &[&ChainedRecord], end: WallTime) -> Vec<Lane> {
     let mut lanes: Vec<Lane> = Vec::new();
-    for record in own.iter().map(|linked| &linked.record) {
+    for record in records.iter().map(|linked| &linked.record) {
         let (votes, since) = match &record.entry {
             Entry::IncidentOpened { votes, .. } => (votes, incident.outage_start),
             Entry::RunStarted { votes, .. } => (votes, record.at),
             _ => continue,
         };
         for vote in votes {
-            take_vote(&mut lanes, vote, if vote.health == Health::Down { since } else { record.at }, end);
+            add_vote(&mut lanes, vote, if vote.health == Health::Down { since } else { record.at }, end);
         }
     }
     lanes
 }
 
-fn take_vote(lanes: &mut Vec<Lane>, vote: &VoteEvidence, from: WallTime, end: WallTime) {
+fn add_vote(lanes: &mut Vec<Lane>, vote: &VoteEvidence, from: WallTime, end: WallTime) {
     let name = format!("{} by {}", vote.probe, vote.vantage);
     let tone = match vote.health {
         Health::Up => Tone::Up,
@@ -149,51 +154,61 @@ fn take_vote(lanes: &mut Vec<Lane>, vote: &VoteEvidence, from: WallTime, end: Wa
     }
 }
 
-/// From its intent, or from its start where it took one without, to its end; parked in between.
-fn step_lane(run: &RunLedger, step: &StepName, ledger: &StepLedger, own: &[&Linked], end: WallTime) -> Option<Lane> {
+/// Builds a step's lane from its intent (or its start, if it had none) to its end, including the times when it was
+/// stopped.
+fn step_lane(
+    run: &RunLedger,
+    step: &StepName,
+    ledger: &StepLedger,
+    records: &[&ChainedRecord],
+    end: WallTime,
+) -> Option<Lane> {
     let mut spans: Vec<Span> = Vec::new();
     let mut open: Option<(WallTime, Tone, String)> = None;
-    for record in own.iter().map(|linked| &linked.record) {
-        let (of, tone, words) = match &record.entry {
-            Entry::StepIntent { run: id, step: of, attempt, .. } if *id == run.id => {
-                (of, Some(Tone::Busy), format!("{of}: attempt {attempt}"))
+    for record in records.iter().map(|linked| &linked.record) {
+        let (record_step, tone, label) = match &record.entry {
+            Entry::StepIntent { run: id, step: record_step, attempt, .. } if *id == run.id => {
+                (record_step, Some(Tone::Busy), format!("{record_step}: attempt {attempt}"))
             }
-            Entry::StepParked { run: id, step: of, reason, .. } if *id == run.id => {
-                (of, Some(Tone::Parked), format!("{of}: parked: {reason}"))
+            Entry::StepParked { run: id, step: record_step, reason, .. } if *id == run.id => {
+                (record_step, Some(Tone::Parked), format!("{record_step}: parked: {reason}"))
             }
-            Entry::StepUnparked { run: id, step: of, by, .. } if *id == run.id => {
-                (of, Some(Tone::Busy), format!("{of}: tried again by {by}"))
+            Entry::StepUnparked { run: id, step: record_step, by, .. } if *id == run.id => {
+                (record_step, Some(Tone::Busy), format!("{record_step}: tried again by {by}"))
             }
-            Entry::CompensationIntent { run: id, step: of, .. } if *id == run.id => {
-                (of, Some(Tone::Failed), format!("{of}: being undone"))
+            Entry::CompensationIntent { run: id, step: record_step, .. } if *id == run.id => {
+                (record_step, Some(Tone::Failed), format!("{record_step}: being undone"))
             }
-            Entry::StepEnded { run: id, step: of, end: how, took } if *id == run.id => {
-                if *of == *step && open.is_none() {
-                    open = Some((record.at.minus(*took), Tone::Busy, of.to_string()));
+            Entry::StepEnded { run: id, step: record_step, end: result, took } if *id == run.id => {
+                if *record_step == *step && open.is_none() {
+                    open = Some((record.at.minus(*took), Tone::Busy, record_step.to_string()));
                 }
-                (of, None, ended(of, how))
+                (record_step, None, describe_step_end(record_step, result))
             }
-            Entry::CompensationEnded { run: id, step: of, .. } if *id == run.id => (of, None, format!("{of}: undone")),
+            Entry::CompensationEnded { run: id, step: record_step, .. } if *id == run.id => {
+                (record_step, None, format!("{record_step}: undone"))
+            }
             _ => continue,
         };
-        if of != step {
+        if record_step != step {
             continue;
         }
-        if let Some((from, was, before)) = open.take() {
-            let is_end = tone.is_none() && was == Tone::Busy;
-            let (shown, words) = if is_end { (end_tone(&ledger.state), words.clone()) } else { (was, before) };
-            spans.push(Span { from, to: record.at, tone: shown, words });
+        if let Some((from, open_tone, open_label)) = open.take() {
+            let is_end = tone.is_none() && open_tone == Tone::Busy;
+            let (span_tone, label) =
+                if is_end { (end_tone(&ledger.state), label.clone()) } else { (open_tone, open_label) };
+            spans.push(Span { from, to: record.at, tone: span_tone, words: label });
         }
-        open = tone.map(|tone| (record.at, tone, words));
+        open = tone.map(|tone| (record.at, tone, label));
     }
-    if let Some((from, tone, words)) = open {
-        spans.push(Span { from, to: end, tone, words });
+    if let Some((from, tone, label)) = open {
+        spans.push(Span { from, to: end, tone, words: label });
     }
     (!spans.is_empty()).then(|| Lane { name: step.to_string(), kind: LaneKind::Step, spans })
 }
 
-fn ended(step: &StepName, how: &StepEnd) -> String {
-    match how {
+fn describe_step_end(step: &StepName, result: &StepEnd) -> String {
+    match result {
         StepEnd::Done { evidence, .. } => format!("{step}: done: {evidence}"),
         StepEnd::Failed { reason } => format!("{step}: failed: {reason}"),
         StepEnd::Skipped { by } => format!("{step}: skipped by {by}"),

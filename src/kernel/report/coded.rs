@@ -1,5 +1,5 @@
-//! A decision for programs: beside the `reason` of a hold stands its `code`, the name that people use.
-//! The journal keeps the reason alone.
+//! Serializes a decision for the API, adding the user-facing `code` of a hold next to its `reason`. The journal stores
+//! only the reason.
 
 use serde::{Serialize, Serializer};
 
@@ -7,7 +7,7 @@ use crate::model::{Decision, HoldReason};
 
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Shown<'a> {
+enum CodedDecision<'a> {
     Hold {
         code: &'static str,
         #[serde(flatten)]
@@ -16,11 +16,11 @@ enum Shown<'a> {
 }
 
 /// # Errors
-/// Those of the serializer.
-pub(super) fn serialize<S: Serializer>(decision: &Option<Decision>, to: S) -> Result<S::Ok, S::Error> {
+/// Returns the serializer's error.
+pub(super) fn serialize<S: Serializer>(decision: &Option<Decision>, serializer: S) -> Result<S::Ok, S::Error> {
     match decision {
-        Some(Decision::Hold(reason)) => Shown::Hold { code: reason.code(), reason }.serialize(to),
-        other => other.serialize(to),
+        Some(Decision::Hold(reason)) => CodedDecision::Hold { code: reason.code(), reason }.serialize(serializer),
+        other => other.serialize(serializer),
     }
 }
 
@@ -30,12 +30,12 @@ mod tests {
     use crate::model::WallTime;
 
     #[test]
-    fn a_hold_has_its_reason_and_its_code_and_is_read_back() {
+    fn hold_round_trips_with_reason_and_code() {
         let decision = Some(Decision::Hold(HoldReason::LooksInVain { times: 3, until: WallTime(0) }));
-        let shown = serialize(&decision, serde_json::value::Serializer).unwrap();
-        assert_eq!(shown["hold"]["reason"], "looks_in_vain");
-        assert_eq!(shown["hold"]["code"], "precheck_failed");
-        assert_eq!(serde_json::from_value::<Option<Decision>>(shown).unwrap(), decision);
+        let json = serialize(&decision, serde_json::value::Serializer).unwrap();
+        assert_eq!(json["hold"]["reason"], "looks_in_vain");
+        assert_eq!(json["hold"]["code"], "precheck_failed");
+        assert_eq!(serde_json::from_value::<Option<Decision>>(json).unwrap(), decision);
         assert_eq!(serialize(&Some(Decision::Act), serde_json::value::Serializer).unwrap(), "act");
     }
 }

@@ -1,31 +1,31 @@
-//! What the report says in hindsight: of the error budget, and of what alert-only mode would have done.
+//! The retrospective part of a report: the error budget, and what alert-only mode would have done.
 
 use crate::model::WallTime;
-use crate::report::incident::rounded;
-use crate::report::known::Known;
+use crate::report::incident::truncate_to_millis;
+use crate::report::known::IncidentContext;
 use crate::report::slo;
 
-/// What it cost of the error budget, and what people said of what alert-only mode would have done.
-pub(crate) fn in_hindsight(known: &Known, until: WallTime) -> Vec<String> {
-    let incident = &known.incident;
+/// Describes the error budget spent, and the grade given to what alert-only mode would have done.
+pub(crate) fn retrospective(context: &IncidentContext, until: WallTime) -> Vec<String> {
+    let incident = &context.incident;
     let objectives = incident.objectives.as_ref();
-    let spent = objectives.and_then(|of| Some((&of.service, of.slo?))).map(|(service, slo)| {
-        let burnt = slo::burnt(&known.outages, slo.target.ratio(), slo.window.get(), until);
+    let spent = objectives.and_then(|objectives| Some((&objectives.service, objectives.slo?))).map(|(service, slo)| {
+        let usage = slo::budget_usage(&context.outages, slo.target.ratio(), slo.window.get(), until);
         format!(
             "Of the error budget of {} ({} over {}) {} was spent when it ended: {service} was down for {} within that time.",
-            burnt.budget,
+            usage.budget,
             slo.target,
-            slo::days(slo.window),
-            slo::percent(burnt.share),
-            rounded(burnt.down.get()),
+            slo::format_window(slo.window),
+            slo::format_percent(usage.share),
+            truncate_to_millis(usage.down.get()),
         )
     });
     let would_act = incident.would_act.as_ref().map(|would_act| {
         let grade = match &incident.grade {
             None => "nobody has graded that".to_owned(),
-            Some(given) => {
-                let note = given.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
-                format!("{} graded that {} at {}{note}", given.by, given.grade, given.at)
+            Some(graded) => {
+                let note = graded.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
+                format!("{} graded that {} at {}{note}", graded.by, graded.grade, graded.at)
             }
         };
         format!("Alert-only mode would have acted at {}; {grade}.", would_act.at)

@@ -1,5 +1,4 @@
-//! The report on one incident, made from the journal and from nothing else: equal journals make equal
-//! reports, whenever and wherever they are made.
+//! The report on one incident. It is built from the journal alone, so equal journals always produce equal reports.
 
 use std::time::Duration;
 
@@ -14,9 +13,9 @@ use crate::model::{
     PlanName, Record, RunId, RunResult, ScenarioName, ServiceName, Severity, StepEnd, StepName, VoteEvidence, WallTime,
     Work,
 };
-use crate::report::chart::chart;
-use crate::report::hindsight::in_hindsight;
-use crate::report::known::{Known, is_of_daemon};
+use crate::report::chart::build_chart;
+use crate::report::hindsight::retrospective;
+use crate::report::known::{IncidentContext, is_daemon_entry};
 use crate::report::view::SplitView;
 
 pub use crate::report::chart::{Chart, Lane, LaneKind, Mark, Span, Tone};
@@ -24,110 +23,112 @@ pub use crate::report::scope::IncidentScope;
 
 /// A record with its checksum in the chain.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Linked {
+pub struct ChainedRecord {
     /// The record.
     pub record: Record,
-    /// Of this record and all before it, in hexadecimal.
+    /// The checksum of this record and all before it, in hexadecimal.
     pub checksum: String,
 }
 
-/// All that is known of one incident.
+/// The report on one incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Report {
     /// The incident.
     pub id: IncidentId,
     /// Its scenario.
     pub scenario: ScenarioName,
-    /// Its severity, in the owner's words.
+    /// The user-defined severity.
     pub severity: Severity,
-    /// The service; `None` where the journal of an older version does not say it and there was no run.
+    /// The service; `None` if an older journal does not record it and there was no run.
     pub service: Option<ServiceName>,
     /// The version of the daemon that opened it.
     pub version: Option<String>,
-    /// The first bad observation.
+    /// The time of the first failed observation.
     pub outage_start: WallTime,
-    /// When the condition began to hold.
+    /// The time at which the condition became true.
     pub opened: WallTime,
-    /// When it ended; `None` while it is open.
+    /// The time at which the incident closed; `None` while it is open.
     pub closed: Option<WallTime>,
-    /// When the service was recovered by a run.
+    /// The time at which a run recovered the service.
     pub recovered: Option<WallTime>,
-    /// The newest record of it: nothing later is known.
+    /// The time of the newest record; the report covers nothing later.
     pub until: WallTime,
-    /// Who has seen it.
+    /// The operator who acknowledged the incident.
     pub acknowledged_by: Option<String>,
-    /// How far the outage reached.
+    /// The extent of the outage.
     pub extent: Option<String>,
-    /// What happened, in a few sentences.
+    /// A summary in a few sentences.
     pub summary: Vec<String>,
-    /// The objectives, and what came of them.
-    pub objectives: Vec<Measured>,
-    /// Where the time of the newest run went.
+    /// The objectives and their results.
+    pub objectives: Vec<ObjectiveResult>,
+    /// The time breakdown of the newest run.
     pub split: Option<SplitView>,
     /// The votes that opened it.
     pub votes: Vec<VoteEvidence>,
     /// The decisions, in order.
-    pub decisions: Vec<Decided>,
-    /// The questions and the answers, in order.
+    pub decisions: Vec<DecisionReport>,
+    /// The approval requests and responses, in order.
     pub approvals: Vec<Approval>,
     /// Its runs, in order.
     pub runs: Vec<RunReport>,
-    /// What happened, in order.
+    /// The events, in order.
     pub timeline: Vec<(WallTime, String)>,
     /// Votes and steps over time.
     pub chart: Chart,
-    /// The journal's records of it, with what operators did meanwhile.
+    /// The incident's journal records, with the operators' actions during that time.
     pub audit: Vec<AuditLine>,
 }
 
-/// An objective, and what came of it.
+/// An objective and its result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Measured {
+#[serde(rename = "Measured")]
+pub struct ObjectiveResult {
     /// Its short name: `RTO`, `RPO`.
     pub name: String,
-    /// What was promised.
+    /// The target value.
     pub target: Option<HumanDuration>,
-    /// What was expected when it was decided.
+    /// The value predicted at the decision.
     pub predicted: Option<HumanDuration>,
-    /// What came of it; `None` where that is not known (yet).
+    /// The actual value; `None` if it is not known yet.
     pub actual: Option<HumanDuration>,
-    /// Was it met? `None` where that cannot be told.
+    /// True if the objective was met; `None` if unknown.
     pub met: Option<bool>,
-    /// What the actual value is, or why there is none.
+    /// The meaning of the actual value, or the reason that there is none.
     pub note: String,
 }
 
 /// A decision with its reason.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Decided {
-    /// When.
+#[serde(rename = "Decided")]
+pub struct DecisionReport {
+    /// The time of the decision.
     pub at: WallTime,
-    /// What, with the reason.
+    /// The decision and its reason.
     pub decision: String,
-    /// Why this scenario, where several held.
+    /// The reason that this scenario was chosen, if several were met.
     pub choice: Option<String>,
-    /// What the plan would have come to.
+    /// The predicted result of the plan.
     pub outlook: Option<Outlook>,
-    /// In which record of the journal.
+    /// The sequence number of the journal record.
     pub record: u64,
 }
 
-/// A question to a person, or an answer.
+/// An approval request or a response to one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Approval {
-    /// When.
+    /// The time of the request or response.
     pub at: WallTime,
-    /// Who answered; `None` for a question.
+    /// The operator who responded; `None` for a request.
     pub by: Option<String>,
-    /// Yes, no, or what was asked.
+    /// A description of the request or response.
     pub what: String,
-    /// What it was bound to: the plan.
+    /// The plan hash that it is bound to.
     pub plan_hash: PlanHash,
-    /// And the epoch.
+    /// The epoch that it is bound to.
     pub epoch: Epoch,
-    /// What the person was shown.
+    /// The information shown to the approver.
     pub shown: String,
-    /// In which record of the journal.
+    /// The sequence number of the journal record.
     pub record: u64,
 }
 
@@ -142,15 +143,15 @@ pub struct RunReport {
     pub plan_hash: PlanHash,
     /// Its epoch.
     pub epoch: Epoch,
-    /// What started it.
+    /// The cause of the run.
     pub trigger: String,
-    /// When it began.
+    /// The start time.
     pub started: WallTime,
-    /// When it ended.
+    /// The end time.
     pub ended: Option<WallTime>,
-    /// How.
+    /// The result.
     pub result: Option<RunResult>,
-    /// Who or what aborted it.
+    /// The operator or event that aborted the run.
     pub aborted_by: Option<String>,
     /// Its steps, in the order of the plan.
     pub steps: Vec<StepReport>,
@@ -161,75 +162,75 @@ pub struct RunReport {
 pub struct StepReport {
     /// Its name.
     pub name: StepName,
-    /// What kind.
+    /// The kind of step.
     pub kind: String,
-    /// What it touched.
+    /// The step's target.
     pub target: String,
-    /// Where it stands.
+    /// The step's state.
     pub state: String,
-    /// How often it was applied.
+    /// The number of apply attempts.
     pub attempts: u32,
-    /// When the first record of it was written.
+    /// The time of the step's first record.
     pub began: Option<WallTime>,
-    /// When it was over.
+    /// The end time.
     pub ended: Option<WallTime>,
-    /// From its start to its end.
+    /// The step's duration.
     pub took: Option<HumanDuration>,
-    /// How long it was expected to take.
+    /// The expected duration.
     pub estimate: HumanDuration,
-    /// What was seen, or why it failed.
+    /// The observed state, or the reason for the failure.
     pub detail: String,
 }
 
 /// A record of the journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditLine {
-    /// Its number.
+    /// The sequence number.
     pub seq: u64,
-    /// When it was written.
+    /// The time at which it was written.
     pub at: WallTime,
     /// Its kind.
     pub kind: String,
-    /// The rest of it, as JSON.
+    /// The other fields, as JSON.
     pub text: String,
     /// Its checksum in the chain.
     pub checksum: String,
 }
 
-/// The rest of a record in the excerpt is cut after so many characters: a pinned plan is long, and the
-/// journal has it.
-const LONGEST_TEXT: usize = 400;
-/// So many records at most are in the excerpt, the first and the last; the journal has all.
-const MOST_LINES: usize = 400;
+/// Maximum length of a record's text in the excerpt. A pinned plan is long, and the journal has it in full.
+const MAX_AUDIT_TEXT_CHARS: usize = 400;
+/// Maximum number of records in the excerpt, taken from the start and the end.
+const MAX_AUDIT_LINES: usize = 400;
 
 impl Report {
-    /// The report on an incident of this whole journal; `None` where there is none of this id.
+    /// Builds the report on an incident from a complete journal. Returns `None` if the incident does not exist.
     ///
     /// # Errors
-    /// [`IllegalRecord`] for a journal that does not replay.
-    pub fn of(journal: &[Linked], id: &IncidentId) -> Result<Option<Self>, IllegalRecord> {
-        let ledger = Ledger::replay(journal.iter().map(|linked| &linked.record))?;
-        Ok(Known::of(&ledger, id).and_then(|known| Self::new(&known, journal)))
+    /// Returns [`IllegalRecord`] if the journal does not replay.
+    pub fn from_journal(journal: &[ChainedRecord], id: &IncidentId) -> Result<Option<Self>, IllegalRecord> {
+        let ledger = Ledger::replay(journal.iter().map(|chained| &chained.record))?;
+        Ok(IncidentContext::from_ledger(&ledger, id).and_then(|context| Self::new(&context, journal)))
     }
 
-    /// The report on what the ledger knows of, with the records that [`Known::wants`]; `None` where none is of it.
-    pub fn new(known: &Known, journal: &[Linked]) -> Option<Self> {
-        let (incident, id) = (&known.incident, &known.incident.id);
-        let runs: Vec<&RunLedger> = known.runs.iter().collect();
-        let course = IncidentScope::of(journal, id)?;
-        let own: Vec<&Linked> = records_of(journal, &course);
-        // What is measured or done days later is in the report, and stretches no chart.
-        let during = own.iter().filter(|linked| course.covers(linked.record.seq));
-        let until = during.map(|linked| linked.record.at).max().unwrap_or(incident.opened);
-        let recovered = runs.iter().filter_map(|run| run.brought_back()).min();
+    /// Builds the report from the ledger's state and the records selected by [`IncidentContext::is_relevant`]. Returns
+    /// `None` if no record belongs to the incident.
+    pub fn new(context: &IncidentContext, journal: &[ChainedRecord]) -> Option<Self> {
+        let (incident, id) = (&context.incident, &context.incident.id);
+        let runs: Vec<&RunLedger> = context.runs.iter().collect();
+        let scope = IncidentScope::from_journal(journal, id)?;
+        let records: Vec<&ChainedRecord> = records_of(journal, &scope);
+        // Records written days later are in the report, but must not stretch the chart.
+        let during = records.iter().filter(|chained| scope.covers(chained.record.seq));
+        let until = during.map(|chained| chained.record.at).max().unwrap_or(incident.opened);
+        let recovered = runs.iter().filter_map(|run| run.service_restored_at()).min();
         let objectives = incident.objectives.clone();
-        let service = objectives.as_ref().map(|of| of.service.clone());
+        let service = objectives.as_ref().map(|objectives| objectives.service.clone());
         let mut report = Self {
             id: id.clone(),
             scenario: incident.scenario.clone(),
             severity: incident.severity.clone(),
             service: service.or_else(|| runs.first().map(|run| run.service.clone())),
-            version: known.version.clone(),
+            version: context.version.clone(),
             outage_start: incident.outage_start,
             opened: incident.opened,
             closed: incident.closed,
@@ -238,38 +239,39 @@ impl Report {
             acknowledged_by: incident.acknowledged_by.clone(),
             extent: incident.extent.as_ref().map(ToString::to_string),
             summary: Vec::new(),
-            objectives: measured(incident, &runs, objectives.as_ref(), recovered, &own),
-            split: runs.last().map(|run| split(run, Some(incident.opened), until)),
-            votes: own.iter().find_map(|linked| votes(&linked.record.entry)).unwrap_or_default(),
-            decisions: own.iter().filter_map(|linked| decided(&linked.record)).collect(),
-            approvals: approvals(&own),
-            runs: runs.iter().map(|run| run_report(run, &own)).collect(),
+            objectives: objective_results(incident, &runs, objectives.as_ref(), recovered, &records),
+            split: runs.last().map(|run| time_breakdown(run, Some(incident.opened), until)),
+            votes: records.iter().find_map(|chained| opening_votes(&chained.record.entry)).unwrap_or_default(),
+            decisions: records.iter().filter_map(|chained| decision_report(&chained.record)).collect(),
+            approvals: approvals(&records),
+            runs: runs.iter().map(|run| run_report(run, &records)).collect(),
             timeline: incident.timeline.clone(),
-            chart: chart(incident, &runs, &own, until),
-            audit: audit(&own),
+            chart: build_chart(incident, &runs, &records, until),
+            audit: audit_lines(&records),
         };
         report.summary = summary(&report);
-        report.summary.extend(in_hindsight(known, until));
+        report.summary.extend(retrospective(context, until));
         Some(report)
     }
 }
 
-/// The records of an incident and of its runs, and what operators and restarts did during its course.
-fn records_of<'a>(journal: &'a [Linked], course: &IncidentScope) -> Vec<&'a Linked> {
-    let meanwhile = |linked: &Linked| course.covers(linked.record.seq) && is_of_daemon(&linked.record.entry);
-    journal.iter().filter(|linked| course.owns(&linked.record.entry) || meanwhile(linked)).collect()
+/// Returns the records of an incident and its runs, plus the operator actions and restarts during that time.
+fn records_of<'a>(journal: &'a [ChainedRecord], scope: &IncidentScope) -> Vec<&'a ChainedRecord> {
+    let is_concurrent =
+        |chained: &ChainedRecord| scope.covers(chained.record.seq) && is_daemon_entry(&chained.record.entry);
+    journal.iter().filter(|chained| scope.owns(&chained.record.entry) || is_concurrent(chained)).collect()
 }
 
-fn votes(entry: &Entry) -> Option<Vec<VoteEvidence>> {
+fn opening_votes(entry: &Entry) -> Option<Vec<VoteEvidence>> {
     match entry {
         Entry::IncidentOpened { votes, .. } => Some(votes.clone()),
         _ => None,
     }
 }
 
-fn decided(record: &Record) -> Option<Decided> {
+fn decision_report(record: &Record) -> Option<DecisionReport> {
     let Entry::Decided { decision, choice, outlook, .. } = &record.entry else { return None };
-    Some(Decided {
+    Some(DecisionReport {
         at: record.at,
         decision: decision.to_string(),
         choice: choice.as_ref().map(ToString::to_string),
@@ -278,48 +280,49 @@ fn decided(record: &Record) -> Option<Decided> {
     })
 }
 
-fn measured(
+fn objective_results(
     incident: &Incident,
     runs: &[&RunLedger],
     objectives: Option<&Objectives>,
     recovered: Option<WallTime>,
-    own: &[&Linked],
-) -> Vec<Measured> {
-    let outlook = own.iter().rev().find_map(|linked| match &linked.record.entry {
+    records: &[&ChainedRecord],
+) -> Vec<ObjectiveResult> {
+    let outlook = records.iter().rev().find_map(|chained| match &chained.record.entry {
         Entry::Decided { outlook, .. } => outlook.clone(),
         _ => None,
     });
-    let target = objectives.map(|of| of.rto).or_else(|| runs.last().map(|run| run.rto));
-    let over = recovered.or(incident.closed.filter(|_| runs.iter().all(|run| run.ended.is_some())));
-    let actual = over.map(|at| HumanDuration(at.since(incident.outage_start)));
-    let note = match (recovered, over) {
+    let target = objectives.map(|objectives| objectives.rto).or_else(|| runs.last().map(|run| run.rto));
+    let ended_at = recovered.or(incident.closed.filter(|_| runs.iter().all(|run| run.ended.is_some())));
+    let actual = ended_at.map(|at| HumanDuration(at.since(incident.outage_start)));
+    let note = match (recovered, ended_at) {
         (Some(_), _) => "from the first bad observation to the end of the recovery",
         (None, Some(_)) => "from the first bad observation until it held no longer; no run recovered it",
         (None, None) => "not over",
     };
-    let rto = Measured {
+    let rto = ObjectiveResult {
         name: "RTO".into(),
         target,
-        predicted: outlook.as_ref().map(|outlook| rounded(outlook.total.get())),
+        predicted: outlook.as_ref().map(|outlook| truncate_to_millis(outlook.total.get())),
         actual,
         met: actual.zip(target).map(|(actual, target)| actual <= target),
         note: note.into(),
     };
     let predicted = runs.last().and_then(|run| run.predicted_loss).or(outlook.and_then(|outlook| outlook.loss));
-    vec![rto, lost(predicted, objectives.and_then(|of| of.rpo), runs)]
+    vec![rto, rpo_result(predicted, objectives.and_then(|of| of.rpo), runs)]
 }
 
-/// What was predicted to be lost, and what the old primaries told when they were seen again.
-fn lost(predicted: Option<HumanDuration>, target: Option<HumanDuration>, runs: &[&RunLedger]) -> Measured {
+/// Returns the RPO result: the predicted loss, and the loss measured when the old primaries were observed again.
+fn rpo_result(predicted: Option<HumanDuration>, target: Option<HumanDuration>, runs: &[&RunLedger]) -> ObjectiveResult {
     let measured: Vec<&Divergence> = runs.iter().flat_map(|run| &run.measured).collect();
-    let time = |seen: &&Divergence| if seen.is_none() { Some(HumanDuration::ZERO) } else { seen.time };
+    let time =
+        |divergence: &&Divergence| if divergence.is_none() { Some(HumanDuration::ZERO) } else { divergence.time };
     let times: Option<Vec<HumanDuration>> = measured.iter().map(time).collect();
     let actual = times.and_then(|times| times.into_iter().max());
-    let told: Vec<String> = measured.iter().map(|seen| seen.to_string()).collect();
+    let descriptions: Vec<String> = measured.iter().map(|divergence| divergence.to_string()).collect();
     let writes = runs.last().map(|run| run.predicted_writes).filter(|writes| !writes.is_unknown());
     let counted = writes.map(|writes| format!(" ({writes})")).unwrap_or_default();
     let note = match (predicted, target) {
-        _ if !told.is_empty() => told.join("; "),
+        _ if !descriptions.is_empty() => descriptions.join("; "),
         (Some(_), _) => {
             format!(
                 "the loss predicted at the decision{counted}; what was really lost is told once the old primary is seen again"
@@ -328,86 +331,86 @@ fn lost(predicted: Option<HumanDuration>, target: Option<HumanDuration>, runs: &
         (None, None) => "no data is moved".to_owned(),
         (None, Some(_)) => "nobody could tell the loss at the decision".to_owned(),
     };
-    // Predicted is not lost: whether it was met, only the old primary can say, or a person.
+    // A prediction is not a loss: only the old primary or an operator can confirm that the RPO was met.
     let met = actual.zip(target).map(|(actual, target)| actual <= target);
-    Measured { name: "RPO".into(), target, predicted, actual, met, note }
+    ObjectiveResult { name: "RPO".into(), target, predicted, actual, met, note }
 }
 
-/// To the millisecond: finer tells a person nothing about an outage.
-pub(crate) fn rounded(duration: Duration) -> HumanDuration {
+/// Truncates to milliseconds; finer precision is noise to a human reader.
+pub(crate) fn truncate_to_millis(duration: Duration) -> HumanDuration {
     HumanDuration(Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
 }
 
-fn approvals(own: &[&Linked]) -> Vec<Approval> {
+fn approvals(records: &[&ChainedRecord]) -> Vec<Approval> {
     let mut outlook: Option<Outlook> = None;
-    let mut found = Vec::new();
-    for record in own.iter().map(|linked| &linked.record) {
+    let mut entries = Vec::new();
+    for record in records.iter().map(|chained| &chained.record) {
         match &record.entry {
             Entry::Decided { outlook: Some(new), .. } => outlook = Some(new.clone()),
             Entry::ApprovalAsked { plan_hash, epoch, until, without_quorum, .. } => {
-                let mut shown = expected(outlook.as_ref());
-                if let Some(why) = without_quorum {
-                    shown.push(format!("there is no quorum: {why}"));
+                let mut details = describe_outlook(outlook.as_ref());
+                if let Some(reason) = without_quorum {
+                    details.push(format!("there is no quorum: {reason}"));
                 }
-                found.push(Approval {
+                entries.push(Approval {
                     at: record.at,
                     by: None,
                     what: format!("asked, to be answered until {until}"),
                     plan_hash: plan_hash.clone(),
                     epoch: *epoch,
-                    shown: shown.join("; "),
+                    shown: details.join("; "),
                     record: record.seq,
                 });
             }
             Entry::ApprovalAnswered { by, approved, plan_hash, epoch, allow_data_loss, loss_shown, .. } => {
-                let mut shown = expected(outlook.as_ref());
+                let mut details = describe_outlook(outlook.as_ref());
                 if *loss_shown == LossShown::Unknown {
-                    shown.push("that nobody knew the loss of data".into());
+                    details.push("that nobody knew the loss of data".into());
                 }
                 let loss = allow_data_loss.map(|loss| format!(", allowing the loss of {loss}")).unwrap_or_default();
-                found.push(Approval {
+                entries.push(Approval {
                     at: record.at,
                     by: Some(by.clone()),
                     what: format!("{}{loss}", if *approved { "approved" } else { "denied" }),
                     plan_hash: plan_hash.clone(),
                     epoch: *epoch,
-                    shown: shown.join("; "),
+                    shown: details.join("; "),
                     record: record.seq,
                 });
             }
             _ => {}
         }
     }
-    found
+    entries
 }
 
-fn expected(outlook: Option<&Outlook>) -> Vec<String> {
+fn describe_outlook(outlook: Option<&Outlook>) -> Vec<String> {
     let Some(outlook) = outlook else { return Vec::new() };
-    let total = format!("recovery expected {} after the outage began", rounded(outlook.total.get()));
+    let total = format!("recovery expected {} after the outage began", truncate_to_millis(outlook.total.get()));
     let loss = outlook.loss.map(|loss| format!("predicted loss {loss}"));
     std::iter::once(total).chain(loss).collect()
 }
 
-fn run_report(run: &RunLedger, own: &[&Linked]) -> RunReport {
+fn run_report(run: &RunLedger, records: &[&ChainedRecord]) -> RunReport {
     let step = |(definition, ledger): (&crate::model::Step, &crate::journal::run::StepLedger)| {
-        let (state, detail) = stands(&ledger.state);
+        let (state, detail) = describe_step_state(&ledger.state);
         let (kind, target) = match &definition.work {
             Work::Action(spec) => (spec.kind.to_string(), spec.target.clone()),
             other => (other.kind().to_string(), String::new()),
         };
-        let began = own.iter().map(|linked| &linked.record).find(|record| {
+        let began = records.iter().map(|chained| &chained.record).find(|record| {
             matches!(&record.entry, Entry::StepIntent { run: of, step, .. } if *of == run.id && *step == definition.name)
         });
-        let took = ledger.took.map(rounded);
-        let ended = ledger.changed.filter(|_| ledger.is_over() || matches!(ledger.state, StepState::Undone(_)));
-        let of_end = ended.zip(took).map(|(ended, took)| ended.minus(took.get()));
+        let took = ledger.took.map(truncate_to_millis);
+        let ended = ledger.changed.filter(|_| ledger.is_finished() || matches!(ledger.state, StepState::Undone(_)));
+        let derived_start = ended.zip(took).map(|(ended, took)| ended.minus(took.get()));
         StepReport {
             name: definition.name.clone(),
             kind,
             target,
             state: state.into(),
             attempts: ledger.attempts,
-            began: of_end.or_else(|| began.map(|record| record.at)),
+            began: derived_start.or_else(|| began.map(|record| record.at)),
             ended,
             took,
             estimate: definition.estimate,
@@ -428,7 +431,7 @@ fn run_report(run: &RunLedger, own: &[&Linked]) -> RunReport {
     }
 }
 
-fn stands(state: &StepState) -> (&'static str, String) {
+fn describe_step_state(state: &StepState) -> (&'static str, String) {
     let applied = |outcome: &Applied| match outcome {
         Applied::Accepted { evidence } => evidence.clone(),
         Applied::Refused { reason, .. } | Applied::Unknown { reason } => reason.clone(),
@@ -447,33 +450,39 @@ fn stands(state: &StepState) -> (&'static str, String) {
     }
 }
 
-fn audit(own: &[&Linked]) -> Vec<AuditLine> {
-    let line = |linked: &&Linked| {
-        let (kind, text) = linked.record.entry.told();
-        let mut short: String = text.chars().take(LONGEST_TEXT).collect();
+fn audit_lines(records: &[&ChainedRecord]) -> Vec<AuditLine> {
+    let line = |chained: &&ChainedRecord| {
+        let (kind, text) = chained.record.entry.kind_and_details();
+        let mut short: String = text.chars().take(MAX_AUDIT_TEXT_CHARS).collect();
         if short.len() < text.len() {
             short.push('…');
         }
-        AuditLine { seq: linked.record.seq, at: linked.record.at, kind, text: short, checksum: linked.checksum.clone() }
+        AuditLine {
+            seq: chained.record.seq,
+            at: chained.record.at,
+            kind,
+            text: short,
+            checksum: chained.checksum.clone(),
+        }
     };
-    if own.len() <= MOST_LINES {
-        return own.iter().map(line).collect();
+    if records.len() <= MAX_AUDIT_LINES {
+        return records.iter().map(line).collect();
     }
-    let half = MOST_LINES / 2;
-    own[..half].iter().chain(&own[own.len() - half..]).map(line).collect()
+    let half = MAX_AUDIT_LINES / 2;
+    records[..half].iter().chain(&records[records.len() - half..]).map(line).collect()
 }
 
-/// What happened, in a few sentences.
+/// Summarizes the incident in a few sentences.
 fn summary(report: &Report) -> Vec<String> {
     let service = report.service.as_ref().map(|service| format!(" of the service {service}")).unwrap_or_default();
-    let mut told = vec![format!(
+    let mut sentences = vec![format!(
         "The scenario {} ({}){service} began to hold at {}; the first bad observation was at {}.",
         report.scenario, report.severity, report.opened, report.outage_start
     )];
-    told.extend(report.extent.as_ref().map(|extent| format!("At its widest: {extent}.")));
+    sentences.extend(report.extent.as_ref().map(|extent| format!("At its widest: {extent}.")));
     if report.runs.is_empty() {
         let last = report.decisions.last().map_or("no decision was made", |decided| decided.decision.as_str());
-        told.push(format!("Nothing was carried out; the last decision was: {last}."));
+        sentences.push(format!("Nothing was carried out; the last decision was: {last}."));
     }
     for run in &report.runs {
         let end = match (run.result, run.ended) {
@@ -481,7 +490,7 @@ fn summary(report: &Report) -> Vec<String> {
             _ => "not over".to_owned(),
         };
         let done = run.steps.iter().filter(|step| step.state.starts_with("done")).count();
-        told.push(format!(
+        sentences.push(format!(
             "Run {} of plan {} ({}, epoch {}) began at {}: {end}, {done} of {} steps done.",
             run.id,
             run.plan,
@@ -493,27 +502,27 @@ fn summary(report: &Report) -> Vec<String> {
     }
     let rto = report.objectives.iter().find(|objective| objective.name == "RTO");
     if let Some((actual, target, met)) = rto.and_then(|rto| Some((rto.actual?, rto.target?, rto.met?))) {
-        let word = if met { "within" } else { "beyond" };
-        told.push(format!("It took {actual} in all, {word} the RTO of {target}."));
+        let relation = if met { "within" } else { "beyond" };
+        sentences.push(format!("It took {actual} in all, {relation} the RTO of {target}."));
     }
     match report.closed {
-        Some(at) => told.push(format!("The incident closed at {at}.")),
-        None => told.push("The incident is open.".into()),
+        Some(at) => sentences.push(format!("The incident closed at {at}.")),
+        None => sentences.push("The incident is open.".into()),
     }
-    told
+    sentences
 }
 
-/// The incidents of a journal, the oldest first.
-pub fn incidents(journal: &[Linked]) -> Vec<IncidentId> {
-    let opened = journal.iter().filter_map(|linked| match &linked.record.entry {
+/// Returns the incidents of a journal, oldest first.
+pub fn incidents(journal: &[ChainedRecord]) -> Vec<IncidentId> {
+    let opened = journal.iter().filter_map(|chained| match &chained.record.entry {
         Entry::IncidentOpened { incident, .. } => Some(incident.clone()),
         _ => None,
     });
     opened.collect()
 }
 
-/// Where the time went. What only looks or tells comes after the last change.
-pub(crate) fn split(run: &RunLedger, opened: Option<WallTime>, now: WallTime) -> SplitView {
+/// Breaks a run's time down into phases. Steps that only verify or notify count after the last change.
+pub(crate) fn time_breakdown(run: &RunLedger, opened: Option<WallTime>, now: WallTime) -> SplitView {
     let verdict = opened.unwrap_or(run.started).min(run.started);
     let end = run.ended.map_or(now, |(_, at)| at);
     let changing = run.steps.iter().zip(&run.plan.steps).filter(|(_, step)| {

@@ -1,5 +1,4 @@
-//! What the ledger knows of one incident, and which records tell the rest: a report on it goes through a part of the
-//! journal, and not through years of it.
+//! The ledger's state for one incident and the range of its records, so that a report reads only part of the journal.
 
 use std::ops::RangeInclusive;
 
@@ -10,48 +9,51 @@ use crate::model::{Entry, IncidentId, WallTime};
 use crate::report::scope::{incident_of, run_of};
 use crate::report::slo;
 
-/// See above.
+/// The ledger state needed to report on one incident.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Known {
+pub struct IncidentContext {
     /// The incident.
     pub incident: Incident,
-    /// Its runs, the oldest first.
+    /// Its runs, oldest first.
     pub runs: Vec<RunLedger>,
     /// The version of the daemon that opened it.
     pub version: Option<String>,
-    /// The outages of its service that may count for its objective.
+    /// The service's outages that may count against its objective.
     pub outages: Vec<(WallTime, Option<WallTime>)>,
 }
 
-impl Known {
-    /// Of this incident; `None` where there is none.
-    pub fn of(ledger: &Ledger, id: &IncidentId) -> Option<Self> {
+impl IncidentContext {
+    /// Collects the state of an incident; `None` if it does not exist.
+    pub fn from_ledger(ledger: &Ledger, id: &IncidentId) -> Option<Self> {
         let incident = ledger.incidents.get(id)?.clone();
         let mut runs: Vec<RunLedger> = ledger.runs_of(id).cloned().collect();
         runs.reverse();
-        let objective = incident.objectives.as_ref().and_then(|of| Some((&of.service, of.slo?.window.get())));
-        let of_window = |(service, window)| slo::outages(ledger, service, incident.opened.minus(window));
-        let outages = objective.map(of_window).unwrap_or_default();
+        let objective = incident
+            .objectives
+            .as_ref()
+            .and_then(|objectives| Some((&objectives.service, objectives.slo?.window.get())));
+        let outages_in_window = |(service, window)| slo::outages(ledger, service, incident.opened.minus(window));
+        let outages = objective.map(outages_in_window).unwrap_or_default();
         Some(Self { runs, version: ledger.index.version(incident.records.0).cloned(), outages, incident })
     }
 
-    /// The numbers of the records that a report is made of, and of others between them.
+    /// Returns the range of sequence numbers that contains the report's records.
     pub fn records(&self) -> RangeInclusive<u64> {
         let (first, last) = self.incident.records;
-        // A command is written behind what it did.
+        // A command is recorded after its effects.
         first..=last + 1
     }
 
-    /// Is the record one that a report is made of?
-    pub fn wants(&self, entry: &Entry) -> bool {
-        is_of_daemon(entry)
+    /// Returns true if the report needs this record.
+    pub fn is_relevant(&self, entry: &Entry) -> bool {
+        is_daemon_entry(entry)
             || incident_of(entry) == Some(&self.incident.id)
             || run_of(entry).is_some_and(|id| self.runs.iter().any(|run| run.id == *id))
     }
 }
 
-/// What operators, and the daemons themselves, do: it belongs to every incident that is open meanwhile.
-pub(crate) fn is_of_daemon(entry: &Entry) -> bool {
+/// Returns true for actions of operators and daemons, which belong to every incident open at the time.
+pub(crate) fn is_daemon_entry(entry: &Entry) -> bool {
     matches!(
         entry,
         Entry::Command { .. }

@@ -1,5 +1,5 @@
-//! The recovery-time matrix: what was promised for each scenario, what was measured, and when it was
-//! last rehearsed. Made of the settings and the ledger alone, so that a stopped daemon's state is enough.
+//! The recovery-time matrix: each scenario's objectives, measurements and last drill. It is built from the settings and
+//! the ledger alone, so a stopped daemon's state is enough.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,20 +16,20 @@ use crate::model::{
 };
 use crate::plan::{RegionOutlook, outlooks};
 
-/// What is known of all plans.
+/// The recovery evidence for all plans.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct EvidenceView {
     /// The daemon's name.
     pub name: String,
-    /// When this was true.
+    /// The time of this snapshot.
     pub at: WallTime,
     /// The recovery-time matrix: the scenarios, the most severe first.
     pub rows: Vec<MatrixRow>,
-    /// How long the plans take.
+    /// The expected durations of the plans.
     pub budgets: Vec<Budget>,
     /// The drills.
     pub drills: Vec<DrillView>,
-    /// What the loss of each region comes to in which several services are watched.
+    /// The predicted recovery of each region with several monitored services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub regions: Vec<RegionOutlook>,
 }
@@ -45,74 +45,75 @@ pub struct MatrixRow {
     pub plan: Option<PlanName>,
     /// The recovery-time objective.
     pub rto: HumanDuration,
-    /// What recoveries took.
-    pub measured: Option<Measured>,
-    /// Until a plan begins, at most: to detect, to confirm, the last look. A drill has no outage that it
-    /// could be measured in.
+    /// The measured recovery times.
+    pub measured: Option<RecoveryTimes>,
+    /// Maximum time before the plan starts: detection, confirmation and precheck. A drill has no outage, so it cannot
+    /// measure this.
     pub before: HumanDuration,
     /// The recovery-point objective.
     pub rpo: Option<HumanDuration>,
-    /// The greatest loss that was predicted when a run was decided; of a drill where there was no run.
+    /// The largest loss predicted at the start of a run, or of a drill if there was no run.
     pub loss: Option<HumanDuration>,
-    /// The newest drill that was judged.
+    /// The newest drill that has a verdict.
     pub last_drill: Option<LastDrill>,
-    /// So often the plan wants a drill that passed.
+    /// The interval at which the plan requires a passed drill.
     pub drill_every: Option<HumanDuration>,
-    /// What follows from all that.
-    pub verdict: Standing,
+    /// The overall assessment.
+    pub verdict: Compliance,
 }
 
-/// What recoveries took, as a whole.
+/// Measured end-to-end recovery times.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Measured {
-    /// Of runs: from the first bad observation. Of drills: from their start.
+#[serde(rename = "Measured")]
+pub struct RecoveryTimes {
+    /// The source of the measurements. Runs are measured from the first failed observation, drills from their start.
     pub source: Source,
-    /// The figures.
+    /// The quantiles.
     #[serde(flatten)]
     pub times: Quantiles,
 }
 
-/// A drill that was judged.
+/// A drill that has a verdict.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LastDrill {
     /// Its run.
     pub run: RunId,
-    /// Where.
+    /// The drill target.
     pub target: DrillTarget,
-    /// When.
+    /// The time of the verdict.
     pub at: WallTime,
-    /// What came of it.
+    /// The drill's result.
     pub verdict: DrillVerdict,
-    /// How long the recovery took.
+    /// The recovery time.
     pub took: Option<HumanDuration>,
-    /// Has it cleaned up?
+    /// True if the drill has finished cleaning up.
     pub is_clean: bool,
 }
 
-/// How a scenario stands.
+/// A scenario's compliance with its objectives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Standing {
-    /// It alerts only: there is no plan that could be measured.
+#[serde(rename = "Standing", rename_all = "snake_case")]
+pub enum Compliance {
+    /// The scenario only alerts, so there is no plan to measure.
     NoPlan,
-    /// What was measured is within the objectives.
+    /// The measurements are within the objectives.
     Meets,
-    /// It is not, or the newest drill failed.
+    /// The measurements exceed an objective, or the newest drill failed.
     Misses {
-        /// Why.
+        /// The reason.
         why: String,
     },
     /// Neither a run nor a drill was measured.
     NoEvidence,
-    /// The newest drill that passed is too long ago.
+    /// The newest passed drill is too old.
     Overdue {
-        /// Since when a drill is due; `None`: there never was one.
+        /// The time since which a drill is due; `None` if none has ever passed.
         since: Option<WallTime>,
     },
 }
 
-impl Standing {
-    /// `meets`, `misses`, …: for programs.
+impl Compliance {
+    /// Returns the machine-readable name: `meets`, `misses`, …
     pub fn name(&self) -> &'static str {
         match self {
             Self::NoPlan => "no_plan",
@@ -124,12 +125,12 @@ impl Standing {
     }
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for Compliance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoPlan => f.write_str("no plan"),
             Self::Meets => f.write_str("meets"),
-            Self::Misses { why } => write!(f, "does not meet: {why}"),
+            Self::Misses { why: reason } => write!(f, "does not meet: {reason}"),
             Self::NoEvidence => f.write_str("no evidence"),
             Self::Overdue { since: None } => f.write_str("drill overdue: none has passed"),
             Self::Overdue { since: Some(since) } => write!(f, "drill overdue since {}", since.day()),
@@ -137,36 +138,36 @@ impl fmt::Display for Standing {
     }
 }
 
-/// A drill of the configuration.
+/// A configured drill.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DrillView {
-    /// Of this plan.
+    /// The plan.
     pub plan: PlanName,
-    /// Where.
+    /// The drill target.
     pub target: DrillTarget,
     /// Its cron expression.
     pub schedule: Option<String>,
-    /// When it is due next.
+    /// The next scheduled time.
     pub next: Option<WallTime>,
-    /// When there is none.
+    /// The blackout windows.
     pub blocked: Vec<String>,
-    /// The newest one that was judged.
+    /// The newest drill that has a verdict.
     pub last: Option<LastDrill>,
-    /// The newest one that was due and not begun, and why not.
+    /// The newest scheduled drill that was not started, with the reason.
     pub missed: Option<(WallTime, String)>,
 }
 
-/// A run of a plan, with what it came to.
-type Known<'a> = (&'a RunId, &'a Outcome);
+/// A run of a plan and its outcome.
+type RunOutcome<'a> = (&'a RunId, &'a Outcome);
 
-/// All of it.
+/// Builds the evidence view for all plans.
 pub fn evidence(settings: &Settings, ledger: &Ledger, now: WallTime) -> EvidenceView {
     let budgets: Vec<Budget> =
         settings.scenarios.iter().filter_map(|scenario| budget(settings, ledger, scenario)).collect();
-    let own = settings.scenarios.iter().filter(|scenario| scenario.watches_after.is_none());
-    let rows = own.map(|scenario| {
-        let own = budgets.iter().find(|budget| budget.scenario == scenario.name);
-        row(settings, ledger, scenario, own, now)
+    let configured = settings.scenarios.iter().filter(|scenario| scenario.watches_after.is_none());
+    let rows = configured.map(|scenario| {
+        let configured = budgets.iter().find(|budget| budget.scenario == scenario.name);
+        matrix_row(settings, ledger, scenario, configured, now)
     });
     EvidenceView {
         name: settings.name.to_string(),
@@ -178,53 +179,54 @@ pub fn evidence(settings: &Settings, ledger: &Ledger, now: WallTime) -> Evidence
     }
 }
 
-fn row(
+fn matrix_row(
     settings: &Settings,
     ledger: &Ledger,
     scenario: &ScenarioSettings,
     budget: Option<&Budget>,
     now: WallTime,
 ) -> MatrixRow {
-    let of_plan = scenario.plan.iter().flat_map(|plan| ledger.index.outcomes.of_plan(plan));
-    let (drills, runs): (Vec<Known>, Vec<Known>) = of_plan.partition(|(_, of)| of.drill.is_some());
-    let runs: Vec<Known> = runs.into_iter().filter(|(_, run)| run.counts && run.scenario == scenario.name).collect();
-    let last_drill = newest(&drills);
+    let outcomes = scenario.plan.iter().flat_map(|plan| ledger.index.outcomes.for_plan(plan));
+    let (drills, runs): (Vec<RunOutcome>, Vec<RunOutcome>) = outcomes.partition(|(_, outcome)| outcome.drill.is_some());
+    let runs: Vec<RunOutcome> =
+        runs.into_iter().filter(|(_, run)| run.counts && run.scenario == scenario.name).collect();
+    let last_drill = newest_drill(&drills);
     let passed = drills.iter().filter(|(_, drill)| drill.is_passed());
-    let passed = passed.filter_map(|(_, drill)| drill.judged.as_ref()).map(|done| done.at);
+    let passed = passed.filter_map(|(_, drill)| drill.judged.as_ref()).map(|judgment| judgment.at);
     let drill_every = scenario.plan.as_ref().and_then(|plan| settings.drills.every.get(plan)).copied();
     let mut row = MatrixRow {
         scenario: scenario.name.clone(),
         tier: scenario.severity.clone(),
         plan: scenario.plan.clone(),
         rto: scenario.rto,
-        measured: measured(&runs, &drills),
+        measured: recovery_times(&runs, &drills),
         before: budget.map(|budget| budget.before).unwrap_or_default(),
         rpo: scenario.rpo,
         loss: greatest_loss(&runs).or_else(|| greatest_loss(&drills)),
         last_drill,
         drill_every,
-        verdict: Standing::NoEvidence,
+        verdict: Compliance::NoEvidence,
     };
-    row.verdict = standing(&row, passed.max(), now);
+    row.verdict = assess_compliance(&row, passed.max(), now);
     row
 }
 
-fn greatest_loss(runs: &[Known]) -> Option<HumanDuration> {
+fn greatest_loss(runs: &[RunOutcome]) -> Option<HumanDuration> {
     runs.iter().filter_map(|(_, run)| run.loss).max()
 }
 
-/// Whole recoveries: of runs for an incident that came to their end, else of drills.
-fn measured(runs: &[Known], drills: &[Known]) -> Option<Measured> {
+/// Returns the end-to-end recovery times of completed incident runs, or of drills if there are none.
+fn recovery_times(runs: &[RunOutcome], drills: &[RunOutcome]) -> Option<RecoveryTimes> {
     let real: Vec<Duration> = runs.iter().filter_map(|(_, run)| run.recovered).collect();
-    if let Some(times) = Quantiles::of(&real) {
-        return Some(Measured { source: Source::Runs, times });
+    if let Some(times) = Quantiles::from_samples(&real) {
+        return Some(RecoveryTimes { source: Source::Runs, times });
     }
-    let took = |(_, drill): &Known| drill.judged.as_ref()?.took.map(HumanDuration::get);
+    let took = |(_, drill): &RunOutcome| drill.judged.as_ref()?.took.map(HumanDuration::get);
     let rehearsed: Vec<Duration> = drills.iter().filter_map(took).collect();
-    Quantiles::of(&rehearsed).map(|times| Measured { source: Source::Drills, times })
+    Quantiles::from_samples(&rehearsed).map(|times| RecoveryTimes { source: Source::Drills, times })
 }
 
-fn newest(drills: &[Known]) -> Option<LastDrill> {
+fn newest_drill(drills: &[RunOutcome]) -> Option<LastDrill> {
     let (run, drill) = drills.iter().rev().find(|(_, drill)| drill.judged.is_some())?;
     let judged = drill.judged.as_ref()?;
     Some(LastDrill {
@@ -237,50 +239,50 @@ fn newest(drills: &[Known]) -> Option<LastDrill> {
     })
 }
 
-fn standing(row: &MatrixRow, passed: Option<WallTime>, now: WallTime) -> Standing {
+fn assess_compliance(row: &MatrixRow, passed: Option<WallTime>, now: WallTime) -> Compliance {
     if row.plan.is_none() {
-        return Standing::NoPlan;
+        return Compliance::NoPlan;
     }
     if let Some(LastDrill { verdict: DrillVerdict::Failed { reason }, .. }) = &row.last_drill {
-        return Standing::Misses { why: format!("the last drill failed: {reason}") };
+        return Compliance::Misses { why: format!("the last drill failed: {reason}") };
     }
-    if let Some(Measured { source, times }) = row.measured {
+    if let Some(RecoveryTimes { source, times }) = row.measured {
         let before = if source == Source::Drills { row.before } else { HumanDuration::ZERO };
         let total = HumanDuration(times.p95.get().saturating_add(before.get()));
         if total > row.rto {
             let plus =
                 if source == Source::Drills { format!(" with {before} before it begins") } else { String::new() };
-            return Standing::Misses { why: format!("p95 is {total}{plus}, the RTO is {}", row.rto) };
+            return Compliance::Misses { why: format!("p95 is {total}{plus}, the RTO is {}", row.rto) };
         }
     }
     if let (Some(loss), Some(rpo)) = (row.loss, row.rpo)
         && loss > rpo
     {
-        return Standing::Misses { why: format!("{loss} of data would be lost, the RPO is {rpo}") };
+        return Compliance::Misses { why: format!("{loss} of data would be lost, the RPO is {rpo}") };
     }
     if row.measured.is_none() {
-        return Standing::NoEvidence;
+        return Compliance::NoEvidence;
     }
     match (row.drill_every, passed) {
-        (Some(_), None) => Standing::Overdue { since: None },
+        (Some(_), None) => Compliance::Overdue { since: None },
         (Some(every), Some(passed)) if now > passed + every.get() => {
-            Standing::Overdue { since: Some(passed + every.get()) }
+            Compliance::Overdue { since: Some(passed + every.get()) }
         }
-        _ => Standing::Meets,
+        _ => Compliance::Meets,
     }
 }
 
 fn drill_view(ledger: &Ledger, drill: &DrillSettings, now: WallTime) -> DrillView {
     let (plan, target) = (&drill.plan.name, &drill.terms.target);
-    let own = |(_, run): &Known| run.drill.as_ref() == Some(target);
-    let drills: Vec<Known> = ledger.index.outcomes.of_plan(plan).filter(own).collect();
+    let is_on_target = |(_, run): &RunOutcome| run.drill.as_ref() == Some(target);
+    let drills: Vec<RunOutcome> = ledger.index.outcomes.for_plan(plan).filter(is_on_target).collect();
     DrillView {
         plan: plan.clone(),
         target: target.clone(),
         schedule: drill.schedule.as_ref().map(ToString::to_string),
         next: drill.schedule.as_ref().and_then(|schedule| schedule.next_after(now, &drill.blocked)),
         blocked: drill.blocked.iter().map(ToString::to_string).collect(),
-        last: newest(&drills),
+        last: newest_drill(&drills),
         missed: ledger.missed_drills.get(&(plan.clone(), target.clone())).cloned(),
     }
 }

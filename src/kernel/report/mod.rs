@@ -1,4 +1,4 @@
-//! What can be said afterwards, from the journal alone.
+//! Reports and views derived from the journal.
 
 pub(crate) mod chart;
 pub(crate) mod coded;

@@ -1,4 +1,4 @@
-//! Whether each service could be failed over now, and the notices when that changes (L4).
+//! Tracks whether each service could be failed over now, and announces changes (L4).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,26 +12,26 @@ use crate::report::view::{PlanReadinessView, StatusView};
 
 /// A change is announced once it has lasted this long.
 const DEBOUNCE: Duration = Duration::from_secs(10);
-/// A plan that could not be checked this many times in a row does not protect.
-const UNCHECKED: u32 = 3;
-/// The most services that one notice lists.
-const LISTED: usize = 50;
+/// A plan whose readiness check fails to run this many times in a row no longer protects its service.
+const MAX_UNCHECKED_ROUNDS: u32 = 3;
+/// Maximum number of services listed in one notice.
+const MAX_LISTED_SERVICES: usize = 50;
 
-/// Whether a service could be failed over now.
+/// The protection status of a service: whether it could be failed over now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Protection {
     /// The service.
     pub service: ServiceName,
-    /// Why not; `None` if it is protected.
+    /// The reason that the service is unprotected; `None` if it is protected.
     pub unprotected: Option<Unprotected>,
 }
 
-/// Why a service could not be failed over now.
+/// The reason that a service could not be failed over now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unprotected {
     /// The most important reason.
     pub reason: Reason,
-    /// The same for people.
+    /// A human-readable explanation.
     pub detail: String,
 }
 
@@ -41,13 +41,13 @@ pub struct Unprotected {
 pub enum Reason {
     /// The journal or the lease is in doubt.
     StateInDoubt,
-    /// A person paused the daemon.
+    /// An operator paused the daemon.
     Paused,
-    /// A run of the service waits for a person.
+    /// A run of the service has stopped and needs an operator.
     RunStopped,
-    /// A run of the service is under way.
+    /// A run of the service is in progress.
     RunActive,
-    /// It was failed over and not brought back.
+    /// The service was failed over and has not been failed back.
     Moved,
     /// The daemon has just started, or has dropped its votes after a stall.
     WarmingUp,
@@ -74,7 +74,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Its name in JSON and in metrics.
+    /// Returns the name used in JSON and in metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::StateInDoubt => "state_in_doubt",
@@ -98,14 +98,14 @@ impl Reason {
 }
 
 impl Protection {
-    /// Records a reason, unless a more important one is there.
-    pub(crate) fn weaken(&mut self, reason: Reason, detail: impl FnOnce() -> String) {
-        if self.reason().is_none_or(|known| reason < known) {
+    /// Records a reason, unless a more important one is already set.
+    pub(crate) fn mark_unprotected(&mut self, reason: Reason, detail: impl FnOnce() -> String) {
+        if self.reason().is_none_or(|current| reason < current) {
             self.unprotected = Some(Unprotected { reason, detail: detail() });
         }
     }
 
-    /// Why it is unprotected, if it is.
+    /// Returns the reason that the service is unprotected, if it is.
     pub fn reason(&self) -> Option<Reason> {
         self.unprotected.as_ref().map(|unprotected| unprotected.reason)
     }
@@ -126,43 +126,45 @@ impl StatusView {
     pub fn with_readiness(mut self, readiness: Vec<PlanReadinessView>) -> Self {
         let failed = readiness.iter().filter_map(|plan| match plan.verdict {
             Readiness::NotReady { .. } => Some((&plan.plan, (plan, Reason::PlanNotReady, "is not ready"))),
-            Readiness::Unknown { .. } if plan.unchecked >= UNCHECKED => {
+            Readiness::Unknown { .. } if plan.unchecked >= MAX_UNCHECKED_ROUNDS => {
                 Some((&plan.plan, (plan, Reason::PlanUnknown, "cannot be checked")))
             }
             _ => None,
         });
         let failed: BTreeMap<_, _> = failed.collect();
         for scenario in &self.scenarios {
-            let Some((plan, reason, what)) = scenario.plan.as_ref().and_then(|plan| failed.get(plan)) else { continue };
-            let place = self.protection.binary_search_by(|one| Some(&one.service).cmp(&scenario.service.as_ref()));
-            if let Ok(place) = place {
-                self.protection[place]
-                    .weaken(*reason, || format!("plan {} {what}: {}", plan.plan, plan.verdict.reason()));
+            let Some((plan, reason, problem)) = scenario.plan.as_ref().and_then(|plan| failed.get(plan)) else {
+                continue;
+            };
+            let index = self.protection.binary_search_by(|entry| Some(&entry.service).cmp(&scenario.service.as_ref()));
+            if let Ok(index) = index {
+                self.protection[index]
+                    .mark_unprotected(*reason, || format!("plan {} {problem}: {}", plan.plan, plan.verdict.reason()));
             }
         }
         Self { readiness, ..self }
     }
 }
 
-/// Decides when people hear of a change of protection.
+/// Debounces changes of protection and creates their notices.
 #[derive(Debug, Default)]
 pub struct Announcer {
-    services: BTreeMap<ServiceName, Announced>,
+    services: BTreeMap<ServiceName, AnnouncedState>,
 }
 
 #[derive(Debug)]
-struct Announced {
+struct AnnouncedState {
     reason: Option<Reason>,
-    /// Since when the service's state has been another one.
+    /// The time since which the service's state has differed from the announced one.
     differs_since: Option<MonoTime>,
 }
 
 impl Announcer {
     /// Takes the current state, sorted by service. Returns one notice for the services that have become unprotected,
     /// with `importance`, and one for those that are protected again.
-    pub fn update(&mut self, now: Now, all: &[Protection], importance: Importance) -> Vec<Notice> {
-        self.services.retain(|service, _| all.binary_search_by(|one| one.service.cmp(service)).is_ok());
-        let changed = all.iter().filter(|protection| self.has_changed(now.mono, protection));
+    pub fn update(&mut self, now: Now, protections: &[Protection], importance: Importance) -> Vec<Notice> {
+        self.services.retain(|service, _| protections.binary_search_by(|entry| entry.service.cmp(service)).is_ok());
+        let changed = protections.iter().filter(|protection| self.has_changed(now.mono, protection));
         let (restored, lost): (Vec<_>, Vec<_>) = changed.partition(|protection| protection.unprotected.is_none());
         let lost = notice(now, &lost, "unprotected", importance);
         lost.into_iter().chain(notice(now, &restored, "protected", Importance::Info)).collect()
@@ -172,36 +174,36 @@ impl Announcer {
         let reason = protection.reason();
         if matches!(reason, Some(Reason::RunActive | Reason::WarmingUp)) {
             // These end by themselves, and runs have notices of their own.
-            self.services.entry(protection.service.clone()).and_modify(|known| known.differs_since = None);
+            self.services.entry(protection.service.clone()).and_modify(|announced| announced.differs_since = None);
             return false;
         }
-        // What the configuration asks for is no news at the start.
+        // A state that the configuration asks for is not announced at startup.
         let initial = reason.filter(|reason| matches!(reason, Reason::AlertOnly | Reason::NoPlan));
-        let known = self.services.entry(protection.service.clone());
-        let known = known.or_insert(Announced { reason: initial, differs_since: None });
-        let since = known.differs_since.take().unwrap_or(now);
-        if known.reason == reason {
+        let announced = self.services.entry(protection.service.clone());
+        let announced = announced.or_insert(AnnouncedState { reason: initial, differs_since: None });
+        let since = announced.differs_since.take().unwrap_or(now);
+        if announced.reason == reason {
             return false;
         }
         let is_due = now.since(since) >= DEBOUNCE;
         match is_due {
-            true => known.reason = reason,
-            false => known.differs_since = Some(since),
+            true => announced.reason = reason,
+            false => announced.differs_since = Some(since),
         }
         is_due
     }
 }
 
 fn notice(now: Now, services: &[&Protection], state: &str, importance: Importance) -> Option<Notice> {
-    let line = |protection: &&Protection| text::line(&protection.to_string()).into_owned();
+    let line = |protection: &&Protection| text::escape_line(&protection.to_string()).into_owned();
     let (subject, body) = match services {
         [] => return None,
         [only] => (line(only), String::new()),
         many => {
-            let mut lines: Vec<String> = many.iter().take(LISTED).map(line).collect();
+            let mut lines: Vec<String> = many.iter().take(MAX_LISTED_SERVICES).map(line).collect();
             lines.push("`failoverd status --all` shows all services".to_owned());
             (format!("{} services are {state}", many.len()), lines.join("\n"))
         }
     };
-    Some(Notice { body, ..Notice::of_daemon(now.wall, NoticeKind::Protection, importance, subject) })
+    Some(Notice { body, ..Notice::for_daemon(now.wall, NoticeKind::Protection, importance, subject) })
 }

@@ -1,64 +1,65 @@
-//! Which records of the journal are of one incident, and from which to which it went on.
+//! Determines which journal records belong to an incident, and the range in which it was active.
 //!
-//! Its course ends with its last end: of the incident, or of a run of it. What comes after that is of the
-//! incident and not of its course: a duty that is done, a task, a loss that is measured once the old primary
-//! is back. That may be days later, and nobody recorded what the brain was told in between.
+//! The range ends when the incident and all its runs have ended. Later records (a completed duty or task, a loss
+//! measured when the old primary returns) belong to the incident but lie outside the range. They may come days later,
+//! and the engine's inputs in between were not recorded.
 
 use std::collections::BTreeSet;
 
 use crate::model::{Entry, IncidentId, RunId};
-use crate::report::incident::Linked;
+use crate::report::incident::ChainedRecord;
 
 /// The records of an incident.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IncidentScope {
     incident: IncidentId,
     runs: BTreeSet<RunId>,
-    /// The number of its first record.
+    /// The sequence number of the first record.
     pub first: u64,
-    /// The number of the record that it ended with; while it goes on, of the newest.
+    /// The sequence number of the final record, or of the newest while the incident is active.
     pub last: u64,
 }
 
 impl IncidentScope {
-    /// Of this incident; `None` where the journal has nothing of it.
-    pub fn of(journal: &[Linked], id: &IncidentId) -> Option<Self> {
-        let of_incident = |linked: &Linked| match &linked.record.entry {
-            Entry::RunStarted { run, incident: Some(of), .. } if of == id => Some(run.clone()),
+    /// Returns the scope of an incident, or `None` if the journal has no record of it.
+    pub fn from_journal(journal: &[ChainedRecord], id: &IncidentId) -> Option<Self> {
+        let incident_run = |chained: &ChainedRecord| match &chained.record.entry {
+            Entry::RunStarted { run, incident: Some(owner), .. } if owner == id => Some(run.clone()),
             _ => None,
         };
-        let runs = journal.iter().filter_map(of_incident).collect();
-        let mut course = Self { incident: id.clone(), runs, first: 0, last: 0 };
-        let own: Vec<&Linked> = journal.iter().filter(|linked| course.owns(&linked.record.entry)).collect();
-        let ends =
-            |linked: &&Linked| matches!(linked.record.entry, Entry::IncidentClosed { .. } | Entry::RunEnded { .. });
-        let mut ended = own.iter().copied().filter(ends);
-        let is_over = ended.clone().count() == course.runs.len() + 1;
-        let last = if is_over { ended.next_back() } else { own.last().copied() }?;
-        (course.first, course.last) = (own.first()?.record.seq, last.record.seq);
-        // A command is written behind what it did, at the same moment.
-        let next = journal.iter().find(|linked| linked.record.seq == course.last + 1);
-        let is_behind = |linked: &Linked| {
-            linked.record.at == last.record.at && matches!(linked.record.entry, Entry::Command { .. })
+        let runs = journal.iter().filter_map(incident_run).collect();
+        let mut scope = Self { incident: id.clone(), runs, first: 0, last: 0 };
+        let records: Vec<&ChainedRecord> = journal.iter().filter(|chained| scope.owns(&chained.record.entry)).collect();
+        let ends = |chained: &&ChainedRecord| {
+            matches!(chained.record.entry, Entry::IncidentClosed { .. } | Entry::RunEnded { .. })
         };
-        if next.is_some_and(is_behind) {
-            course.last += 1;
+        let mut ended = records.iter().copied().filter(ends);
+        let has_ended = ended.clone().count() == scope.runs.len() + 1;
+        let last = if has_ended { ended.next_back() } else { records.last().copied() }?;
+        (scope.first, scope.last) = (records.first()?.record.seq, last.record.seq);
+        // A command is recorded after its effects, with the same timestamp.
+        let next = journal.iter().find(|chained| chained.record.seq == scope.last + 1);
+        let is_trailing_command = |chained: &ChainedRecord| {
+            chained.record.at == last.record.at && matches!(chained.record.entry, Entry::Command { .. })
+        };
+        if next.is_some_and(is_trailing_command) {
+            scope.last += 1;
         }
-        Some(course)
+        Some(scope)
     }
 
-    /// Is the record one of the incident, or of a run of it?
+    /// Returns true if the record belongs to the incident or one of its runs.
     pub fn owns(&self, entry: &Entry) -> bool {
         incident_of(entry) == Some(&self.incident) || run_of(entry).is_some_and(|run| self.runs.contains(run))
     }
 
-    /// Was the record written during the course?
+    /// Returns true if the record was written while the incident was active.
     pub fn covers(&self, seq: u64) -> bool {
         (self.first..=self.last).contains(&seq)
     }
 }
 
-/// The incident that a record is of.
+/// Returns the incident that a record belongs to.
 pub(crate) fn incident_of(entry: &Entry) -> Option<&IncidentId> {
     match entry {
         Entry::IncidentOpened { incident, .. }
@@ -80,7 +81,7 @@ pub(crate) fn incident_of(entry: &Entry) -> Option<&IncidentId> {
     }
 }
 
-/// The run that a record is of.
+/// Returns the run that a record belongs to.
 pub(crate) fn run_of(entry: &Entry) -> Option<&RunId> {
     match entry {
         Entry::RunStarted { run, .. }
@@ -103,13 +104,13 @@ mod tests {
     use super::*;
     use crate::model::{HumanDuration, Record, RunKind, RunResult, Severity, Trigger, WallTime};
 
-    /// So many records are written at one moment.
-    fn journal(entries: Vec<Entry>, at_once: i64) -> Vec<Linked> {
-        let linked = |(number, entry): (usize, Entry)| Linked {
-            record: Record { seq: number as u64 + 1, at: WallTime(number as i64 / at_once), entry },
+    /// Builds a journal in which every `per_instant` records share a timestamp.
+    fn journal(entries: Vec<Entry>, per_instant: i64) -> Vec<ChainedRecord> {
+        let chained = |(number, entry): (usize, Entry)| ChainedRecord {
+            record: Record { seq: number as u64 + 1, at: WallTime(number as i64 / per_instant), entry },
             checksum: String::new(),
         };
-        entries.into_iter().enumerate().map(linked).collect()
+        entries.into_iter().enumerate().map(chained).collect()
     }
 
     fn opened(id: &str) -> Entry {
@@ -154,24 +155,27 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_days_later_is_of_the_incident_and_not_of_its_course() {
+    fn late_records_are_owned_but_outside_range() {
         let command = || Entry::Command { by: "ann".into(), command: "{}".into(), result: "done".into() };
         let done =
             |duty: &str| Entry::DutyDone { incident: "INC-1".into(), duty: duty.into(), by: "ann".into(), note: None };
         let mut entries = vec![command(), opened("INC-1"), run("RUN-1", "INC-1")];
-        let first = IncidentScope::of(&journal(entries.clone(), 1), &"INC-1".into()).expect("it is there");
+        let first = IncidentScope::from_journal(&journal(entries.clone(), 1), &"INC-1".into()).expect("it is there");
         assert_eq!((first.first, first.last), (2, 3), "it goes on");
         entries.push(Entry::RunEnded { run: "RUN-1".into(), result: RunResult::Done });
         entries.push(Entry::IncidentClosed { incident: "INC-1".into(), why: "over".into() });
         entries.extend([command(), opened("INC-2"), command(), done("post-mortem"), command()]);
-        let later = IncidentScope::of(&journal(entries.clone(), 1), &"INC-1".into()).expect("it is there");
+        let later = IncidentScope::from_journal(&journal(entries.clone(), 1), &"INC-1".into()).expect("it is there");
         assert_eq!(later.last, 5, "a command that came later has nothing to do with it");
         let journal = journal(entries, 6);
-        let course = IncidentScope::of(&journal, &"INC-1".into()).expect("it is there");
-        assert_eq!((course.first, course.last), (2, 6), "with the command behind it");
-        let own: Vec<u64> =
-            journal.iter().filter(|one| course.owns(&one.record.entry)).map(|one| one.record.seq).collect();
-        assert_eq!(own, [2, 3, 4, 5, 9]);
-        assert_eq!(IncidentScope::of(&journal, &"INC-9".into()), None);
+        let scope = IncidentScope::from_journal(&journal, &"INC-1".into()).expect("it is there");
+        assert_eq!((scope.first, scope.last), (2, 6), "with the command behind it");
+        let records: Vec<u64> = journal
+            .iter()
+            .filter(|chained| scope.owns(&chained.record.entry))
+            .map(|chained| chained.record.seq)
+            .collect();
+        assert_eq!(records, [2, 3, 4, 5, 9]);
+        assert_eq!(IncidentScope::from_journal(&journal, &"INC-9".into()), None);
     }
 }

@@ -1,12 +1,12 @@
-//! The scorecard of alert-only mode: what it would have done, and what people said of it afterwards. Made
-//! of the ledger alone, so that a stopped daemon's state is enough.
+//! The scorecard of alert-only mode: what it would have done, and how operators graded that. It is built from the
+//! ledger alone, so a stopped daemon's state is enough.
 
 use std::ops::Bound::{Excluded, Unbounded};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::event::rights::Allowed;
+use crate::event::rights::Authorized;
 use crate::event::{Answer, Refusal, refuse};
 use crate::journal::book::Journal;
 use crate::journal::grades::Graded;
@@ -14,26 +14,26 @@ use crate::journal::ledger::Ledger;
 use crate::model::{Entry, Grade, HumanDuration, IncidentId, Now, PlanName, ScenarioName, Severity, WallTime};
 use crate::report::view::Page;
 
-/// So many incidents are in one answer at most.
-const MOST_ROWS: usize = 10_000;
+/// Maximum number of incidents in one response.
+const MAX_ROWS: usize = 10_000;
 
 /// The scorecard.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Scorecard {
-    /// The incidents in which it would have acted, the newest first: all, or those that were asked for.
+    /// The requested page of incidents in which the daemon would have acted, newest first.
     pub rows: Vec<ScorecardRow>,
-    /// How many there are.
+    /// The total number of such incidents.
     #[serde(default)]
     pub incidents: usize,
-    /// How many were graded, whatever the grade.
+    /// The number of incidents with any grade.
     pub graded: usize,
-    /// How many of these were right.
+    /// The number of incidents graded as right.
     pub right: usize,
-    /// `right / graded`; `None` where nothing was graded.
+    /// `right / graded`; `None` if nothing was graded.
     pub precision: Option<f64>,
 }
 
-/// An incident in which it would have acted.
+/// An incident in which the daemon would have acted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScorecardRow {
     /// The incident.
@@ -42,38 +42,38 @@ pub struct ScorecardRow {
     pub scenario: ScenarioName,
     /// Its severity.
     pub severity: Severity,
-    /// The plan that would have been carried out; `None` where the journal does not have it.
+    /// The plan that would have run; `None` if the journal does not record it.
     pub plan: Option<PlanName>,
-    /// The first bad observation.
+    /// The time of the first failed observation.
     pub outage_start: WallTime,
-    /// When it would have acted, the first time.
+    /// The first time at which the daemon would have acted.
     pub would_act: WallTime,
-    /// From the first bad observation to the end of the plan, as it was predicted then.
+    /// The predicted time from the first failed observation to the end of the plan.
     pub total: Option<HumanDuration>,
     /// The recovery-time objective.
     pub rto: Option<HumanDuration>,
-    /// The loss of data that was predicted then; `None` where it was unknown or no data is moved.
+    /// The predicted data loss; `None` if it was unknown or no data is moved.
     pub loss: Option<HumanDuration>,
-    /// The recovery-point objective; `None` where no data is moved.
+    /// The recovery-point objective; `None` if no data is moved.
     pub rpo: Option<HumanDuration>,
-    /// When the condition held no longer; `None`: it does still.
+    /// The time at which the condition stopped being met; `None` if it still is.
     pub closed: Option<WallTime>,
-    /// What a person said of it.
+    /// The operator's grade.
     pub grade: Option<Graded>,
 }
 
-/// How many incidents of a scenario have a grade: for metrics.
+/// The number of a scenario's incidents with one grade, for metrics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GradeCount {
     /// The scenario.
     pub scenario: ScenarioName,
-    /// The grade; `None`: not graded.
+    /// The grade; `None` for ungraded incidents.
     pub grade: Option<Grade>,
-    /// How many incidents.
+    /// The number of incidents.
     pub incidents: u64,
 }
 
-/// The scorecard of a ledger, with a part of its incidents.
+/// Builds the scorecard with one page of its incidents.
 #[allow(clippy::cast_precision_loss, reason = "there are not 2^53 incidents")]
 pub fn scorecard(ledger: &Ledger, page: &Page) -> Scorecard {
     let row = |incident: &crate::journal::incident::Incident| {
@@ -84,32 +84,32 @@ pub fn scorecard(ledger: &Ledger, page: &Page) -> Scorecard {
             incident: incident.id.clone(),
             scenario: incident.scenario.clone(),
             severity: incident.severity.clone(),
-            plan: objectives.and_then(|of| of.plan.clone()),
+            plan: objectives.and_then(|objectives| objectives.plan.clone()),
             outage_start: incident.outage_start,
             would_act: would_act.at,
             total: outlook.map(|outlook| outlook.total),
-            rto: objectives.map(|of| of.rto),
+            rto: objectives.map(|objectives| objectives.rto),
             loss: outlook.and_then(|outlook| outlook.loss),
-            rpo: objectives.and_then(|of| of.rpo),
+            rpo: objectives.and_then(|objectives| objectives.rpo),
             closed: incident.closed,
             grade: incident.grade.clone(),
         })
     };
     let until = page.before.as_deref().map_or(Unbounded, |before| Excluded(IncidentId::from(before)));
-    let asked = ledger.index.would_act().range((Unbounded, until)).rev();
-    let asked = asked.take(page.limit.unwrap_or(MOST_ROWS).min(MOST_ROWS));
-    let rows = asked.filter_map(|id| row(ledger.incidents.get(id)?)).collect();
-    let of = |wanted: &dyn Fn(Option<Grade>) -> bool| -> u64 {
-        ledger.index.grades().iter().filter(|((_, grade), _)| wanted(*grade)).map(|(_, count)| count).sum()
+    let ids = ledger.index.would_act().range((Unbounded, until)).rev();
+    let ids = ids.take(page.limit.unwrap_or(MAX_ROWS).min(MAX_ROWS));
+    let rows = ids.filter_map(|id| row(ledger.incidents.get(id)?)).collect();
+    let count_where = |predicate: &dyn Fn(Option<Grade>) -> bool| -> u64 {
+        ledger.index.grades().iter().filter(|((_, grade), _)| predicate(*grade)).map(|(_, count)| count).sum()
     };
-    let (graded, right) = (of(&|grade| grade.is_some()), of(&|grade| grade == Some(Grade::Right)));
+    let (graded, right) = (count_where(&|grade| grade.is_some()), count_where(&|grade| grade == Some(Grade::Right)));
     let precision = (graded > 0).then(|| right as f64 / graded as f64);
     let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
     Scorecard { rows, incidents: ledger.index.would_act().len(), graded: count(graded), right: count(right), precision }
 }
 
-/// How many incidents of each scenario have which grade.
-pub(crate) fn counts(ledger: &Ledger) -> Vec<GradeCount> {
+/// Counts the incidents by scenario and grade.
+pub(crate) fn grade_counts(ledger: &Ledger) -> Vec<GradeCount> {
     let count = |((scenario, grade), incidents): (&(ScenarioName, Option<Grade>), &u64)| GradeCount {
         scenario: scenario.clone(),
         grade: *grade,
@@ -119,11 +119,11 @@ pub(crate) fn counts(ledger: &Ledger) -> Vec<GradeCount> {
 }
 
 impl Journal {
-    /// A person says what is to be thought of what it would have done; a later grade replaces the earlier one.
+    /// Records an operator's grade for an incident. A later grade replaces an earlier one.
     pub(crate) fn grade(
         &mut self,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         id: &IncidentId,
         grade: Grade,
         note: Option<String>,
@@ -141,9 +141,10 @@ impl Journal {
         if incident.closed.is_none() {
             return Err(refuse("not_now", format!("{id} is open: grade it when it is over")));
         }
-        let before = incident.grade.as_ref().map(|given| format!(" in place of {}", given.grade)).unwrap_or_default();
-        crate::model::text::note(note.as_deref()).map_err(|why| refuse("bad_note", why))?;
+        let replaces =
+            incident.grade.as_ref().map(|previous| format!(" in place of {}", previous.grade)).unwrap_or_default();
+        crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse("bad_note", reason))?;
         self.commit(now, Entry::IncidentGraded { incident: id.clone(), grade, by: by.to_string(), note });
-        Ok(Answer { text: format!("{id} is graded {grade}{before}"), run: None })
+        Ok(Answer { text: format!("{id} is graded {grade}{replaces}"), run: None })
     }
 }

@@ -1,4 +1,4 @@
-//! What people and programs are shown of the brain: plain data, made from it on demand.
+//! Read-only views of the engine's state for the CLI and the API, built on demand.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,33 +17,33 @@ use crate::report::slo::ServiceLevel;
 pub use crate::report::view_members::{MemberView, MembershipView};
 pub use crate::report::view_people::{DeclaredView, DutyView, EscalationView, NoticeState, NoticeView};
 
-/// Everything at a glance.
+/// A snapshot of the daemon's status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StatusView {
     /// The daemon's name.
     pub name: String,
-    /// When this was true.
+    /// The time of this snapshot.
     pub at: WallTime,
-    /// When the daemon began.
+    /// The daemon's start time.
     pub started: WallTime,
-    /// The mode that holds now.
+    /// The effective mode.
     pub mode: Mode,
-    /// Who set it at run time; `None` where it is the configuration's.
+    /// The operator who set the mode at run time; `None` if it is the configured one.
     pub mode_by: Option<String>,
-    /// Who paused the daemon.
+    /// The operator who paused the daemon.
     pub paused_by: Option<String>,
-    /// Until when it only looks, after a stall or a clock jump.
+    /// The end of the tilt after a stall or a clock jump, during which the daemon only observes.
     pub tilt_until: Option<WallTime>,
-    /// What is in doubt: storage, lease, clock.
+    /// The problem, if storage, lease or clock is in doubt.
     pub in_doubt: Option<String>,
-    /// Nobody answers who would tell that it is not us who are cut off.
+    /// True if no anchor or witness responds to rule out local isolation.
     pub isolated: bool,
     /// The highest epoch granted.
     pub epoch: Epoch,
-    /// Whether each service could be failed over now.
+    /// The protection status of each service.
     #[serde(default)]
     pub protection: Vec<Protection>,
-    /// The vantages, our own first.
+    /// The vantages, the local one first.
     #[serde(default)]
     pub vantages: Vec<VantageView>,
     /// The probes, in the order of the configuration.
@@ -55,50 +55,50 @@ pub struct StatusView {
     /// All active runs, the most urgent first.
     #[serde(default)]
     pub runs: Vec<RunView>,
-    /// What people still have to do for runs that have ended, the first due first.
+    /// The open tasks of finished runs, earliest due first.
     #[serde(default)]
     pub tasks: Vec<TaskView>,
-    /// Who was told of the open incidents, and who has answered.
+    /// The escalation state of the open incidents.
     #[serde(default)]
     pub escalations: Vec<EscalationView>,
-    /// The open incidents that people declared, the oldest first.
+    /// The open declared incidents, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub declared: Vec<DeclaredView>,
-    /// What people still have to do for incidents, the first due first.
+    /// The open duties of incidents, earliest due first.
     #[serde(default)]
     pub duties: Vec<DutyView>,
-    /// The same under its present name.
+    /// The same as `duties`, under its current name.
     #[serde(default)]
     pub follow_ups: Vec<DutyView>,
-    /// How long the plans take, by what was measured.
+    /// The expected durations of the plans, based on measurements.
     #[serde(default)]
     pub budgets: Vec<Budget>,
-    /// How each service with an objective stands.
+    /// The service level of each service that has an objective.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<ServiceLevel>,
-    /// How many incidents alert-only mode would have acted in, by their grade.
+    /// The number of incidents in which alert-only mode would have acted, by grade.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scorecard: Vec<GradeCount>,
-    /// Whether each plan could be carried out, as it was last looked at.
+    /// The result of each plan's latest readiness check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readiness: Vec<PlanReadinessView>,
-    /// The services that were failed over and not brought back: where they run now.
+    /// The services that were failed over and not failed back, with their current regions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moved: Vec<MovedView>,
-    /// The regional events: outages of several services in one region, as one.
+    /// The regional events, each grouping the outages of several services in one region.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<EventView>,
-    /// Of several daemons: who leads, and who is there.
+    /// Cluster only: the leader and the members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members: Option<MembershipView>,
 }
 
-/// Several services that fell together in one region.
+/// A regional event: several services that failed together in one region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EventView {
     /// Its first incident.
     pub id: IncidentId,
-    /// Where.
+    /// The affected region.
     pub region: Option<RegionName>,
     /// The first failed check of any of them.
     pub since: WallTime,
@@ -108,108 +108,109 @@ pub struct EventView {
     pub incidents: Vec<IncidentId>,
 }
 
-/// Where a service runs after a failover.
+/// The location of a service after a failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MovedView {
     /// The service.
     pub service: ServiceName,
     /// The scenario that failed it over.
     pub scenario: ScenarioName,
-    /// The region that it runs in; `None` where the probes there do not tell one.
+    /// The region that it runs in; `None` if the probes there do not identify one.
     pub region: Option<RegionName>,
-    /// Since when.
+    /// The time of the failover.
     pub since: WallTime,
-    /// The run that brought it there.
+    /// The run that moved it.
     pub run: RunId,
-    /// Does the scenario name a plan that brings it back?
+    /// True if the scenario has a failback plan.
     pub failback: bool,
 }
 
-/// Everything that was looked at for readiness.
+/// The detailed results of the readiness checks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadinessView {
-    /// How many rounds over all plans were ended in this life of the daemon; 0: nothing is known yet.
+    /// The number of rounds over all plans completed in this incarnation of the daemon; 0 means no results yet.
     pub rounds: u64,
-    /// Is a round under way?
+    /// True if a round is in progress.
     pub evaluating: bool,
-    /// The plans, as the last round found them.
+    /// The results of the last round.
     pub plans: Vec<PlanReadiness>,
 }
 
-/// Somebody has asked for a round.
+/// The response to a request for a readiness round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ReadinessAsked {
-    /// The round that will tell: [`ReadinessView::rounds`] once it has ended.
+#[serde(rename = "ReadinessAsked")]
+pub struct ReadinessRequested {
+    /// The value that [`ReadinessView::rounds`] has once the requested round has finished.
     pub round: u64,
 }
 
-/// Whether a plan could be carried out.
+/// A summary of a plan's readiness.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanReadinessView {
-    /// Which.
+    /// The plan's name.
     pub plan: PlanName,
-    /// When it was looked at.
+    /// The time of the check.
     pub at: WallTime,
-    /// What came of it.
+    /// The overall result.
     #[serde(flatten)]
     pub verdict: Readiness,
-    /// How many findings are ready, not ready, unknown.
+    /// The number of findings that are ready, not ready and unknown.
     pub findings: [usize; 3],
-    /// How many steps cannot be looked at before the run.
+    /// The number of steps that cannot be checked before the run.
     pub later: usize,
-    /// How many facts are not what they were when it was last ready.
+    /// The number of facts that changed since the plan was last ready.
     pub drift: usize,
-    /// In how many checks in a row the target of a step could not be checked.
+    /// The number of consecutive rounds in which a step's target could not be checked.
     #[serde(default)]
     pub unchecked: u32,
 }
 
 impl From<&PlanReadiness> for PlanReadinessView {
-    fn from(of: &PlanReadiness) -> Self {
-        let count = |name: &str| of.findings().filter(|(_, finding)| finding.verdict.name() == name).count();
+    fn from(readiness: &PlanReadiness) -> Self {
+        let count = |name: &str| readiness.findings().filter(|(_, finding)| finding.verdict.name() == name).count();
         Self {
-            plan: of.plan.clone(),
-            at: of.at,
-            verdict: of.verdict.clone(),
+            plan: readiness.plan.clone(),
+            at: readiness.at,
+            verdict: readiness.verdict.clone(),
             findings: ["ready", "not_ready", "unknown"].map(count),
-            later: of.later(),
-            drift: of.drift.len(),
+            later: readiness.deferred_count(),
+            drift: readiness.drift.len(),
             unchecked: 0,
         }
     }
 }
 
 impl StatusView {
-    /// The active runs, the most urgent first; also of a daemon that knows of one at a time.
+    /// Returns the active runs, most urgent first. Also works for older daemons that report only one run.
     pub fn active_runs(&self) -> &[RunView] {
         if self.runs.is_empty() { self.run.as_slice() } else { &self.runs }
     }
 
-    /// Who would tell that it is not us who are cut off.
-    pub fn tellers(&self) -> &'static str {
+    /// Returns the name of whatever rules out local isolation: "the anchors" or "the witnesses".
+    pub fn connectivity_sources(&self) -> &'static str {
         let by_witnesses = self.vantages.len() > 1 && !self.probes.iter().any(|probe| probe.anchor);
         if by_witnesses { "the witnesses" } else { "the anchors" }
     }
 }
 
-/// One vantage, and what it says.
+/// A vantage and a summary of its votes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VantageView {
     /// Its name.
     pub name: VantageId,
-    /// What fails together with it.
+    /// The vantage's failure domain.
     pub domain: FailureDomain,
-    /// Is it this daemon?
+    /// True if this is the local daemon.
     pub own: bool,
-    /// When it last said anything; `None`: never in this life of the daemon.
+    /// The time of its last response; `None` if there was none in this incarnation of the daemon.
     pub heard: Option<WallTime>,
-    /// It has said nothing for so long that votes of it have expired.
+    /// True if it has been silent for so long that votes have expired.
     pub silent: bool,
-    /// How many of its fresh votes say up.
+    /// The number of fresh Up votes.
     pub up: usize,
-    /// How many say down.
+    /// The number of fresh Down votes.
     pub down: usize,
-    /// How many say that it could not look.
+    /// The number of fresh Unknown votes.
     pub unknown: usize,
 }
 
@@ -220,9 +221,9 @@ pub struct TaskView {
     pub run: RunId,
     /// Its step.
     pub step: StepName,
-    /// The job.
+    /// The description of the task.
     pub message: String,
-    /// Until when.
+    /// The due time.
     pub due: Option<WallTime>,
 }
 
@@ -236,26 +237,26 @@ pub struct ProbeView {
     /// Its target's zone.
     #[serde(default)]
     pub zone: Option<ZoneName>,
-    /// Is it an anchor?
+    /// True if the probe is an anchor.
     pub anchor: bool,
     /// The verdict as health: Inconclusive is Unknown.
     pub health: Health,
-    /// It is Up, but not well.
+    /// True if the target is Up but degraded.
     #[serde(default)]
     pub degraded: bool,
-    /// Why, in one line; empty when Up and well.
+    /// A one-line cause; empty if the target is Up and not degraded.
     pub why: String,
-    /// Since when our own vote says so.
+    /// The time since which the local vote has had this health.
     pub since: Option<WallTime>,
-    /// When the newest attempt was started.
+    /// The start time of the newest attempt.
     pub last_seen: Option<WallTime>,
-    /// The latency of the newest good attempt, in milliseconds.
+    /// The latency of the newest successful attempt, in milliseconds.
     pub latency_ms: Option<f64>,
-    /// What the target said of itself.
+    /// State that the target reported.
     pub facts: Option<Facts>,
-    /// Is it probed at the fast interval?
+    /// True if the probe runs at the fast interval.
     pub fast: bool,
-    /// It flaps, and is held back until then if it changes no more.
+    /// For a flapping probe, the end of its suppression if it does not change again.
     #[serde(default)]
     pub flapping_until: Option<WallTime>,
 }
@@ -268,42 +269,42 @@ pub struct ScenarioView {
     /// The service that it moves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceName>,
-    /// Where that is at home, as far as its probes name one region.
+    /// The service's home region, if its probes identify one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<RegionName>,
     /// During an incident: the region that its plan moves the service to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fails_over_to: Option<RegionName>,
-    /// Is the plan carried out if nobody answers?
+    /// True if the plan runs when an approval request gets no response.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub acts_unanswered: bool,
-    /// The services that have to be back before it.
+    /// The services that must recover before it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<ServiceName>,
     /// Its severity.
     pub severity: Severity,
-    /// The mode that holds for it now.
+    /// The scenario's effective mode.
     pub mode: Mode,
-    /// The condition, in words.
+    /// The condition, formatted for display.
     pub condition: String,
-    /// Does it hold?
+    /// The current truth of the condition.
     pub truth: Truth,
     /// The open incident.
     pub incident: Option<IncidentId>,
-    /// How far its outage has reached.
+    /// The extent of the outage so far.
     #[serde(default)]
     pub extent: Option<Extent>,
-    /// Why it is this one that may act, where others hold at the same time.
+    /// The reason that this scenario was chosen to act, if others are met at the same time.
     #[serde(default)]
     pub choice: Option<Choice>,
-    /// What policy says; `None` while the condition does not hold.
+    /// The policy's decision; `None` while the condition is not met.
     #[serde(serialize_with = "coded::serialize")]
     pub decision: Option<Decision>,
-    /// Each guard: why it does not act now, and what would make it act, and when.
+    /// The state of each guard: why it blocks, what would change that, and when.
     pub guards: Vec<GuardView>,
     /// The plan.
     pub plan: Option<PlanName>,
-    /// The hash of the plan as it is now: an approval that names it binds to it.
+    /// The hash of the current plan. An approval that names it is bound to it.
     #[serde(default)]
     pub plan_hash: Option<PlanHash>,
     /// The recovery-time objective.
@@ -312,18 +313,18 @@ pub struct ScenarioView {
     pub rpo: Option<HumanDuration>,
     /// The plan's critical path.
     pub budget: HumanDuration,
-    /// The loss of data predicted now; `None` where unknown or no data is moved.
+    /// The currently predicted data loss; `None` if it is unknown or no data is moved.
     pub predicted_loss: Option<HumanDuration>,
-    /// How much that is, as far as the primary told before it fell.
+    /// The predicted loss in bytes and transactions, from the primary's last report before it failed.
     #[serde(default)]
     pub predicted_writes: Writes,
-    /// Two probes of servers that both take writes.
+    /// The probes of two servers that both accept writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub two_primaries: Option<(ProbeName, ProbeName)>,
-    /// What waiting costs, and what failing over would cost; empty while nothing is down.
+    /// The costs of waiting and of failing over; empty while nothing is down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stakes: Vec<String>,
-    /// The first bad observation.
+    /// The time of the first failed observation.
     pub outage_start: Option<WallTime>,
     /// `outage_start + rto`.
     pub deadline: Option<WallTime>,
@@ -332,7 +333,7 @@ pub struct ScenarioView {
 }
 
 impl ScenarioView {
-    /// What a person can type to let it act.
+    /// Returns the command with which an operator can let the scenario act.
     pub fn remedy(&self) -> Option<String> {
         match &self.decision {
             Some(Decision::Hold(reason)) if self.mode != Mode::AlertOnly => reason.remedy(self.incident.as_ref()?),
@@ -346,11 +347,11 @@ impl ScenarioView {
 pub struct GuardView {
     /// Its stable name.
     pub name: String,
-    /// Does it let the scenario act?
+    /// True if the guard lets the scenario act.
     pub passes: bool,
-    /// In one line.
+    /// A one-line explanation.
     pub detail: String,
-    /// When time alone will let it pass.
+    /// The time at which the guard will pass by itself.
     pub until: Option<WallTime>,
 }
 
@@ -364,60 +365,60 @@ pub struct IncidentView {
     /// Its service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceName>,
-    /// The first incident of its regional event; `None` for the first, and for one by itself.
+    /// The first incident of its regional event; `None` for the first incident itself and for an independent one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<IncidentId>,
     /// Its severity.
     pub severity: Severity,
-    /// The first bad observation.
+    /// The time of the first failed observation.
     pub outage_start: WallTime,
-    /// How far the outage reached at most.
+    /// The widest extent of the outage.
     #[serde(default)]
     pub extent: Option<Extent>,
-    /// When the condition began to hold.
+    /// The time at which the condition became true.
     pub opened: WallTime,
-    /// When it ended.
+    /// The time at which the incident closed.
     pub closed: Option<WallTime>,
-    /// Who has seen it.
+    /// The operator who acknowledged the incident.
     pub acknowledged_by: Option<String>,
     /// The newest decision.
     #[serde(serialize_with = "coded::serialize")]
     pub decision: Option<Decision>,
-    /// The question that waits for an answer.
+    /// The pending approval request.
     pub approval: Option<ApprovalView>,
     /// Its run.
     pub run: Option<RunId>,
-    /// What happened, in order.
+    /// The events, in order.
     pub timeline: Vec<TimelineView>,
 }
 
-/// Which part of a list, the newest first; all of it where nothing is said.
+/// Pagination of a list that is sorted newest first. The default selects the whole list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Page {
-    /// Only what comes after this id in the list.
+    /// Return only items that follow this ID in the list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
-    /// At most so many.
+    /// Maximum number of items.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<usize>,
-    /// Of incidents, only those that are open.
+    /// For incidents, return only the open ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub open: bool,
 }
 
-/// A question to a person.
+/// An approval request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ApprovalView {
-    /// What would be carried out.
+    /// The hash of the plan that would run.
     pub plan_hash: PlanHash,
-    /// Under which epoch.
+    /// The epoch that the run would use.
     pub epoch: Epoch,
-    /// The last moment to answer.
+    /// The deadline for a response.
     pub until: WallTime,
-    /// How many persons have to say yes.
+    /// The number of approvals required.
     #[serde(default = "one")]
     pub needed: u32,
-    /// Who has.
+    /// The approvers so far.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given: Vec<String>,
 }
@@ -429,9 +430,9 @@ fn one() -> u32 {
 /// One line of a timeline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TimelineView {
-    /// When.
+    /// The time of the event.
     pub at: WallTime,
-    /// What.
+    /// The description of the event.
     pub text: String,
 }
 
@@ -450,61 +451,61 @@ pub struct RunView {
     pub plan_hash: PlanHash,
     /// Its epoch.
     pub epoch: Epoch,
-    /// What started it, in words.
+    /// The cause of the run, formatted for display.
     pub trigger: String,
-    /// The first bad observation.
+    /// The time of the first failed observation.
     pub outage_start: WallTime,
     /// `outage_start + rto`.
     pub deadline: WallTime,
-    /// The loss of data predicted when it began; `None` where it was unknown.
+    /// The data loss predicted at the start; `None` if it was unknown.
     #[serde(default)]
     pub predicted_loss: Option<HumanDuration>,
-    /// How much that is.
+    /// The predicted loss in bytes and transactions.
     #[serde(default)]
     pub predicted_writes: Writes,
-    /// What that is from: how far each side's log was, when, and where the standby had it from.
+    /// The basis of the prediction: each side's log position, its time, and the standby's source.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replication: Vec<ReplicationEvidence>,
-    /// What was really lost, as the old primaries told when they were seen again.
+    /// The actual loss, measured when the old primaries were observed again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub measured_loss: Vec<Divergence>,
-    /// When it began.
+    /// The start time.
     pub started: WallTime,
-    /// When it ended.
+    /// The end time.
     pub ended: Option<WallTime>,
-    /// How.
+    /// The result.
     pub result: Option<RunResult>,
-    /// Who or what aborts it.
+    /// The operator or event that is aborting the run.
     pub aborting_by: Option<String>,
-    /// Who paused it.
+    /// The operator who paused the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_by: Option<String>,
     /// The step that cannot be undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub point_of_no_return: Option<StepName>,
-    /// Is it past its point of no return?
+    /// True if the run is past its point of no return.
     pub past_no_return: bool,
-    /// Does it wait for the last look at the primary?
+    /// True if the run is waiting for the precheck of the primary.
     pub last_look: bool,
     /// Its steps, in the order of the plan.
     pub steps: Vec<StepView>,
-    /// Where the time went.
+    /// The time breakdown.
     pub split: SplitView,
-    /// Of a drill: where.
+    /// For a drill, its target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill_on: Option<DrillTarget>,
-    /// Of a drill that was judged: what came of it.
+    /// For a drill, its verdict once there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<DrillVerdict>,
-    /// Of a drill that gave way to another run: to what.
+    /// For a suspended drill, the run that it yielded to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
 }
 
-/// Where the time of a run went.
+/// The time breakdown of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SplitView {
-    /// From the first bad observation to the incident.
+    /// From the first failed observation to the incident.
     pub detect: HumanDuration,
     /// From the incident to the run.
     pub decide: HumanDuration,
@@ -519,62 +520,62 @@ pub struct SplitView {
 pub struct StepView {
     /// Its name.
     pub name: StepName,
-    /// What kind, `family.verb`.
+    /// The kind of step, `family.verb`.
     pub kind: String,
-    /// What it touches, in one line.
+    /// A one-line description of the step's target.
     pub target: String,
-    /// What comes before it.
+    /// The steps that it depends on.
     pub after: Vec<StepName>,
-    /// Where it stands.
+    /// The step's state.
     pub state: StepStateView,
-    /// How often it was applied.
+    /// The number of apply attempts.
     pub attempts: u32,
-    /// When it began, in this life of the daemon.
+    /// The start time, if the step started in this incarnation of the daemon.
     pub started: Option<WallTime>,
-    /// When it ended.
+    /// The end time.
     pub ended: Option<WallTime>,
-    /// How long it took.
+    /// The step's duration.
     pub took: Option<HumanDuration>,
-    /// How long it was expected to take.
+    /// The expected duration.
     pub estimate: HumanDuration,
-    /// What was seen, or why it failed or waits.
+    /// The observed state, or the reason that the step failed or is waiting.
     pub detail: String,
-    /// The guard that has parked it, if one has.
+    /// The guard that stopped the step, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped_by: Option<StopReason>,
 }
 
-/// Where a step stands.
+/// The state of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StepStateView {
-    /// Waits for those before it.
+    /// Waiting for its dependencies.
     Pending,
-    /// Looks whether it is done already.
+    /// Checking whether the change is already made.
     Observing,
-    /// Waits for the last look at the primary, a pause, or a retry.
+    /// Waiting for the precheck of the primary, the end of a pause, or a retry.
     Waiting,
-    /// Makes the change.
+    /// Making the change.
     Applying,
-    /// Waits until the change is seen.
+    /// Waiting until the change is visible.
     Verifying,
-    /// Waits for a person.
+    /// Stopped and waiting for an operator.
     Parked,
     /// Done.
     Done,
-    /// Was done before.
+    /// The target was already in the desired state.
     AlreadyDone,
-    /// Failed, and the run goes on or undoes.
+    /// Failed; the run continues or is undone.
     Failed,
-    /// Left out.
+    /// Skipped.
     Skipped,
     /// Undone.
     Compensated,
 }
 
 impl StepStateView {
-    /// Will it change no more?
-    pub fn is_over(self) -> bool {
+    /// Returns true if the state is final.
+    pub fn is_terminal(self) -> bool {
         matches!(self, Self::Done | Self::AlreadyDone | Self::Failed | Self::Skipped | Self::Compensated)
     }
 }

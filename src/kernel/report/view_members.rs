@@ -1,29 +1,29 @@
-//! What is shown of several daemons.
+//! Views of the cluster and its members.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{FailureDomain, Term, VantageId, WallTime};
 
-/// Who leads, and who is there, as one member sees it.
+/// The leader and the members, as seen by one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MembershipView {
-    /// Who leads; `None` where nobody does, as far as is known.
+    /// The leader; `None` if no leader is known.
     pub leader: Option<VantageId>,
-    /// The term of this member; `None` where it does not lead.
+    /// This member's term; `None` if it is not the leader.
     pub term: Option<Term>,
-    /// Why the store cannot be reached or used from here.
+    /// The error, if this member cannot reach or use the store.
     pub trouble: Option<String>,
-    /// Who decides by another configuration than this one, and which parts of it are others.
+    /// The members whose configuration differs from this member's, and the parts that differ.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<String>,
-    /// This member leads without the cluster.
+    /// True if this member runs standalone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_cluster: bool,
-    /// Whose clock differs from those of the others, and by how much.
+    /// The members whose clocks are skewed, and by how much.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clocks: Vec<String>,
-    /// Those that are there.
+    /// The current members.
     pub members: Vec<MemberView>,
 }
 
@@ -32,19 +32,19 @@ pub struct MembershipView {
 pub struct MemberView {
     /// Its name.
     pub name: VantageId,
-    /// Where it stands.
+    /// The member's failure domain.
     pub domain: FailureDomain,
     /// Its version.
     pub version: String,
-    /// The newest journal that it can read.
+    /// The newest journal format that it can read.
     pub schema: u32,
-    /// Since when it is there.
+    /// The time at which it joined.
     pub since: WallTime,
-    /// So many records of the journal are in its copy.
+    /// The number of records in its copy of the journal.
     #[serde(default)]
     pub records: u64,
-    /// It leads.
+    /// True if it is the leader.
     pub leads: bool,
-    /// It is the one that was asked.
+    /// True if it is the member that served this view.
     pub own: bool,
 }

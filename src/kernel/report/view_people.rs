@@ -1,4 +1,4 @@
-//! What people and programs are shown of who was told what, and of what is left to do.
+//! Views of escalations, declared incidents, open duties and undelivered notices.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use crate::model::{
     DutyName, HumanDuration, Importance, IncidentId, NoticeKind, ScenarioName, Severity, Stage, WallTime,
 };
 
-/// An open incident whose severity is declared: who was told, and who has answered.
+/// The escalation state of an open incident that has a declared severity.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct EscalationView {
     /// The incident.
@@ -16,38 +16,38 @@ pub struct EscalationView {
     pub scenario: ScenarioName,
     /// Its severity.
     pub severity: Severity,
-    /// How far it has come.
+    /// The incident's stage.
     pub stage: Stage,
-    /// Who has answered.
+    /// The operator who responded.
     pub answered_by: Option<String>,
-    /// Until when somebody has to.
+    /// The deadline for a response.
     pub respond_by: Option<WallTime>,
-    /// Nobody did.
+    /// True if nobody responded by the deadline.
     pub unanswered: bool,
-    /// The rungs that were told, in order.
+    /// The escalation levels notified so far, in order.
     pub told: Vec<String>,
-    /// The rung that is told next, and when; `None` where none is left or somebody has answered.
+    /// The next escalation level and its time; `None` if none is left or an operator has responded.
     pub next: Option<(String, WallTime)>,
-    /// How often people were told how it stands.
+    /// The number of status updates sent.
     pub updates: u32,
-    /// When they are told next.
+    /// The time of the next status update.
     pub next_update: Option<WallTime>,
 }
 
-/// An open incident that a person declared.
+/// An open incident that an operator declared.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DeclaredView {
     /// The incident.
     pub incident: IncidentId,
     /// Its severity.
     pub severity: Severity,
-    /// What has happened.
+    /// The incident's summary.
     pub what: String,
-    /// When it began.
+    /// The start time.
     pub since: WallTime,
-    /// Who said so.
+    /// The operator who declared it.
     pub by: String,
-    /// Customers and the status page are told too.
+    /// True if customers and the status page are also notified.
     pub public: bool,
 }
 
@@ -58,51 +58,51 @@ pub struct DutyView {
     pub incident: IncidentId,
     /// Its name.
     pub duty: DutyName,
-    /// The job.
+    /// The description of the duty.
     pub message: String,
-    /// Until when; `None` while its time has not begun.
+    /// The due time; `None` until the duty's clock starts.
     pub due: Option<WallTime>,
 }
 
-/// A notice that has not reached its route.
+/// A notice that has not been delivered to its receiver.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NoticeView {
     /// Its number in the outbox.
     pub id: i64,
-    /// The route.
+    /// The receiver.
     pub route: String,
-    /// Where it stands.
+    /// The delivery state.
     pub state: NoticeState,
-    /// When it was decided.
+    /// The time at which the notice was created.
     pub at: WallTime,
-    /// What about.
+    /// The kind of notice.
     pub kind: NoticeKind,
-    /// How loud.
+    /// The urgency.
     pub importance: Importance,
-    /// Of which incident.
+    /// The related incident.
     pub incident: Option<IncidentId>,
-    /// One line.
+    /// A one-line summary.
     pub subject: String,
-    /// How often it was tried.
+    /// The number of delivery attempts.
     pub attempts: u32,
-    /// Why it was not taken.
+    /// The reason that delivery failed.
     pub reason: Option<String>,
 }
 
-/// Where a notice stands that has not reached its route.
+/// The state of an undelivered notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NoticeState {
-    /// It is tried on.
+    /// Delivery is being retried.
     Waiting,
-    /// It is tried on, and the route's fallback has it too.
+    /// Delivery is being retried, and the notice was also passed to the receiver's fallback.
     HandedOver,
-    /// It is tried no more.
+    /// Delivery was abandoned.
     GivenUp,
 }
 
 impl NoticeState {
-    /// In a word.
+    /// Returns the display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
@@ -113,8 +113,8 @@ impl NoticeState {
 }
 
 impl EscalationView {
-    /// How long until somebody has to answer; zero where that is over.
-    pub fn left(&self, now: WallTime) -> Option<HumanDuration> {
+    /// Returns the time left to respond; zero after the deadline.
+    pub fn time_to_respond(&self, now: WallTime) -> Option<HumanDuration> {
         self.respond_by.map(|at| HumanDuration(at.since(now)))
     }
 }

@@ -1,4 +1,4 @@
-//! What a step is doing in this process. All of it can be found again by observing.
+//! The in-memory activity of a step. All of it can be recovered by observing.
 
 use std::time::Duration;
 
@@ -7,45 +7,48 @@ use serde_json::Value;
 
 use crate::model::{CallId, MonoTime, Now, Phase, ProbeName, StepEnd};
 
-/// How much later than a call's own timeout its outcome is given up.
-pub(super) const BACKSTOP: Duration = Duration::from_secs(5);
-/// A look that told nothing is repeated after this, as long as the step has time.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+/// Grace period after a call's timeout before its outcome is abandoned.
+pub(super) const CALL_GRACE: Duration = Duration::from_secs(5);
+/// Base delay before an inconclusive observation is repeated, while the step has time left.
+const OBSERVE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// What a step is doing.
+/// The in-memory state of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Activity {
     pub(crate) started: Option<MonoTime>,
     pub(crate) deadline: Option<MonoTime>,
-    pub(crate) looks: u32,
-    pub(crate) found: Found,
-    /// The last attempt after which it has backed off.
-    #[serde(default)]
-    pub(crate) waited: u32,
-    pub(crate) doing: Doing,
+    #[serde(rename = "looks")]
+    pub(crate) observations: u32,
+    #[serde(rename = "found")]
+    pub(crate) observed: ObservedChange,
+    /// The last attempt after which the step has backed off.
+    #[serde(rename = "waited", default)]
+    pub(crate) backed_off_attempt: u32,
+    #[serde(rename = "doing")]
+    pub(crate) state: ActivityState,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) gate: Option<AtGate>,
-    /// Its last error, or what its verification still waits for.
+    pub(crate) gate: Option<GateWait>,
+    /// The step's last error, or what its verification still waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_error: Option<String>,
-    /// It ran out of time once, and went on by itself.
+    /// True if the step timed out once and resumed automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_resumed: bool,
 }
 
-/// What the looks at a step have shown.
+/// The result of a step's observations so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Found {
-    /// Nothing of note.
+pub(crate) enum ObservedChange {
+    /// Nothing notable was observed.
     Nothing,
-    /// The change stands or is under way, by whomever it was made.
+    /// The change is applied or in progress, no matter who made it.
     Standing,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Doing {
+pub(crate) enum ActivityState {
     Idle,
-    /// Its turn has come, and it cannot be told whether its terms hold.
+    /// The step is ready, but its conditions cannot be evaluated.
     Unclear {
         why: String,
     },
@@ -54,7 +57,7 @@ pub(crate) enum Doing {
         phase: Phase,
         until: MonoTime,
     },
-    /// Observed as not done; waits for the last look, or for the end of a pause.
+    /// Observed as not done; waits for the precheck or for the end of a pause.
     Ready {
         before: Value,
     },
@@ -62,24 +65,25 @@ pub(crate) enum Doing {
     Promoted {
         end: StepEnd,
     },
-    /// Observes again then.
+    /// Waits until the next observation.
     Backoff {
         until: MonoTime,
     },
-    /// `wait`.
+    /// A `wait` step.
     Waiting {
         until: MonoTime,
     },
-    /// `approval`, `task`.
+    /// An `approval` or `task` step.
     Asking {
-        /// Tells people again then.
+        /// The time of the next reminder.
         remind: Option<MonoTime>,
     },
-    /// `verify.probe`.
+    /// A `verify.probe` step.
     Holding {
         from: MonoTime,
-        /// Looks then: the probe's own next look may be an interval later.
-        look: Option<MonoTime>,
+        /// The time of an extra probe attempt, because the next scheduled one may be a full interval later.
+        #[serde(rename = "look")]
+        probe_at: Option<MonoTime>,
     },
 }
 
@@ -88,53 +92,54 @@ impl Activity {
         Self {
             started: None,
             deadline: None,
-            looks: 0,
-            found: Found::Nothing,
-            waited: 0,
-            doing: Doing::Idle,
+            observations: 0,
+            observed: ObservedChange::Nothing,
+            backed_off_attempt: 0,
+            state: ActivityState::Idle,
             gate: None,
             last_error: None,
             has_resumed: false,
         }
     }
 
-    pub(super) fn wakes(&self) -> Option<MonoTime> {
+    pub(super) fn next_wakeup(&self) -> Option<MonoTime> {
         if let Some(gate) = &self.gate {
             return Some(gate.wake);
         }
-        match &self.doing {
-            Doing::Idle | Doing::Promoted { .. } => None,
-            Doing::Calling { until, .. } => Some(*until + BACKSTOP),
-            Doing::Backoff { until } | Doing::Waiting { until } => Some(*until),
-            // What they wait for is an event of its own; until then only the deadline counts.
-            Doing::Unclear { .. } | Doing::Ready { .. } => self.deadline,
-            Doing::Holding { look, .. } => self.deadline.into_iter().chain(*look).min(),
-            Doing::Asking { remind } => self.deadline.into_iter().chain(*remind).min(),
+        match &self.state {
+            ActivityState::Idle | ActivityState::Promoted { .. } => None,
+            ActivityState::Calling { until, .. } => Some(*until + CALL_GRACE),
+            ActivityState::Backoff { until } | ActivityState::Waiting { until } => Some(*until),
+            // These states wait for an event, so only the deadline needs a timer.
+            ActivityState::Unclear { .. } | ActivityState::Ready { .. } => self.deadline,
+            ActivityState::Holding { probe_at, .. } => self.deadline.into_iter().chain(*probe_at).min(),
+            ActivityState::Asking { remind } => self.deadline.into_iter().chain(*remind).min(),
         }
     }
 
     pub(super) fn observe_again(&mut self, now: Now, deadline: Option<MonoTime>) {
-        self.looks = self.looks.saturating_add(1);
-        self.back_off(now, LOOK_AGAIN.saturating_mul(self.looks.min(10)), deadline);
+        self.observations = self.observations.saturating_add(1);
+        self.back_off(now, OBSERVE_RETRY_DELAY.saturating_mul(self.observations.min(10)), deadline);
     }
 
-    /// Never past the deadline: the observation at the deadline is the one that decides.
+    /// Schedules the next observation, no later than the deadline. The observation at the deadline is the deciding one.
     pub(super) fn back_off(&mut self, now: Now, wait: Duration, deadline: Option<MonoTime>) {
         let until = now.mono + wait;
         let until = deadline.filter(|deadline| now.mono < *deadline).map_or(until, |deadline| deadline.min(until));
-        self.doing = Doing::Backoff { until };
+        self.state = ActivityState::Backoff { until };
     }
 }
 
 /// A step that waits at its gate.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct AtGate {
+pub(crate) struct GateWait {
     pub(super) since: MonoTime,
     pub(super) wake: MonoTime,
-    /// The probes that were asked for a fresh observation.
-    pub(super) asked: Vec<ProbeName>,
+    /// The probes from which a fresh observation was requested.
+    #[serde(rename = "asked")]
+    pub(super) requested: Vec<ProbeName>,
     /// The probes to check at their fast interval meanwhile.
     pub(crate) probes: Vec<ProbeName>,
-    /// What it waits for.
+    /// The reason for the wait.
     pub(crate) why: String,
 }

@@ -1,46 +1,46 @@
-//! Starting a drill: the guards of the real thing, and its own. What it may touch is told by
-//! [`stand_ins`](super::stand_ins).
+//! Starts a drill if both the guards of a real run and the drill's own guards pass. [`stand_ins`](super::stand_ins)
+//! determines what it may change.
 
 use crate::decide::decider::Decider;
 use crate::detect::monitor::Monitor;
-use crate::event::rights::Allowed;
+use crate::event::rights::Authorized;
 use crate::event::{Answer, Refusal, refuse};
 use crate::journal::book::Journal;
 use crate::model::{
-    Condition, DrillSettings, DrillTarget, DrillVerdict, Given, HumanDuration, Mode, Now, Plan, PlanName, RunId,
+    Arguments, Condition, DrillSettings, DrillTarget, DrillVerdict, HumanDuration, Mode, Now, Plan, PlanName, RunId,
     ScenarioSettings, Settings, StepName, Trigger, Truth,
 };
 use crate::plan::critical_path;
 use crate::run::Runs;
 use crate::run::driver::NewRun;
-use crate::run::stand_ins::lacks_stand_in;
+use crate::run::stand_ins::isolation_error;
 
 impl DrillSettings {
-    /// Is the step one of those, or does it come from one, that are harmless as they are?
+    /// True if the step is listed in `as_is` as harmless, or was expanded from such a step.
     pub fn is_as_is(&self, step: &StepName) -> bool {
-        self.as_is.iter().any(|named| is_or_comes_from(step, named.as_str()))
+        self.as_is.iter().any(|name| is_or_comes_from(step, name.as_str()))
     }
 }
 
-/// Is the step this one, or one of those that this one stands for (`for_each`, `run_plan`)?
-pub fn is_or_comes_from(step: &StepName, named: &str) -> bool {
-    step.as_str().strip_prefix(named).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+/// True if `step` is the step `name` or was expanded from it (`for_each`, `run_plan`).
+pub fn is_or_comes_from(step: &StepName, name: &str) -> bool {
+    step.as_str().strip_prefix(name).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('.'))
 }
 
 impl Settings {
-    /// What a plan is rehearsed for: the scenario that names it, the most severe first.
+    /// Returns the most severe scenario that names the plan.
     pub fn scenario_of_plan(&self, plan: &PlanName) -> Option<&ScenarioSettings> {
         self.scenarios.iter().find(|scenario| scenario.plan.as_ref() == Some(plan))
     }
 }
 
 impl Runs {
-    /// `failoverd drill`.
-    pub(crate) fn drill_by_hand(
+    /// Handles `failoverd drill`.
+    pub(crate) fn start_manual_drill(
         &mut self,
         decider: &mut Decider,
         now: Now,
-        by: Allowed<'_>,
+        by: Authorized<'_>,
         plan: &PlanName,
         target: Option<&DrillTarget>,
     ) -> Result<Answer, Refusal> {
@@ -50,7 +50,7 @@ impl Runs {
         Ok(Answer { text, run: Some(run) })
     }
 
-    /// Starts a drill, where the guards of the real thing and its own let it.
+    /// Starts a drill if both the guards of a real run and the drill's own guards pass.
     pub(crate) fn start_drill(
         &mut self,
         decider: &mut Decider,
@@ -58,13 +58,13 @@ impl Runs {
         by: &str,
         drill: &DrillSettings,
     ) -> Result<RunId, Refusal> {
-        let known = decider.monitor.settings.scenario_of_plan(&drill.plan.name).cloned();
-        let scenario = known.unwrap_or_else(|| decider.monitor.scenario_of(&drill.plan));
-        let touching = lacks_stand_in(&decider.monitor.settings, drill, &self.facts);
-        if let Some(why) = touching.or_else(|| decider.keeps_from_drill(now, &scenario, drill)) {
-            return Err(refuse("guard", why));
+        let configured = decider.monitor.settings.scenario_of_plan(&drill.plan.name).cloned();
+        let scenario = configured.unwrap_or_else(|| decider.monitor.synthetic_scenario(&drill.plan));
+        let isolation_error = isolation_error(&decider.monitor.settings, drill, &self.facts);
+        if let Some(reason) = isolation_error.or_else(|| decider.drill_blocker(now, &scenario, drill)) {
+            return Err(refuse("guard", reason));
         }
-        let plan = drill.plan.with(&Given::new()).map_err(|why| refuse("guard", why))?;
+        let plan = drill.plan.bind(&Arguments::new()).map_err(|reason| refuse("guard", reason))?;
         let trigger = Trigger::Drill { by: by.to_owned(), terms: Box::new(drill.terms.clone()) };
         let new = NewRun { scenario: &scenario, incident: None, trigger, plan, kind: drill.kind };
         let run = self.start_plan(decider, now, new);
@@ -74,25 +74,25 @@ impl Runs {
 
 impl Monitor {
     fn choose_drill<'a>(&'a self, plan: &PlanName, target: Option<&DrillTarget>) -> Result<&'a DrillSettings, Refusal> {
-        let all = &self.settings.drills;
+        let drills = &self.settings.drills;
         if self.settings.plan(plan).is_none() {
-            let known: Vec<&str> = self.settings.plans.iter().map(|plan| plan.name.as_str()).collect();
-            return Err(refuse("not_found", format!("there is no plan {plan}; there are: {}", known.join(", "))));
+            let plan_names: Vec<&str> = self.settings.plans.iter().map(|plan| plan.name.as_str()).collect();
+            return Err(refuse("not_found", format!("there is no plan {plan}; there are: {}", plan_names.join(", "))));
         }
-        let targets: Vec<&str> = all.of(plan).map(|drill| drill.terms.target.as_str()).collect();
-        let found = match (target, targets.as_slice()) {
-            (Some(target), _) => all.find(plan, target),
-            (None, [_]) => all.of(plan).next(),
+        let targets: Vec<&str> = drills.for_plan(plan).map(|drill| drill.terms.target.as_str()).collect();
+        let chosen = match (target, targets.as_slice()) {
+            (Some(target), _) => drills.find(plan, target),
+            (None, [_]) => drills.for_plan(plan).next(),
             (None, _) => None,
         };
-        found.ok_or_else(|| match (target, targets.is_empty()) {
+        chosen.ok_or_else(|| match (target, targets.is_empty()) {
             (_, true) => {
-                let what = format!("plan {plan} has no drill: add [plans.{plan}.drills.NAME] to the configuration");
-                refuse("not_found", what)
+                let message = format!("plan {plan} has no drill: add [plans.{plan}.drills.NAME] to the configuration");
+                refuse("not_found", message)
             }
             (Some(target), false) => {
-                let what = format!("plan {plan} has no drill on {target}; there is: {}", targets.join(", "));
-                refuse("not_found", what)
+                let message = format!("plan {plan} has no drill on {target}; there is: {}", targets.join(", "));
+                refuse("not_found", message)
             }
             (None, false) => refuse("guard", format!("name one of its targets with --target: {}", targets.join(", "))),
         })
@@ -100,12 +100,12 @@ impl Monitor {
 }
 
 impl Decider {
-    /// Why a drill must not begin now.
-    fn keeps_from_drill(&self, now: Now, scenario: &ScenarioSettings, drill: &DrillSettings) -> Option<String> {
-        if self.journal.is_apart() {
+    /// Returns the reason that a drill must not start now.
+    fn drill_blocker(&self, now: Now, scenario: &ScenarioSettings, drill: &DrillSettings) -> Option<String> {
+        if self.journal.is_standalone() {
             return Some("this member leads without the cluster".into());
         }
-        if self.journal.mode_of(scenario) == Mode::AlertOnly {
+        if self.journal.effective_mode(scenario) == Mode::AlertOnly {
             return Some("alert-only: `failoverd mode approve` first, or change the mode in the configuration".into());
         }
         if let Some(open) = self.journal.ledger.open_incidents().next() {
@@ -118,12 +118,12 @@ impl Decider {
             return Some(format!("drill {} gave way and has not cleaned up yet", run.id));
         }
         let local = drill.schedule.as_ref().and_then(|schedule| schedule.local(now.wall)).unwrap_or_else(|| utc(now));
-        if let Some(window) = drill.blocked.iter().find(|window| window.holds(&local)) {
+        if let Some(window) = drill.blocked.iter().find(|window| window.contains(&local)) {
             return Some(format!("no drill of it is begun from {window}"));
         }
-        let mut guards = self.standing_guards(now, scenario);
+        let mut guards = self.base_guards(now, scenario);
         guards.extend(self.target_guards(now, scenario, None, false));
-        if let Some(reason) = guards.into_iter().find_map(|guard| guard.holds) {
+        if let Some(reason) = guards.into_iter().find_map(|guard| guard.hold_reason) {
             return Some(reason.to_string());
         }
         let alarm = drill.terms.stop_when.iter().find(|alarm| self.monitor.truth(alarm, now.mono) != Truth::False)?;
@@ -135,9 +135,9 @@ impl Decider {
 }
 
 impl Journal {
-    /// A person stops a drill. What it changed is a stand-in's, so that no point is one of no return.
-    pub(crate) fn abort_drill(&mut self, now: Now, by: Allowed<'_>, id: RunId) -> Answer {
-        if self.judge_drill(now, &id, DrillVerdict::Aborted { reason: format!("by {by}") }) {
+    /// Aborts a drill at an operator's request. A drill changes only substitutes, so it has no point of no return.
+    pub(crate) fn abort_drill(&mut self, now: Now, by: Authorized<'_>, id: RunId) -> Answer {
+        if self.record_drill_verdict(now, &id, DrillVerdict::Aborted { reason: format!("by {by}") }) {
             let text = format!("aborting drill {id}: it cleans up now");
             return Answer { text, run: Some(id) };
         }
@@ -151,14 +151,14 @@ fn utc(now: Now) -> jiff::Zoned {
         .to_zoned(jiff::tz::TimeZone::UTC)
 }
 
-/// How long the rehearsed part of a drill is expected to take.
-pub(crate) fn expected(drill: &DrillSettings) -> std::time::Duration {
+/// Returns the expected duration of a drill's rehearsed part.
+pub(crate) fn expected_duration(drill: &DrillSettings) -> std::time::Duration {
     critical_path(&drill.plan, |step| step.estimate.get()).total
 }
 
 impl Monitor {
-    /// What stands for the scenario of a plan that none names.
-    pub(crate) fn scenario_of(&self, plan: &Plan) -> ScenarioSettings {
+    /// Builds a synthetic scenario for a plan that no scenario names.
+    pub(crate) fn synthetic_scenario(&self, plan: &Plan) -> ScenarioSettings {
         let estimate = || crate::plan::critical_path(plan, |step| step.estimate.get()).total;
         ScenarioSettings {
             name: plan.name.as_str().into(),

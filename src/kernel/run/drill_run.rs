@@ -1,57 +1,57 @@
-//! A drill under way: it is rehearsed, judged, and cleaned up after; and it gives way to every other run.
+//! The lifecycle of a drill: rehearsal, verdict and cleanup. Any other run preempts it.
 //!
 //! ```text
-//! RunStarted → steps → DrillJudged → compensation in the reverse order, or the cleanup plan → RunEnded
-//!                          ▲ a failed step, an alarm, a person, an incident
+//! RunStarted → steps → DrillJudged → compensation in reverse order, or the cleanup plan → RunEnded
+//!                          ▲ a failed step, an alarm, an operator, an incident
 //! ```
-//! A run that is started meanwhile sets it aside (`RunSetAside`): nothing of it goes on, and nothing waits
-//! for it. Once all is quiet it is taken up under an epoch of its own, and cleans up.
+//! A run that starts in the meantime preempts the drill (`RunSetAside`): the drill makes no progress, and nothing waits
+//! for it. Once nothing else is active, it resumes under a new epoch and cleans up.
 
 use crate::decide::decider::Decider;
 use crate::journal::book::Journal;
-use crate::journal::run::{Judged, RunLedger, StepState};
+use crate::journal::run::{DrillResult, RunLedger, StepState};
 use crate::model::{
     Applied, Condition, Decision, DrillVerdict, EffectKind, Entry, HoldReason, HumanDuration, Importance, NoticeKind,
     Now, Phase, RunId, RunResult, StepEnd, Truth, WallTime,
 };
 use crate::run::Runs;
-use crate::run::activity::{Activity, Doing};
+use crate::run::activity::{Activity, ActivityState};
 use crate::run::driver::Driver;
 
-/// So long the conditions of the outcome have at the end to hold.
-const OUTCOME_WITHIN: std::time::Duration = std::time::Duration::from_secs(60);
+/// Time allowed at the end of a drill for its outcome conditions to be met.
+const OUTCOME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 impl RunLedger {
-    /// Is all over that is rehearsed, but for the tasks that no run waits for?
+    /// True if all rehearsed steps have finished, except post-recovery tasks.
     fn is_rehearsed(&self) -> bool {
-        let over = |index: usize| {
+        let is_finished = |index: usize| {
             self.is_cleanup(index)
-                || self.steps[index].is_over()
-                || (self.is_standing_task(index) && self.is_ready(index))
+                || self.steps[index].is_finished()
+                || (self.is_follow_up_task(index) && self.is_ready(index))
         };
-        (0..self.steps.len()).all(over)
+        (0..self.steps.len()).all(is_finished)
     }
 
-    /// Does a plan of its own clean up, and not compensation?
+    /// True if the drill has a cleanup plan instead of compensation.
     fn has_cleanup(&self) -> bool {
         (0..self.steps.len()).any(|index| self.is_cleanup(index))
     }
 
-    /// How a drill ends now; `None` while it has not cleaned up.
+    /// Returns the drill's result, or `None` until it has cleaned up.
     pub(crate) fn drill_result(&self) -> Option<RunResult> {
-        let judged = self.judged.as_ref()?;
+        let outcome = self.judged.as_ref()?;
         let cleaned = if self.has_cleanup() {
-            (0..self.steps.len()).all(|index| !self.is_cleanup(index) || self.steps[index].is_over())
+            (0..self.steps.len()).all(|index| !self.is_cleanup(index) || self.steps[index].is_finished())
         } else {
             let busy = |state: &StepState| matches!(state, StepState::Parked { .. } | StepState::Undoing);
             self.aborting.is_some() && !self.steps.iter().any(|step| busy(&step.state))
         };
-        let result = if judged.verdict == DrillVerdict::Passed { RunResult::Done } else { RunResult::Aborted };
+        let result = if outcome.verdict == DrillVerdict::Passed { RunResult::Done } else { RunResult::Aborted };
         cleaned.then_some(result)
     }
 
-    /// The steps whose undoing failed, and why.
-    fn not_undone(&self) -> Vec<(usize, String)> {
+    /// Returns the steps whose compensation failed, with the reasons.
+    fn failed_compensations(&self) -> Vec<(usize, String)> {
         let failed = |(index, step): (usize, &crate::journal::run::StepLedger)| match &step.state {
             StepState::Undone(Applied::Refused { reason, .. } | Applied::Unknown { reason }) => {
                 Some((index, reason.clone()))
@@ -61,18 +61,18 @@ impl RunLedger {
         self.steps.iter().enumerate().filter_map(failed).collect()
     }
 
-    /// The changes that stand when a drill has cleaned up: no undoing of them is known.
-    fn left(&self) -> Vec<&str> {
+    /// Returns the steps whose changes are not known to be undone after the cleanup.
+    fn remaining_changes(&self) -> Vec<&str> {
         if self.has_cleanup() {
             return Vec::new();
         }
-        let stands = |index: &&usize| {
+        let is_in_effect = |index: &&usize| {
             let effect = self.plan.steps[**index].work.action().map(|spec| spec.effect);
             let harmless = matches!(effect, Some(EffectKind::Notify | EffectKind::Verify));
             let refused = matches!(self.steps[**index].state, StepState::Applied(Applied::Refused { .. }));
             !harmless && !refused && !matches!(self.steps[**index].state, StepState::Undone(Applied::Accepted { .. }))
         };
-        self.intended.iter().filter(stands).map(|index| self.plan.steps[*index].name.as_str()).collect()
+        self.intended.iter().filter(is_in_effect).map(|index| self.plan.steps[*index].name.as_str()).collect()
     }
 
     /// Applies a record that only drills have.
@@ -82,7 +82,7 @@ impl RunLedger {
         }
         match entry {
             Entry::DrillJudged { verdict, took, .. } if self.judged.is_none() => {
-                self.judged = Some(Judged { verdict: verdict.clone(), at, took: *took });
+                self.judged = Some(DrillResult { verdict: verdict.clone(), at, took: *took });
                 Ok(())
             }
             Entry::RunSetAside { by, .. } => {
@@ -95,7 +95,7 @@ impl RunLedger {
 }
 
 impl Runs {
-    /// Moves a drill on where it goes another way than a run; `None` where it goes the same.
+    /// Advances the drill-specific parts of a run. Returns `None` if the ordinary run logic applies.
     pub(crate) fn drive_drill(&mut self, decider: &mut Decider, now: Now, driver: &mut Driver) -> Option<bool> {
         let run = &decider.journal.ledger.runs[&driver.run];
         let terms = run.drill()?;
@@ -105,21 +105,21 @@ impl Runs {
         if let Some(alarm) = terms.stop_when.iter().find(|alarm| decider.monitor.truth(alarm, now.mono) == Truth::True)
         {
             let reason = format!("{alarm}, which stops it");
-            return Some(decider.journal.judge_drill(now, &driver.run, DrillVerdict::Aborted { reason }));
+            return Some(decider.journal.record_drill_verdict(now, &driver.run, DrillVerdict::Aborted { reason }));
         }
-        if !run.is_rehearsed() || decider.journal.is_held(&driver.run) {
+        if !run.is_rehearsed() || decider.journal.is_suspended(&driver.run) {
             return None;
         }
         let missing =
-            terms.outcome.iter().find(|wanted| decider.monitor.truth(wanted, now.mono) != Truth::True).cloned();
+            terms.outcome.iter().find(|condition| decider.monitor.truth(condition, now.mono) != Truth::True).cloned();
         let Some(missing) = missing else {
-            let verdict = decider.journal.verdict_of(now, &driver.run);
-            return Some(decider.journal.judge_drill(now, &driver.run, verdict));
+            let verdict = decider.journal.drill_verdict(now, &driver.run);
+            return Some(decider.journal.record_drill_verdict(now, &driver.run, verdict));
         };
         decider.journal.await_outcome(now, driver, &missing)
     }
 
-    /// After the verdict.
+    /// Advances a drill after its verdict.
     fn drive_cleanup(&mut self, decider: &mut Decider, now: Now, driver: &mut Driver) -> Option<bool> {
         let run = &decider.journal.ledger.runs[&driver.run];
         if !run.has_cleanup() {
@@ -132,7 +132,7 @@ impl Runs {
             );
         }
         let rehearsed: Vec<bool> = (0..run.steps.len()).map(|index| !run.is_cleanup(index)).collect();
-        if self.let_calls_end(decider, now, driver, |index| rehearsed[index]) {
+        if self.drain_calls(decider, now, driver, |index| rehearsed[index]) {
             return Some(false);
         }
         match decider.journal.ledger.runs[&driver.run].drill_result() {
@@ -144,12 +144,12 @@ impl Runs {
         }
     }
 
-    /// Nothing is left to be undone by itself. What could not be undone is for a person.
-    pub(crate) fn end_undoing_of_drill(&mut self, decider: &mut Decider, now: Now, driver: &mut Driver) {
+    /// Finishes a drill's compensation. Steps that could not be undone are stopped for an operator.
+    pub(crate) fn finish_drill_compensation(&mut self, decider: &mut Decider, now: Now, driver: &mut Driver) {
         let run = &decider.journal.ledger.runs[&driver.run];
-        let failed = run.not_undone();
+        let failed = run.failed_compensations();
         for (index, reason) in failed {
-            decider.journal.park_step(now, driver, index, format!("cleaning up after the drill failed: {reason}"));
+            decider.journal.stop_step(now, driver, index, format!("cleaning up after the drill failed: {reason}"));
         }
         if decider.journal.ledger.runs[&driver.run].drill_result().is_some() {
             self.end_drill(decider, now, driver);
@@ -162,46 +162,50 @@ impl Runs {
             return;
         }
         let run = &decider.journal.ledger.runs[&driver.run];
-        let (Some(terms), Some(judged)) = (run.drill(), &run.judged) else { return };
-        let took = judged.took.map(|took| format!(", recovered in {took} (RTO {})", run.rto)).unwrap_or_default();
-        let left = run.left();
-        let left_over = if left.is_empty() { String::new() } else { format!("; NOT undone: {}", left.join(", ")) };
-        let subject =
-            format!("drill of {} on {} {}{took}{left_over} ({})", run.plan.name, terms.target, judged.verdict, run.id);
-        // Whoever is on call needs to come only where something is left to be done.
-        let loud = !left.is_empty() || matches!(judged.verdict, DrillVerdict::Failed { .. });
-        let importance = if loud { Importance::Page } else { Importance::Info };
+        let (Some(terms), Some(result_record)) = (run.drill(), &run.judged) else { return };
+        let took =
+            result_record.took.map(|took| format!(", recovered in {took} (RTO {})", run.rto)).unwrap_or_default();
+        let remaining = run.remaining_changes();
+        let remaining_note =
+            if remaining.is_empty() { String::new() } else { format!("; NOT undone: {}", remaining.join(", ")) };
+        let subject = format!(
+            "drill of {} on {} {}{took}{remaining_note} ({})",
+            run.plan.name, terms.target, result_record.verdict, run.id
+        );
+        // Page only if something needs attention.
+        let needs_attention = !remaining.is_empty() || matches!(result_record.verdict, DrillVerdict::Failed { .. });
+        let importance = if needs_attention { Importance::Page } else { Importance::Info };
         let id = run.id.clone();
         decider.journal.notify_run(now, NoticeKind::Drill, importance, &id, subject);
         let plan = decider.journal.ledger.runs[&driver.run].plan.name.clone();
-        self.note_evidence_of(&plan);
+        self.invalidate_plan_budget(&plan);
     }
 
-    /// Another run is about to start: a drill gives way, whatever it is doing.
-    pub(crate) fn set_drill_aside(&mut self, decider: &mut Decider, now: Now, why: &str) {
+    /// Preempts the active drill, whatever its state, because another run is about to start.
+    pub(crate) fn preempt_drill(&mut self, decider: &mut Decider, now: Now, reason: &str) {
         let Some(id) = decider.journal.ledger.active_drill().map(|run| run.id.clone()) else { return };
-        decider.journal.stop_drill(now, why);
-        if let Some(place) = self.drivers.iter().position(|driver| driver.run == id) {
-            let driver = self.drivers.remove(place);
-            let looks = driver.steps.iter().filter_map(|activity| match activity.doing {
-                Doing::Calling { call, phase: Phase::Observe | Phase::Verify, .. } => Some(call),
+        decider.journal.stop_drill(now, reason);
+        if let Some(position) = self.drivers.iter().position(|driver| driver.run == id) {
+            let driver = self.drivers.remove(position);
+            let reads = driver.steps.iter().filter_map(|activity| match activity.state {
+                ActivityState::Calling { call, phase: Phase::Observe | Phase::Verify, .. } => Some(call),
                 _ => None,
             });
-            decider.journal.effects.extend(looks.map(crate::Effect::Cancel));
+            decider.journal.effects.extend(reads.map(crate::Effect::Cancel));
         }
-        if decider.journal.commit(now, Entry::RunSetAside { run: id.clone(), by: why.to_owned() }) {
-            let subject = format!("run {id} gives way: {why}; it cleans up afterwards");
+        if decider.journal.commit(now, Entry::RunSetAside { run: id.clone(), by: reason.to_owned() }) {
+            let subject = format!("run {id} gives way: {reason}; it cleans up afterwards");
             decider.journal.notify_run(now, NoticeKind::Drill, Importance::Info, &id, subject);
         }
     }
 
-    /// Takes up a drill that gave way, once nothing else may want to start: the epoch that it is granted
-    /// would void a question that somebody is about to answer.
-    pub(crate) fn take_up_drill(&mut self, decider: &mut Decider, now: Now) {
+    /// Resumes a preempted drill once no other run may be about to start. The epoch that it is granted would invalidate
+    /// a pending approval request.
+    pub(crate) fn resume_drill(&mut self, decider: &mut Decider, now: Now) {
         if decider.journal.ledger.active_runs().next().is_some()
             || decider.journal.ledger.paused.is_some()
             || decider.journal.doubt.is_some()
-            || decider.journal.ending
+            || decider.journal.shutting_down
             || decider.monitor.tilt_until.is_some()
         {
             return;
@@ -220,7 +224,7 @@ impl Runs {
         if !decider.journal.commit(now, Entry::RunTakenUp { run: id.clone(), epoch }) {
             return;
         }
-        decider.journal.cut_off(now, &id, "the call was out when the drill gave way");
+        decider.journal.abandon_calls(now, &id, "the call was out when the drill gave way");
         let count = decider.journal.ledger.runs[&id].steps.len();
         self.drivers.push(Driver::new(id, crate::run::precheck::Precheck::Open, vec![Activity::idle(); count]));
         self.drive(decider, now);
@@ -228,9 +232,9 @@ impl Runs {
 }
 
 impl Journal {
-    /// It is through: did every step do what it is there for, and in time? A real run may go on without one; a
-    /// rehearsal is there to find it.
-    fn verdict_of(&self, now: Now, run: &RunId) -> DrillVerdict {
+    /// Returns the verdict of a completed rehearsal: every step must have succeeded, within the RTO. A real run may
+    /// continue past a failed step, but a drill exists to find such failures.
+    fn drill_verdict(&self, now: Now, run: &RunId) -> DrillVerdict {
         let run = &self.ledger.runs[run];
         let failed = run.steps.iter().zip(&run.plan.steps).find_map(|(step, definition)| match &step.state {
             StepState::Ended(StepEnd::Failed { reason }) => Some((&definition.name, reason)),
@@ -249,38 +253,38 @@ impl Journal {
         }
     }
 
-    /// The outcome may show a moment later: its probes are asked, and have some time.
+    /// Requests fresh probe results and waits for the outcome condition, which may lag behind the steps.
     fn await_outcome(&mut self, now: Now, driver: &mut Driver, missing: &Condition) -> Option<bool> {
-        let until = match driver.outcome_until {
-            Some(until) => until,
+        let deadline = match driver.outcome_deadline {
+            Some(deadline) => deadline,
             None => {
-                let asked = missing.subjects().iter().map(|subject| subject.probe.clone()).collect::<Vec<_>>();
-                self.effects.extend(asked.into_iter().map(crate::Effect::ProbeNow));
-                *driver.outcome_until.insert(now.mono + OUTCOME_WITHIN)
+                let probes = missing.subjects().iter().map(|subject| subject.probe.clone()).collect::<Vec<_>>();
+                self.effects.extend(probes.into_iter().map(crate::Effect::ProbeNow));
+                *driver.outcome_deadline.insert(now.mono + OUTCOME_TIMEOUT)
             }
         };
-        if now.mono < until {
+        if now.mono < deadline {
             return Some(false);
         }
         let reason = format!("the outcome does not hold: {missing}");
-        Some(self.judge_drill(now, &driver.run, DrillVerdict::Failed { reason }))
+        Some(self.record_drill_verdict(now, &driver.run, DrillVerdict::Failed { reason }))
     }
 
-    /// A rehearsed step cannot be done: the drill has failed, and nobody has to come. `false` where it is
-    /// no such step.
+    /// Fails the drill, instead of waiting for an operator, because a rehearsed step cannot be done. Returns `false` if
+    /// the step is not a rehearsed step of a drill.
     pub(crate) fn fail_drill(&mut self, now: Now, driver: &mut Driver, index: usize, reason: &str) -> bool {
         let run = &self.ledger.runs[&driver.run];
         if !run.is_drill() || run.judged.is_some() {
             return false;
         }
-        driver.steps[index].doing = Doing::Idle;
-        let reason = run.by_failure(index, reason);
-        self.judge_drill(now, &driver.run, DrillVerdict::Failed { reason })
+        driver.steps[index].state = ActivityState::Idle;
+        let reason = run.failure_actor(index, reason);
+        self.record_drill_verdict(now, &driver.run, DrillVerdict::Failed { reason })
     }
 }
 
-/// The next change of a drill that is undone by itself: what a person left out stays, and what could not
-/// be undone waits for one.
+/// True if a drill may compensate a step in this state automatically. Skipped steps stay as they are, and failed
+/// compensations wait for an operator.
 pub(crate) fn may_undo_in_drill(state: &StepState) -> bool {
     !matches!(state, StepState::Parked { .. } | StepState::Ended(StepEnd::Skipped { .. }))
 }

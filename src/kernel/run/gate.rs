@@ -1,4 +1,5 @@
-//! Holds a step at its gate while a guard objects, stops the run if that lasts, and lets it go on when it ends.
+//! Holds a step at its gate while a guard objects, stops the run if the objection persists, and resumes it when the
+//! objection clears.
 
 use std::time::Duration;
 
@@ -9,91 +10,94 @@ use crate::event::Effect;
 use crate::journal::book::Journal;
 use crate::journal::run::{RunLedger, StepState};
 use crate::model::{Entry, Gate, Importance, MonoTime, NoticeKind, Now, ProbeName, StopReason};
-use crate::run::activity::{Activity, AtGate, Doing};
+use crate::run::activity::{Activity, ActivityState, GateWait};
 use crate::run::driver::Driver;
-use crate::run::guards::{Objection, Occasion, RunGuards};
+use crate::run::guards::{CheckContext, Objection, RunGuards};
 
-/// An observation of this age is good enough at a gate.
-const FRESH: Duration = Duration::from_secs(1);
-/// How long a gate waits for a probe that it asked. A server that is back answers sooner; a dead one must not cost its
+/// Maximum age of an observation that a gate accepts without requesting a new one.
+const MAX_OBSERVATION_AGE: Duration = Duration::from_secs(1);
+/// Maximum wait for a requested probe result. A recovered server responds sooner, and a dead one must not cost its
 /// whole timeout.
-const REFRESH: Duration = Duration::from_millis(500);
-/// Who signs when a stopped step goes on by itself.
-const ITSELF: &str = "failoverd";
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
+/// The actor recorded when a stopped step resumes automatically.
+const DAEMON_ACTOR: &str = "failoverd";
 
-/// A change of the guards' answer, for a step that is not at its gate, that has not lasted long enough yet.
+/// A change in the guards' result that has not yet lasted for its grace period, for a step that is not at its gate.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct PendingChange {
     step: usize,
     pub(crate) due: MonoTime,
 }
 
-/// What became of a step at its gate.
+/// The result of evaluating a step's gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Passage {
+pub(crate) enum GateResult {
     Open,
     Waiting,
     Stopped,
 }
 
-impl AtGate {
-    fn arrive(guards: &RunGuards<'_>) -> Self {
+impl GateWait {
+    fn new(guards: &RunGuards<'_>) -> Self {
         let now = guards.now.mono;
-        // The pre-failover check, or the command's own guards, have just seen what precedes the first change.
+        // The precheck, or the command's own guards, have just observed the state before the first change.
         let is_stale = |probe: &ProbeName| match guards.detector(probe) {
             _ if guards.gate == Gate::AfterPromotion && guards.run.steps[guards.step].attempts == 0 => true,
-            Some(own) => guards.run.changed() && own.attempted_at() < Some(now.minus(FRESH)),
+            Some(detector) => {
+                guards.run.has_changes() && detector.attempted_at() < Some(now.minus(MAX_OBSERVATION_AGE))
+            }
             None => false,
         };
-        let asked = guards.probes().into_iter().filter(is_stale).collect();
-        Self { since: now, wake: now, asked, probes: Vec::new(), why: String::new() }
+        let requested = guards.probes().into_iter().filter(is_stale).collect();
+        Self { since: now, wake: now, requested, probes: Vec::new(), why: String::new() }
     }
 }
 
 impl Decider {
     /// Evaluates the guards for a step that has reached a gate.
-    pub(crate) fn pass_gate(&mut self, now: Now, driver: &mut Driver, index: usize, gate: Gate) -> Passage {
+    pub(crate) fn pass_gate(&mut self, now: Now, driver: &mut Driver, index: usize, gate: Gate) -> GateResult {
         let run = &self.journal.ledger.runs[&driver.run];
-        let Some(guards) = RunGuards::of(self, now, run, (index, gate)) else { return Passage::Open };
+        let Some(guards) = RunGuards::new(self, now, run, (index, gate)) else { return GateResult::Open };
         let activity = &mut driver.steps[index];
         let is_new = activity.gate.is_none();
-        let mut wait = activity.gate.take().unwrap_or_else(|| AtGate::arrive(&guards));
-        let is_unanswered = |probe| guards.detector(probe).is_some_and(|own| own.attempted_at() < Some(wait.since));
-        let is_refreshing = now.mono < wait.since + REFRESH && wait.asked.iter().any(is_unanswered);
-        let objection = guards.unread_target(wait.since).or_else(|| guards.objection(Occasion::AtGate(wait.since)));
+        let mut wait = activity.gate.take().unwrap_or_else(|| GateWait::new(&guards));
+        let is_unanswered =
+            |probe| guards.detector(probe).is_some_and(|detector| detector.attempted_at() < Some(wait.since));
+        let is_refreshing = now.mono < wait.since + REFRESH_TIMEOUT && wait.requested.iter().any(is_unanswered);
+        let objection = guards.unread_target(wait.since).or_else(|| guards.objection(CheckContext::AtGate(wait.since)));
         (wait.wake, wait.why) = match &objection {
-            _ if is_refreshing => (wait.since + REFRESH, "for fresh probe results".to_owned()),
+            _ if is_refreshing => (wait.since + REFRESH_TIMEOUT, "for fresh probe results".to_owned()),
             Some(objection) if now.mono >= wait.since + objection.grace => {
                 self.journal.stop_run(now, driver, index, objection);
-                return Passage::Stopped;
+                return GateResult::Stopped;
             }
             Some(objection) => (wait.since + objection.grace, objection.problem.clone()),
             None => {
-                // The time at the gate is not the step's own.
+                // Time spent at the gate does not count against the step's timeout.
                 activity.deadline = activity.deadline.map(|deadline| deadline + now.mono.since(wait.since));
-                return Passage::Open;
+                return GateResult::Open;
             }
         };
         if is_new {
-            wait.probes = if objection.is_some() { guards.probes() } else { wait.asked.clone() };
+            wait.probes = if objection.is_some() { guards.probes() } else { wait.requested.clone() };
             self.journal.effects.extend(wait.probes.iter().cloned().map(Effect::ProbeNow));
         }
         activity.gate = Some(wait);
-        Passage::Waiting
+        GateResult::Waiting
     }
 
-    /// Evaluates the guards between the gates: stops the next gated step, or lets a stopped one go on. Returns true if
-    /// it did either.
+    /// Evaluates the guards between gates, and stops the next gated step or resumes a stopped one. Returns true if it
+    /// did either.
     pub(crate) fn watch_guards(&mut self, now: Now, driver: &mut Driver) -> bool {
         let run = &self.journal.ledger.runs[&driver.run];
         let pending = driver.pending_change.take();
-        let watched = watched_step(run, driver).filter(|_| !self.journal.is_held(&run.id));
+        let watched = watched_step(run, driver).filter(|_| !self.journal.is_suspended(&run.id));
         let Some((step, gate, occasion)) = watched else { return false };
-        let Some(guards) = RunGuards::of(self, now, run, (step, gate)) else { return false };
+        let Some(guards) = RunGuards::new(self, now, run, (step, gate)) else { return false };
         let objection = guards.objection(occasion);
         let grace = match (&objection, occasion) {
-            (Some(objection), Occasion::Between) => objection.grace,
-            (None, Occasion::Stopped(_)) if guards.unread_target(now.mono.minus(guards.grace())).is_none() => {
+            (Some(objection), CheckContext::Between) => objection.grace,
+            (None, CheckContext::Stopped(_)) if guards.unread_target(now.mono.minus(guards.grace())).is_none() => {
                 guards.grace()
             }
             _ => return false,
@@ -111,47 +115,49 @@ impl Decider {
     }
 }
 
-/// The step for which the guards are evaluated now, though it is not at its gate.
-fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(usize, Gate, Occasion)> {
+/// Returns the step whose guards are evaluated now although it is not at its gate.
+fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(usize, Gate, CheckContext)> {
     if let Some((step, stop)) = run.stops.first() {
-        // A planned move that was stopped must not fence hours later, when nobody expects it.
+        // A stopped planned move must not fence unexpectedly hours later.
         let is_final = matches!(stop.reason, StopReason::Shortfall | StopReason::PromotedEarlier)
-            || (stop.gate == Gate::BeforeFence && run.trigger.is_by_hand());
-        return (!is_final).then_some((*step, stop.gate, Occasion::Stopped(stop.reason)));
+            || (stop.gate == Gate::BeforeFence && run.trigger.is_manual());
+        return (!is_final).then_some((*step, stop.gate, CheckContext::Stopped(stop.reason)));
     }
-    if !run.changed() || driver.steps.iter().any(|activity| activity.gate.is_some()) {
+    if !run.has_changes() || driver.steps.iter().any(|activity| activity.gate.is_some()) {
         return None;
     }
     driver.gates.iter().enumerate().find_map(|(step, gate)| {
-        let is_idle = run.steps[step].state == StepState::Pending && driver.steps[step].doing == Doing::Idle;
-        let is_certain = !run.plan.steps[step].terms.may_leave_out();
-        gate.filter(|_| is_idle && is_certain).map(|gate| (step, gate, Occasion::Between))
+        let is_idle = run.steps[step].state == StepState::Pending && driver.steps[step].state == ActivityState::Idle;
+        let is_certain = !run.plan.steps[step].terms.is_conditional();
+        gate.filter(|_| is_idle && is_certain).map(|gate| (step, gate, CheckContext::Between))
     })
 }
 
 impl Journal {
-    /// Parks the step, and pages with both choices and their cost.
+    /// Stops the step, and pages with both choices and their costs.
     fn stop_run(&mut self, now: Now, driver: &mut Driver, index: usize, objection: &Objection) {
         let run = driver.run.clone();
         let step = self.ledger.runs[&run].plan.steps[index].name.clone();
-        let Objection { stop, problem, going_on, staying, .. } = objection;
+        let Objection { stop, problem, cost_to_continue: going_on, cost_to_stay: staying, .. } = objection;
         let reason = format!(
             "{problem}. Go on (`failoverd step approve {step} --run {run}`): {going_on}. Stay (`failoverd abort {run}`): \
              {staying}"
         );
-        driver.steps[index].doing = Doing::Idle;
+        driver.steps[index].state = ActivityState::Idle;
         let subject = format!("run {run} is parked at step {step}: {reason}");
         if self.commit(now, Entry::StepParked { run: run.clone(), step, reason, guard: Some(*stop), recheck: None }) {
             self.notify_run(now, NoticeKind::RunParked, Importance::Page, &run, subject);
         }
     }
 
-    /// Lets a parked step go on without a person. False if that could not be journalled.
-    pub(super) fn resume_step(&mut self, now: Now, driver: &mut Driver, index: usize, why: &str) -> bool {
+    /// Resumes a stopped step automatically. Returns false if that could not be recorded.
+    pub(super) fn resume_step(&mut self, now: Now, driver: &mut Driver, index: usize, reason: &str) -> bool {
         let run = driver.run.clone();
         let step = self.ledger.runs[&run].plan.steps[index].name.clone();
-        let subject = format!("run {run} goes on at step {step}: {why}");
-        if !self.commit(now, Entry::StepUnparked { run: run.clone(), step, by: ITSELF.to_owned(), accepted: false }) {
+        let subject = format!("run {run} goes on at step {step}: {reason}");
+        if !self
+            .commit(now, Entry::StepUnparked { run: run.clone(), step, by: DAEMON_ACTOR.to_owned(), accepted: false })
+        {
             return false;
         }
         driver.steps[index] = Activity::idle();

@@ -1,5 +1,5 @@
-//! Plans with what a person gives them. What can be seen to be wrong with it is said before the run, and
-//! not by a step in the middle of it.
+//! Fills operator-supplied parameters into a plan. Invalid values are reported before the run starts, not by a step in
+//! the middle of it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,57 +7,61 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::model::reference::{Reference, shown};
-use crate::model::{ActionSpec, EffectKind, Given, Parameter, Plan, Step, StepGuard, Thing, Touch, WrongValue};
+use crate::model::reference::{Reference, format_value};
+use crate::model::{
+    ActionSpec, Arguments, EffectKind, InvalidValue, Parameter, Plan, ResourceKind, Step, StepGuard, Touch,
+};
 
-type Wrong = dyn Fn(&ActionSpec) -> Vec<WrongValue> + Send + Sync;
-type Touches = dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync;
+type ValidateFn = dyn Fn(&ActionSpec) -> Vec<InvalidValue> + Send + Sync;
+type TouchesFn = dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync;
 
-/// What is known of an action without a call. The brain knows no action's parameters; whoever makes it
-/// brings this along.
+/// The facts about actions that need no call. The engine does not know any action's parameters, so its creator supplies
+/// these.
 #[derive(Clone)]
 pub struct ActionFacts {
-    wrong: Arc<Wrong>,
-    touches: Arc<Touches>,
+    validate: Arc<ValidateFn>,
+    touches: Arc<TouchesFn>,
 }
 
 impl ActionFacts {
-    /// Asks these. `wrong` says of an action whose values are all known what `check` says of one in the
-    /// file. `touches` says what an action changes; the parameters of its plan say what an open value may be.
+    /// Creates the facts from two functions. `validate` checks an action whose values are all known, as `check` does
+    /// for one in the file. `touches` returns the resources that an action changes, using the plan's parameters to
+    /// bound unresolved values.
     pub fn new(
-        wrong: impl Fn(&ActionSpec) -> Vec<WrongValue> + Send + Sync + 'static,
+        validate: impl Fn(&ActionSpec) -> Vec<InvalidValue> + Send + Sync + 'static,
         touches: impl Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync + 'static,
     ) -> Self {
-        Self { wrong: Arc::new(wrong), touches: Arc::new(touches) }
+        Self { validate: Arc::new(validate), touches: Arc::new(touches) }
     }
 
-    /// All that the action changes; nothing where it only looks.
+    /// Returns the resources that the action changes; none if it only reads.
     pub fn touches(&self, spec: &ActionSpec, parameters: &[Parameter]) -> BTreeSet<Touch> {
         (self.touches)(spec, parameters)
     }
 
-    /// All that a plan changes, each with the place of its step. To tell people the same changes nothing for anybody.
+    /// Returns the resources that a plan changes, each with its step's index. Notifications are excluded, because they
+    /// cannot conflict.
     pub(crate) fn touched_by(&self, plan: &Plan) -> Vec<(usize, Touch)> {
         let steps = plan.steps.iter().enumerate();
-        let actions = steps.filter_map(|(place, step)| Some((place, step.work.action()?)));
+        let actions = steps.filter_map(|(index, step)| Some((index, step.work.action()?)));
         let actions = actions.filter(|(_, spec)| spec.effect != EffectKind::Notify);
         actions
-            .flat_map(|(place, spec)| self.touches(spec, &plan.parameters).into_iter().map(move |touch| (place, touch)))
+            .flat_map(|(index, spec)| self.touches(spec, &plan.parameters).into_iter().map(move |touch| (index, touch)))
             .collect()
     }
 }
 
 impl Default for ActionFacts {
-    /// Has nothing to say against any, and takes the line for people for the name of what is changed.
+    /// Accepts every action, and uses its display target as the name of the resource that it changes.
     fn default() -> Self {
-        Self::new(|_| Vec::new(), |spec, _| named_by_target(spec))
+        Self::new(|_| Vec::new(), |spec, _| touches_from_target(spec))
     }
 }
 
-/// What an action changes, where its parameters say nothing to us.
-pub fn named_by_target(spec: &ActionSpec) -> BTreeSet<Touch> {
+/// Returns the resources that an action changes, judging only by its target, for actions whose parameters are opaque.
+pub fn touches_from_target(spec: &ActionSpec) -> BTreeSet<Touch> {
     let changes = spec.effect != EffectKind::Verify;
-    changes.then(|| Touch::new(Thing::Other, [spec.target.as_str()])).into_iter().collect()
+    changes.then(|| Touch::new(ResourceKind::Other, [spec.target.as_str()])).into_iter().collect()
 }
 
 impl fmt::Debug for ActionFacts {
@@ -66,69 +70,75 @@ impl fmt::Debug for ActionFacts {
     }
 }
 
-/// The plan with its parameters as somebody typed them.
+/// Returns the plan with the parameters that an operator supplied.
 ///
 /// # Errors
-/// A parameter that there is not, that is missing or of another kind; or one that makes no sense in a
-/// step, with both names.
-pub fn given(plan: &Plan, typed: &Given, facts: &ActionFacts) -> Result<Plan, String> {
-    let filled = plan.read(typed).and_then(|given| plan.with(&given))?;
-    let wrong: Vec<String> = plan
+/// Fails if a parameter is unknown, missing or of the wrong type, or if its value is invalid for a step. In the last
+/// case, the message names both.
+pub fn bind_parameters(plan: &Plan, input: &Arguments, facts: &ActionFacts) -> Result<Plan, String> {
+    let filled = plan.parse_arguments(input).and_then(|values| plan.bind(&values))?;
+    let errors: Vec<String> = plan
         .steps
         .iter()
         .zip(&filled.steps)
-        .flat_map(|(open, step)| wrong_in(open, step, &filled.parameters, facts))
+        .flat_map(|(template, step)| validate_step(template, step, &filled.parameters, facts))
         .collect();
-    if wrong.is_empty() { Ok(filled) } else { Err(wrong.join("; ")) }
+    if errors.is_empty() { Ok(filled) } else { Err(errors.join("; ")) }
 }
 
-/// What is wrong with a step that was left open and is known now. What waits for an earlier step's
-/// value as well is looked at when that is there; what `check` could see in the file, it has said.
-fn wrong_in(open: &Step, step: &Step, parameters: &[Parameter], facts: &ActionFacts) -> Vec<String> {
-    let (Some(before), Some(spec)) = (open.work.action(), step.work.action()) else { return Vec::new() };
-    let references = Reference::all_in(&before.params);
-    if references.is_empty() || !Reference::all_in(&spec.params).is_empty() || is_left_out(step) {
+/// Validates a step whose parameters have now been filled in. A step that also needs an earlier step's output is
+/// validated when that is available. Literal values were validated by `check`.
+fn validate_step(template: &Step, step: &Step, parameters: &[Parameter], facts: &ActionFacts) -> Vec<String> {
+    let (Some(unfilled), Some(spec)) = (template.work.action(), step.work.action()) else { return Vec::new() };
+    let references = Reference::find_all(&unfilled.params);
+    if references.is_empty() || !Reference::find_all(&spec.params).is_empty() || is_skipped(step) {
         return Vec::new();
     }
-    let tell = |wrong: WrongValue| {
-        let touches = |pointer: &str| below(pointer, &wrong.pointer) || below(&wrong.pointer, pointer);
+    let describe = |error: InvalidValue| {
+        let overlaps = |pointer: &str| is_within(pointer, &error.pointer) || is_within(&error.pointer, pointer);
         let mut names: Vec<String> = Vec::new();
-        references.iter().filter(|(at, _)| touches(at)).for_each(|(_, one)| named(one, &mut names));
+        references
+            .iter()
+            .filter(|(at, _)| overlaps(at))
+            .for_each(|(_, reference)| collect_parameter_names(reference, &mut names));
         if names.is_empty() {
-            references.iter().for_each(|(_, one)| named(one, &mut names));
+            references.iter().for_each(|(_, reference)| collect_parameter_names(reference, &mut names));
         }
         names.sort_unstable();
         names.dedup();
-        let of = |name: &String| {
+        let format_parameter = |name: &String| {
             let parameter = parameters.iter().find(|parameter| parameter.name == *name);
-            let value = parameter.and_then(|parameter| parameter.value.as_ref()).map(shown).unwrap_or_default();
+            let value = parameter.and_then(|parameter| parameter.value.as_ref()).map(format_value).unwrap_or_default();
             format!("parameter `{name}` = `{value}`")
         };
-        let given: Vec<String> = names.iter().map(of).collect();
-        format!("step {}, {}: {}", step.name, given.join(", "), wrong.why)
+        let assignments: Vec<String> = names.iter().map(format_parameter).collect();
+        format!("step {}, {}: {}", step.name, assignments.join(", "), error.why)
     };
-    (facts.wrong)(spec).into_iter().map(tell).collect()
+    (facts.validate)(spec).into_iter().map(describe).collect()
 }
 
-/// Is it seen already that the step will not be done?
-fn is_left_out(step: &Step) -> bool {
+/// True if the step is already known to be skipped.
+fn is_skipped(step: &Step) -> bool {
     step.terms.when.iter().any(|guard| match guard {
-        StepGuard::Parameter { value, is, .. } => Reference::of(value).is_none() && !is.contains(value),
+        StepGuard::Parameter { value, is, .. } => Reference::from_value(value).is_none() && !is.contains(value),
         StepGuard::Step { .. } | StepGuard::Holds(_) => false,
     })
 }
 
-/// Is one place the other, or in it?
-fn below(pointer: &str, above: &str) -> bool {
-    pointer.strip_prefix(above).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+/// True if `pointer` equals `ancestor` or is nested in it.
+fn is_within(pointer: &str, ancestor: &str) -> bool {
+    pointer.strip_prefix(ancestor).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('/'))
 }
 
-/// The parameters that a reference names.
-fn named(reference: &Reference, names: &mut Vec<String>) {
+/// Appends the parameter names that a reference uses.
+fn collect_parameter_names(reference: &Reference, names: &mut Vec<String>) {
     match reference {
         Reference::Parameter(name) => names.push(name.clone()),
         Reference::Join(parts) => {
-            parts.iter().filter_map(|part: &Value| Reference::of(part)).for_each(|part| named(&part, names));
+            parts
+                .iter()
+                .filter_map(|part: &Value| Reference::from_value(part))
+                .for_each(|part| collect_parameter_names(&part, names));
         }
         Reference::Output { .. } | Reference::Item(_) => {}
     }

@@ -1,4 +1,4 @@
-//! The guards of a run that is under way (S16): what speaks against going on, at a gate or between two.
+//! The guards of an active run (S16): objections to continuing, at a gate or between gates.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -8,36 +8,36 @@ use crate::detect::detector::Detector;
 use crate::journal::run::{RunLedger, StepState};
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    Condition, EffectKind, Gate, GuardStop, Health, HumanDuration, Is, Mode, MonoTime, Now, ProbeName, Role,
+    Condition, EffectKind, ExpectedState, Gate, GuardStop, Health, HumanDuration, Mode, MonoTime, Now, ProbeName, Role,
     ScenarioSettings, StopReason, Subject, Trigger, Truth,
 };
 use crate::plan::fall_budget;
 use crate::plan::moves::may_prepare_target;
 
-/// An objection has to last at least this long before it stops the run.
+/// Minimum time that an objection must last before it stops the run.
 const MIN_GRACE: Duration = Duration::from_secs(5);
 
-/// Why the guards are evaluated.
+/// The reason that the guards are being evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Occasion {
+pub(super) enum CheckContext {
     /// The step reached its gate at this time.
     AtGate(MonoTime),
-    /// The step's turn has not come.
+    /// The step has not started yet.
     Between,
-    /// The step was stopped for this reason, and may go on.
+    /// The step was stopped for this reason, and may resume.
     Stopped(StopReason),
 }
 
-/// What a guard has against going on.
+/// A guard's reason not to continue.
 #[derive(Clone, Debug)]
 pub(super) struct Objection {
     pub(super) stop: GuardStop,
     pub(super) problem: String,
-    /// What it costs to go on.
-    pub(super) going_on: String,
-    /// What it costs to stay.
-    pub(super) staying: String,
-    /// How long it has to last before the run stops.
+    /// The cost of continuing.
+    pub(super) cost_to_continue: String,
+    /// The cost of staying.
+    pub(super) cost_to_stay: String,
+    /// The time that the objection must last before the run stops.
     pub(super) grace: Duration,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Objection {
 pub(super) struct RunGuards<'a> {
     pub(super) decider: &'a Decider,
     pub(super) run: &'a RunLedger,
-    /// With its pairs in the direction of the run: `standby` is the target.
+    /// The scenario, with its pairs in the direction of the run: `standby` is the target.
     pub(super) scenario: Cow<'a, ScenarioSettings>,
     pub(super) step: usize,
     pub(super) gate: Gate,
@@ -53,21 +53,22 @@ pub(super) struct RunGuards<'a> {
 }
 
 impl<'a> RunGuards<'a> {
-    /// `None` for a run that no scenario guards: a drill, a fence, a plan that belongs to no scenario.
-    pub(super) fn of(decider: &'a Decider, now: Now, run: &'a RunLedger, (step, gate): (usize, Gate)) -> Option<Self> {
+    /// Returns `None` for a run that no scenario guards: a drill, a fence, or a plan without a scenario.
+    pub(super) fn new(decider: &'a Decider, now: Now, run: &'a RunLedger, (step, gate): (usize, Gate)) -> Option<Self> {
         if matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. }) {
             return None;
         }
         let scenario = decider.scenario(&run.scenario)?;
-        let scenario = if run.is_failback() { Cow::Owned(decider.way_back(scenario)) } else { Cow::Borrowed(scenario) };
+        let scenario =
+            if run.is_failback() { Cow::Owned(decider.failback_scenario(scenario)) } else { Cow::Borrowed(scenario) };
         Some(Self { decider, run, scenario, step, gate, now })
     }
 
-    /// The first objection that no person has overruled.
-    pub(super) fn objection(&self, occasion: Occasion) -> Option<Objection> {
+    /// Returns the first objection that no operator has overruled.
+    pub(super) fn objection(&self, context: CheckContext) -> Option<Objection> {
         let guards: [&dyn Fn() -> Option<Objection>; 4] =
-            [&|| self.condition_cleared(occasion), &|| self.data_loss(occasion), &|| self.promoted_earlier(), &|| {
-                self.target_down(occasion)
+            [&|| self.condition_cleared(context), &|| self.data_loss(context), &|| self.promoted_earlier(), &|| {
+                self.target_down(context)
             }];
         guards.into_iter().filter_map(|guard| guard()).find(|objection| !self.is_overruled(objection.stop.reason))
     }
@@ -76,21 +77,22 @@ impl<'a> RunGuards<'a> {
         self.run.accepted.iter().any(|stop| stop.reason == reason)
     }
 
-    /// The probes that the guards read.
+    /// Returns the probes that the guards read.
     pub(super) fn probes(&self) -> Vec<ProbeName> {
         let pairs = self.scenario.replication.iter().flat_map(|pair| pair.primary.iter().chain([&pair.standby]));
         let required = self.scenario.requires.iter().flat_map(Condition::subjects).map(|subject| &subject.probe);
-        let mut probes = self.scenario.when.wanted_down();
+        let mut probes = self.scenario.when.down_probes();
         probes.extend(pairs.chain(required).cloned());
         probes.sort_unstable();
         probes.dedup();
         probes
     }
 
-    /// Long enough for a probe in doubt to fall or to recover.
+    /// Returns a grace period long enough for a probe in doubt to fall or recover.
     pub(super) fn grace(&self) -> Duration {
         let probes = self.probes();
-        let budgets = probes.iter().filter_map(|probe| self.detector(probe)).map(|own| fall_budget(&own.settings));
+        let budgets =
+            probes.iter().filter_map(|probe| self.detector(probe)).map(|detector| fall_budget(&detector.settings));
         budgets.fold(MIN_GRACE, Duration::max)
     }
 
@@ -98,41 +100,56 @@ impl<'a> RunGuards<'a> {
         self.decider.monitor.detector(probe)
     }
 
-    pub(super) fn object(&self, reason: StopReason, problem: String, going_on: &str, staying: &str) -> Objection {
+    pub(super) fn new_objection(
+        &self,
+        reason: StopReason,
+        problem: String,
+        cost_to_continue: &str,
+        cost_to_stay: &str,
+    ) -> Objection {
         let stop = GuardStop { gate: self.gate, reason, loss: None };
-        Objection { stop, problem, going_on: going_on.to_owned(), staying: staying.to_owned(), grace: self.grace() }
+        Objection {
+            stop,
+            problem,
+            cost_to_continue: cost_to_continue.to_owned(),
+            cost_to_stay: cost_to_stay.to_owned(),
+            grace: self.grace(),
+        }
     }
 
-    /// True if a step that is still to come before the move may repair the target.
+    /// True if an unfinished step before the move may repair the target.
     pub(super) fn may_prepare_target(&self, effects: &[EffectKind]) -> bool {
-        may_prepare_target(&self.run.plan, effects, |index| !self.run.steps[index].is_over())
+        may_prepare_target(&self.run.plan, effects, |index| !self.run.steps[index].is_finished())
     }
 
     /// Until the first fence, promotion or traffic change, a service that is healthy again is not moved (S10).
-    fn condition_cleared(&self, occasion: Occasion) -> Option<Objection> {
+    fn condition_cleared(&self, context: CheckContext) -> Option<Objection> {
         let commits = [EffectKind::Fence, EffectKind::Promote, EffectKind::Route];
         let mut steps = commits.into_iter().flat_map(|effect| self.run.steps_with(effect));
-        // Before the first change the pre-failover check does this, and aborts.
-        if self.run.trigger.is_by_hand()
-            || !self.run.changed()
+        // Before the first change, the precheck covers this case and aborts.
+        if self.run.trigger.is_manual()
+            || !self.run.has_changes()
             || self.gate == Gate::AfterPromotion
-            // The step at the gate was just observed as not done, whatever became of its earlier attempts.
+            // The step at the gate was just observed as not done, regardless of its earlier attempts.
             || steps.any(|index| index != self.step && self.run.may_have_changed(index))
             || is_broken(Sabotage::GuardsEndAtFirstChange)
         {
             return None;
         }
         let (monitor, now) = (&self.decider.monitor, self.now.mono);
-        let answers = |own: &Detector| own.last_up.is_some() && own.last_up >= own.attempted_at();
+        let is_responding =
+            |detector: &Detector| detector.last_up.is_some() && detector.last_up >= detector.attempted_at();
         let truth = self.scenario.when.evaluate(&mut |subject: &Subject| match self.detector(&subject.probe) {
-            Some(own) if subject.is == Is::Down && answers(own) => Truth::False,
-            _ => monitor.leaf(subject, now),
+            Some(detector) if subject.is == ExpectedState::Down && is_responding(detector) => Truth::False,
+            _ => monitor.evaluate_subject(subject, now),
         });
         let mut primaries =
             self.scenario.replication.iter().filter_map(|pair| monitor.primary_of(&self.scenario, pair));
-        let needs_promotion = primaries.any(|primary| primary.health() == Some(Health::Down) && !answers(primary));
+        let needs_promotion =
+            primaries.any(|primary| primary.health() == Some(Health::Down) && !is_responding(primary));
         let veto = self.scenario.unless.iter().find(|veto| monitor.truth(veto, now) == Truth::True);
-        let is_unconfirmed = occasion == Occasion::Stopped(StopReason::ConditionCleared) && !self.is_confirmed_again();
+        let is_unconfirmed =
+            context == CheckContext::Stopped(StopReason::ConditionCleared) && !self.is_confirmed_again();
         let problem = match veto {
             Some(veto) => format!("the failover is vetoed now: {veto}"),
             None if (truth == Truth::False && !needs_promotion) || is_unconfirmed => {
@@ -140,25 +157,30 @@ impl<'a> RunGuards<'a> {
             }
             None => return None,
         };
-        let going_on =
+        let cost_to_continue =
             "moves a service that may be healthy; its old primary keeps taking writes unless the plan fences it";
-        Some(self.object(StopReason::ConditionCleared, problem, going_on, "the service stays where it is"))
+        Some(self.new_objection(
+            StopReason::ConditionCleared,
+            problem,
+            cost_to_continue,
+            "the service stays where it is",
+        ))
     }
 
-    /// True if the scenario would start a run by itself again.
+    /// True if the scenario would start a run automatically again.
     fn is_confirmed_again(&self) -> bool {
-        let state = self.decider.place(&self.run.scenario).map(|place| &self.decider.scenarios[place]);
-        let since = state.filter(|state| !state.is_alone).and_then(|state| state.held_since);
-        self.decider.journal.mode_of(&self.scenario) == Mode::Auto
+        let state = self.decider.scenario_index(&self.run.scenario).map(|index| &self.decider.scenarios[index]);
+        let since = state.filter(|state| !state.lacks_quorum).and_then(|state| state.met_since);
+        self.decider.journal.effective_mode(&self.scenario) == Mode::Auto
             && since.is_some_and(|since| self.now.mono.since(since) >= self.scenario.confirm_for.get())
     }
 
-    /// Nothing is promoted for, or routed to, a side that is down (S6).
-    fn target_down(&self, occasion: Occasion) -> Option<Objection> {
+    /// Objects to promoting or routing to a side that is down (S6).
+    fn target_down(&self, context: CheckContext) -> Option<Objection> {
         let is_changing = |state: &StepState| matches!(state, StepState::Intended | StepState::Applied(_));
         let applies = match self.gate {
-            // A change that is under way may restart the target.
-            _ if occasion == Occasion::Between => {
+            // A change in progress may restart the target.
+            _ if context == CheckContext::Between => {
                 !self.run.is_failback() && !self.run.steps.iter().any(|step| is_changing(&step.state))
             }
             Gate::BeforeFence | Gate::BeforePromotion if self.run.is_failback() => {
@@ -170,17 +192,17 @@ impl<'a> RunGuards<'a> {
         if !applies || is_broken(Sabotage::GuardsEndAtFirstChange) {
             return None;
         }
-        let needs_proof = occasion == Occasion::Stopped(StopReason::TargetDown);
-        let failing = self.target_conditions().into_iter().find(|needed| {
-            let truth = needed.evaluate(&mut |subject: &Subject| self.target_truth(subject));
+        let needs_proof = context == CheckContext::Stopped(StopReason::TargetDown);
+        let failing = self.target_conditions().into_iter().find(|condition| {
+            let truth = condition.evaluate(&mut |subject: &Subject| self.target_truth(subject));
             truth == Truth::False || (needs_proof && truth == Truth::Unknown)
         });
         let problem = match failing {
-            Some(Condition::Probe(Subject { probe, is: Is::Up })) => format!("{probe} is down"),
-            Some(needed) => Condition::Not(Box::new(needed)).to_string(),
+            Some(Condition::Probe(Subject { probe, is: ExpectedState::Up })) => format!("{probe} is down"),
+            Some(condition) => Condition::Not(Box::new(condition)).to_string(),
             None => self.unpromoted_target().map(|probe| format!("{probe} is a standby and takes no writes"))?,
         };
-        Some(self.object(
+        Some(self.new_objection(
             StopReason::TargetDown,
             format!("the target of the move does not serve: {problem}"),
             "moves the service to a side that does not serve",
@@ -188,31 +210,34 @@ impl<'a> RunGuards<'a> {
         ))
     }
 
-    /// What has to be up on the target side. For a failback that is what the scenario watches in the home region.
+    /// Returns the conditions that the target side must meet. For a failback, the scenario's probes in the home region
+    /// must be up.
     fn target_conditions(&self) -> Vec<Condition> {
         if !self.run.is_failback() {
             return self.scenario.requires.clone();
         }
-        let mut probes = self.scenario.when.wanted_down();
-        // A probe without a region may follow the traffic, and cannot be up before that has moved.
-        probes.retain(|probe| self.detector(probe).is_some_and(|own| own.settings.region.is_some()));
+        let mut probes = self.scenario.when.down_probes();
+        // A probe without a region may follow the traffic, and cannot be up until the traffic has moved.
+        probes.retain(|probe| self.detector(probe).is_some_and(|detector| detector.settings.region.is_some()));
         probes.extend(self.scenario.replication.iter().map(|pair| pair.standby.clone()));
-        probes.into_iter().map(|probe| Condition::Probe(Subject { probe, is: Is::Up })).collect()
+        probes.into_iter().map(|probe| Condition::Probe(Subject { probe, is: ExpectedState::Up })).collect()
     }
 
     fn target_truth(&self, subject: &Subject) -> Truth {
         let monitor = &self.decider.monitor;
         let Some(&index) = monitor.index.get(&subject.probe) else { return Truth::Unknown };
-        let own = &monitor.detectors[index];
+        let detector = &monitor.detectors[index];
         let has_promoted = self.run.is_failback() || self.run.may_have_promoted();
         match subject.is {
-            Is::Up if has_promoted && monitor.may_fail_by_promotion(index) => Truth::True,
-            Is::Up if own.failing_since().is_some_and(|since| !monitor.is_isolated_since(since)) => Truth::False,
-            _ => monitor.leaf(subject, self.now.mono),
+            ExpectedState::Up if has_promoted && monitor.may_fail_by_promotion(index) => Truth::True,
+            ExpectedState::Up if detector.failing_since().is_some_and(|since| !monitor.is_isolated_since(since)) => {
+                Truth::False
+            }
+            _ => monitor.evaluate_subject(subject, self.now.mono),
         }
     }
 
-    /// The target of a failback that routes to a standby, and promotes nothing.
+    /// Returns the target of a failback that routes to a standby without promoting anything.
     fn unpromoted_target(&self) -> Option<&ProbeName> {
         let applies =
             self.run.is_failback() && self.gate == Gate::BeforeTraffic && self.run.promotions().next().is_none();
@@ -222,12 +247,12 @@ impl<'a> RunGuards<'a> {
 }
 
 impl Objection {
-    pub(super) fn losing(self, loss: Option<Duration>) -> Self {
+    pub(super) fn with_loss(self, loss: Option<Duration>) -> Self {
         Self { stop: GuardStop { loss: loss.map(HumanDuration), ..self.stop }, ..self }
     }
 
-    /// For what no later observation changes.
-    pub(super) fn at_once(self) -> Self {
+    /// Removes the grace period, for objections that no later observation can change.
+    pub(super) fn immediate(self) -> Self {
         Self { grace: Duration::ZERO, ..self }
     }
 }

@@ -1,4 +1,4 @@
-//! Plans, and the runs that carry them out; drills.
+//! Executes plans as runs and drills.
 
 pub(crate) mod activity;
 pub(crate) mod budgets;
@@ -24,49 +24,49 @@ pub mod values;
 
 use crate::model::{MonoTime, RunId, WallTime};
 
-/// The runs that are under way, and what the next ones depend on.
+/// The active runs, and the state that future runs depend on.
 #[derive(Debug)]
 pub(crate) struct Runs {
-    /// In the order in which they began.
+    /// The drivers of the active runs, in start order.
     pub(crate) drivers: Vec<driver::Driver>,
-    /// What they change.
-    pub(crate) touched: shared::Touched,
-    /// The steps whose result another run has taken over: they are not undone any more.
+    /// The resources that the active runs change.
+    pub(crate) touched: shared::ResourceIndex,
+    /// The steps whose result another run has reused. They are no longer compensated.
     pub(crate) relied_on: std::collections::BTreeSet<(RunId, usize)>,
-    /// Of the newest call.
+    /// The id of the newest call.
     pub(crate) next_call: u64,
-    /// Do the plans still fit into their objectives?
-    pub(crate) evidence: budgets::Budgets,
-    /// When drills are due.
-    pub(crate) drill_clock: drill_clock::DrillClock,
-    /// What is known of actions.
+    /// The recovery budget of each scenario.
+    pub(crate) budgets: budgets::Budgets,
+    /// The drill schedule.
+    pub(crate) drill_clock: drill_clock::DrillScheduler,
+    /// Metadata about action kinds.
     pub(crate) facts: given::ActionFacts,
-    /// What takes more than one person.
-    pub(crate) guarded: persons::Guarded,
+    /// The changes that require several approvers.
+    pub(crate) guarded: persons::ApprovalRequirements,
 }
 
 impl Runs {
-    /// `last_life`: the newest record of the life before this one.
-    pub(crate) fn new(last_life: Option<WallTime>) -> Self {
+    /// `last_record_at` is the time of the previous process's newest record.
+    pub(crate) fn new(last_record_at: Option<WallTime>) -> Self {
         Self {
             drivers: Vec::new(),
-            touched: shared::Touched::default(),
+            touched: shared::ResourceIndex::default(),
             relied_on: std::collections::BTreeSet::new(),
             next_call: 0,
-            // What was measured in earlier lives counts from the start.
-            evidence: budgets::Budgets::unknown(),
-            drill_clock: drill_clock::DrillClock::since(last_life),
+            // Measurements from earlier processes count from the start.
+            budgets: budgets::Budgets::unknown(),
+            drill_clock: drill_clock::DrillScheduler::new(last_record_at),
             facts: given::ActionFacts::default(),
-            guarded: persons::Guarded::default(),
+            guarded: persons::ApprovalRequirements::default(),
         }
     }
 
-    /// When time alone changes something.
-    pub(crate) fn wakes(&self) -> impl Iterator<Item = MonoTime> {
+    /// Returns the times at which a timer expires.
+    pub(crate) fn wakeups(&self) -> impl Iterator<Item = MonoTime> {
         self.drivers.iter().filter_map(driver::Driver::earliest_wake).chain(self.drill_clock.wake)
     }
 
-    /// What a run does now, where it is under way.
+    /// Returns the driver of a run, if the run is active.
     pub(crate) fn driver(&self, run: &RunId) -> Option<&driver::Driver> {
         self.drivers.iter().find(|driver| driver.run == *run)
     }

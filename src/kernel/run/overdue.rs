@@ -1,4 +1,4 @@
-//! Pages when a step takes so long that the RTO is in danger, and when the RTO passes.
+//! Pages when a slow step puts the RTO at risk, and when the RTO is missed.
 
 use std::time::Duration;
 
@@ -6,27 +6,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::decide::decider::Decider;
 use crate::journal::run::{RunLedger, StepState};
-use crate::model::said::span;
+use crate::model::said::format_span;
 use crate::model::{Importance, MonoTime, NoticeKind, Now, Trigger, Work};
 use crate::plan::critical_path;
-use crate::run::activity::Doing;
+use crate::run::activity::ActivityState;
 use crate::run::driver::Driver;
 
-/// A step overruns after twice its estimate, and no sooner than this after it.
+/// A step overruns at twice its estimate, but no sooner than this long after its estimate.
 const MIN_OVERRUN: Duration = Duration::from_secs(10);
 
-/// What was paged about the duration of a run.
+/// The pages already sent about a run's duration.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Overdue {
-    /// The RTO was seen ahead, and has not passed. One that had passed before this process drove the run is not paged.
+    /// True if the RTO deadline was still ahead at the last check. A deadline that passed before this process drove the
+    /// run is not paged.
     is_ahead: bool,
     has_warned: bool,
     pub(crate) wake: Option<MonoTime>,
 }
 
 impl Decider {
-    /// Pages at most once for each of the two, for each run.
-    pub(crate) fn watch_duration(&mut self, now: Now, driver: &mut Driver) {
+    /// Pages at most once per run for an RTO at risk, and once for a missed RTO.
+    pub(crate) fn check_overdue(&mut self, now: Now, driver: &mut Driver) {
         driver.overdue.wake = None;
         let Some(run) = self.journal.ledger.runs.get(&driver.run) else { return };
         let is_recovery = !matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. });
@@ -34,31 +35,33 @@ impl Decider {
         if !is_recovery || !is_outage || run.ended.is_some() || run.aborting.is_some() || run.is_recovered() {
             return;
         }
-        // A planned move has no objective: any overrun after its fence is downtime that nobody planned.
-        let left = (!run.is_planned()).then(|| (run.outage_start + run.rto.get()).since(now.wall));
-        let due = left.filter(|left| !left.is_zero()).map(|left| now.mono + left);
+        // A planned move has no RTO: any overrun after its fence is unplanned downtime.
+        let time_left = (!run.is_planned()).then(|| (run.outage_start + run.rto.get()).since(now.wall));
+        let due = time_left.filter(|time_left| !time_left.is_zero()).map(|time_left| now.mono + time_left);
         let has_passed = std::mem::replace(&mut driver.overdue.is_ahead, due.is_some()) && due.is_none();
         let slowest = first_overrun(run, driver).filter(|_| !driver.overdue.has_warned);
-        let warn_at = slowest.filter(|_| !self.journal.is_held(&run.id)).map(|(at, _)| match due {
-            // Early enough to leave a person a quarter of the objective.
-            Some(due) if at <= now.mono => at.max(due.minus(remaining(run) + run.rto.get() / 4)),
+        let warn_at = slowest.filter(|_| !self.journal.is_suspended(&run.id)).map(|(at, _)| match due {
+            // Warn early enough to leave an operator a quarter of the RTO.
+            Some(due) if at <= now.mono => at.max(due.minus(remaining_estimate(run) + run.rto.get() / 4)),
             _ => at,
         });
         driver.overdue.wake = due.into_iter().chain(warn_at.filter(|at| now.mono < *at)).min();
-        let (id, rto) = (run.id.clone(), span(run.rto.get()));
+        let (id, rto) = (run.id.clone(), format_span(run.rto.get()));
         let subject = match slowest {
             _ if has_passed => {
-                let open = (0..run.steps.len()).find(|index| !run.steps[*index].is_over() && run.is_ready(*index));
-                let step = slowest.map(|(_, index)| index).or(open).map(|index| describe(now, run, driver, index));
+                let open = (0..run.steps.len()).find(|index| !run.steps[*index].is_finished() && run.is_ready(*index));
+                let step = slowest.map(|(_, index)| index).or(open).map(|index| describe_step(now, run, driver, index));
                 format!("run {id} has not recovered within the RTO of {rto}{}", step.unwrap_or_default())
             }
             Some((_, index)) if warn_at.is_some_and(|at| at <= now.mono) => {
-                let risk = match (left, due) {
+                let risk = match (time_left, due) {
                     (None, _) => "has begun a planned move and does not get on".to_owned(),
-                    (Some(left), Some(_)) => format!("may miss the RTO of {rto}, which ends in {}", span(left)),
+                    (Some(time_left), Some(_)) => {
+                        format!("may miss the RTO of {rto}, which ends in {}", format_span(time_left))
+                    }
                     (Some(_), None) => format!("is past the RTO of {rto} and does not get on"),
                 };
-                format!("run {id} {risk}{}", describe(now, run, driver, index))
+                format!("run {id} {risk}{}", describe_step(now, run, driver, index))
             }
             _ => return,
         };
@@ -67,13 +70,14 @@ impl Decider {
     }
 }
 
-/// The running step that overruns first, and when. Steps that wait for a person have paged already.
+/// Returns the time and index of the running step that overruns first. Steps that wait for an operator have already
+/// paged.
 fn first_overrun(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, usize)> {
     let overrun = |index: usize| {
         let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
         let is_running = matches!(step.work, Work::Action(_) | Work::VerifyProbe { .. })
             && matches!(run.steps[index].state, StepState::Pending | StepState::Intended | StepState::Applied(_))
-            && activity.doing != Doing::Idle
+            && activity.state != ActivityState::Idle
             && !activity.has_resumed
             && !step.terms.post_recovery;
         let estimate = step.estimate.get();
@@ -82,15 +86,15 @@ fn first_overrun(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, usize)> 
     (0..run.steps.len()).filter_map(overrun).min()
 }
 
-/// What the recovery would still take if each open step began now.
-fn remaining(run: &RunLedger) -> Duration {
-    let is_open = |name| run.index(name).is_some_and(|index| !run.steps[index].is_over());
+/// Returns the estimated recovery time if every unfinished step started now.
+fn remaining_estimate(run: &RunLedger) -> Duration {
+    let is_open = |name| run.index(name).is_some_and(|index| !run.steps[index].is_finished());
     let open = run.plan.steps.iter().filter(|step| is_open(&step.name) && !step.terms.post_recovery);
     let open: std::collections::BTreeSet<_> = open.map(|step| &step.name).collect();
     critical_path(&run.plan, |step| if open.contains(&step.name) { step.estimate.get() } else { Duration::ZERO }).total
 }
 
-fn describe(now: Now, run: &RunLedger, driver: &Driver, index: usize) -> String {
+fn describe_step(now: Now, run: &RunLedger, driver: &Driver, index: usize) -> String {
     let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
     let (name, id) = (&step.name, &run.id);
     let state = match (&run.steps[index].state, activity.started) {
@@ -99,8 +103,8 @@ fn describe(now: Now, run: &RunLedger, driver: &Driver, index: usize) -> String 
             let last = activity.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
             format!(
                 "has taken {} where {} were expected{last}",
-                span(now.mono.since(started)),
-                span(step.estimate.get())
+                format_span(now.mono.since(started)),
+                format_span(step.estimate.get())
             )
         }
         (_, None) => "has not begun".to_owned(),

@@ -1,63 +1,67 @@
-//! How many persons it takes to change something. The rule belongs to what is changed: another plan or scenario that
-//! changes the same takes as many.
+//! The number of approvers required for a change. The requirement attaches to the resource: any other plan or scenario
+//! that changes it needs as many.
 
 use std::collections::HashMap;
 
-use crate::model::{Plan, PlanName, ScenarioName, Settings, Thing, Touch};
+use crate::model::{Plan, PlanName, ResourceKind, ScenarioName, Settings, Touch};
 use crate::run::given::ActionFacts;
 
-/// A kind of thing, and its name where it has one.
-type Place = (Thing, Option<String>);
+/// A resource kind, and the resource's name if it has one.
+type ResourceKey = (ResourceKind, Option<String>);
 
-/// What takes more than one person.
+/// The plans and resources that require more than one approver.
 #[derive(Debug, Default)]
-pub(crate) struct Guarded {
+pub(crate) struct ApprovalRequirements {
     plans: HashMap<PlanName, u32>,
-    /// By what two that overlap have alike.
-    touches: HashMap<Place, Vec<(Touch, u32)>>,
+    /// The protected resources, bucketed by the key that overlapping resources share.
+    touches: HashMap<ResourceKey, Vec<(Touch, u32)>>,
 }
 
-impl Guarded {
-    pub(crate) fn of(settings: &Settings, facts: &ActionFacts) -> Self {
-        let mut guarded = Self::default();
+impl ApprovalRequirements {
+    pub(crate) fn new(settings: &Settings, facts: &ActionFacts) -> Self {
+        let mut requirements = Self::default();
         for scenario in settings.scenarios.iter().filter(|scenario| scenario.approvals > 1) {
             let names = [&scenario.plan, &scenario.failback, &scenario.fence_returned];
             for plan in names.into_iter().flatten().filter_map(|name| settings.plan(name)) {
-                let known = guarded.plans.entry(plan.name.clone()).or_default();
-                *known = scenario.approvals.max(*known);
+                let required = requirements.plans.entry(plan.name.clone()).or_default();
+                *required = scenario.approvals.max(*required);
                 for (_, touch) in facts.touched_by(plan) {
-                    let (thing, name) = touch.bucket();
-                    let place = (thing, name.map(str::to_owned));
-                    guarded.touches.entry(place).or_default().push((touch, scenario.approvals));
+                    let (kind, name) = touch.bucket();
+                    let key = (kind, name.map(str::to_owned));
+                    requirements.touches.entry(key).or_default().push((touch, scenario.approvals));
                 }
             }
         }
-        guarded
+        requirements
     }
 
-    /// So many persons it takes to carry out a plan; at least 1.
-    pub(crate) fn persons(&self, plan: &Plan, facts: &ActionFacts) -> u32 {
+    /// Returns the number of approvers required to run a plan, at least 1.
+    pub(crate) fn required_approvers(&self, plan: &Plan, facts: &ActionFacts) -> u32 {
         if self.plans.is_empty() {
             return 1;
         }
         let by_touch = facts.touched_by(plan).into_iter().filter_map(|(_, touch)| {
-            let (thing, name) = touch.bucket();
-            let near = self.touches.iter().filter(|((known, other), _)| {
-                *known == thing && (name.is_none() || other.is_none() || other.as_deref() == name)
+            let (kind, name) = touch.bucket();
+            let candidates = self.touches.iter().filter(|((other_kind, other), _)| {
+                *other_kind == kind && (name.is_none() || other.is_none() || other.as_deref() == name)
             });
-            near.flat_map(|(_, all)| all).filter(|(other, _)| other.overlaps(&touch)).map(|(_, needed)| *needed).max()
+            candidates
+                .flat_map(|(_, entries)| entries)
+                .filter(|(other, _)| other.overlaps(&touch))
+                .map(|(_, count)| *count)
+                .max()
         });
         by_touch.chain(self.plans.get(&plan.name).copied()).max().unwrap_or(1)
     }
 
-    /// The scenarios that take more persons than they say themselves.
-    pub(crate) fn raised(&self, settings: &Settings, facts: &ActionFacts) -> HashMap<ScenarioName, u32> {
+    /// Returns the scenarios that require more approvers than they configure.
+    pub(crate) fn raised_scenarios(&self, settings: &Settings, facts: &ActionFacts) -> HashMap<ScenarioName, u32> {
         if self.plans.is_empty() {
             return HashMap::new();
         }
         let raised = settings.scenarios.iter().filter_map(|scenario| {
-            let needed = self.persons(settings.plan(scenario.plan.as_ref()?)?, facts);
-            (needed > scenario.approvals).then(|| (scenario.name.clone(), needed))
+            let count = self.required_approvers(settings.plan(scenario.plan.as_ref()?)?, facts);
+            (count > scenario.approvals).then(|| (scenario.name.clone(), count))
         });
         raised.collect()
     }

@@ -1,4 +1,4 @@
-//! How long a step is retried, and how one that ran out of time goes on when its target answers again.
+//! Retry limits and backoff of a step, and automatic resumption of a timed-out step once its target responds again.
 
 use std::time::Duration;
 
@@ -9,18 +9,19 @@ use crate::model::{
     Applied, CallOutcome, EffectKind, MonoTime, Now, Observed, OnError, Phase, Repeat, Retry, RunKind, Step, Verified,
 };
 use crate::run::Runs;
-use crate::run::activity::{Activity, BACKSTOP, Doing};
+use crate::run::activity::{Activity, ActivityState, CALL_GRACE};
 use crate::run::driver::Driver;
 
-/// The least that a step waits for a target that may be in the lost region.
+/// Minimum time that a step waits for a target that may be in the lost region.
 const MIN_WAIT: Duration = Duration::from_secs(5);
-/// Between two checks of the target of a parked step, and the time limit of each.
-const RECHECK: Duration = Duration::from_secs(10);
-/// A run older than this goes on only when a person says so.
-const RESUME_FOR: Duration = Duration::from_secs(12 * 3600);
+/// Interval between checks of a stopped step's target, and the time limit of each.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// A run older than this resumes only on an operator's command.
+const MAX_AUTO_RESUME_AGE: Duration = Duration::from_secs(12 * 3600);
 
 impl Step {
-    /// True if the run goes on when this step fails. What follows a promotion or a traffic change relies on it.
+    /// True if the run continues when this step fails. Promotions and traffic changes are never optional, because later
+    /// steps rely on them.
     pub(crate) fn is_optional(&self) -> bool {
         match self.work.action().map(|spec| spec.effect) {
             Some(EffectKind::Notify) => true,
@@ -31,7 +32,7 @@ impl Step {
 }
 
 impl RunLedger {
-    /// True for a move between two regions that both work.
+    /// True for a move between two healthy regions.
     pub(crate) fn is_planned(&self) -> bool {
         self.kind == RunKind::Graceful || self.is_failback()
     }
@@ -42,16 +43,17 @@ impl RunLedger {
         effects.into_iter().flat_map(|effect| self.steps_with(effect)).any(|index| self.may_have_changed(index))
     }
 
-    /// True if the step may not send its change again. What cannot be observed is not sent without a small bound.
-    pub(crate) fn is_out_of_attempts(&self, index: usize, is_blind: bool) -> bool {
+    /// True if the step may not send its change again. A change that cannot be observed always has a small attempt
+    /// limit.
+    pub(crate) fn is_out_of_attempts(&self, index: usize, is_unobservable: bool) -> bool {
         let (step, ledger) = (&self.plan.steps[index], &self.steps[index]);
-        let is_bounded = step.retry.is_unlimited() && (is_blind || step.is_optional());
-        ledger.attempts - ledger.forgiven >= if is_bounded { Retry::FEW } else { step.retry.attempts }
+        let is_bounded = step.retry.is_unlimited() && (is_unobservable || step.is_optional());
+        ledger.attempts - ledger.forgiven >= if is_bounded { Retry::FALLBACK_ATTEMPTS } else { step.retry.attempts }
     }
 
-    /// When the step stops waiting for a target that does not answer. A fence, and a step that the run can do without,
-    /// usually address the lost region: they get their estimate, which is what the recovery budget counts.
-    pub(crate) fn answer_deadline(&self, index: usize, activity: &Activity) -> Option<MonoTime> {
+    /// Returns the time at which the step stops waiting for an unresponsive target. Fences and optional steps usually
+    /// address the lost region, so they get only their estimate, which is what the recovery budget assumes.
+    pub(crate) fn response_deadline(&self, index: usize, activity: &Activity) -> Option<MonoTime> {
         let step = &self.plan.steps[index];
         let is_fence = step.work.action().is_some_and(|spec| spec.effect == EffectKind::Fence);
         let is_brief = (is_fence || step.is_optional())
@@ -62,53 +64,56 @@ impl RunLedger {
         activity.deadline.map(|deadline| if is_brief { deadline.minus(shorter_by) } else { deadline })
     }
 
-    /// True if the step may go on by itself after it ran out of time in this phase.
+    /// True if the step may resume automatically after timing out in this phase.
     fn may_resume(&self, index: usize, phase: Phase) -> bool {
         let (step, ledger) = (&self.plan.steps[index], &self.steps[index]);
         let is_once = step.work.action().is_some_and(|spec| spec.repeat == Repeat::Never);
         let was_refused = matches!(ledger.state, StepState::Applied(Applied::Refused { .. }));
         let may_send = ledger.attempts == 0 || (step.retry.is_unlimited() && (!is_once || was_refused));
-        // A planned move must not begin hours later, when nobody expects it.
+        // A planned move must not start unexpectedly hours later.
         (phase == Phase::Verify || may_send) && (!self.is_planned() || self.has_begun_move()) && !self.is_drill()
     }
 }
 
 impl Journal {
-    /// Fails a step whose time ran out on errors that may pass. If it parks, `phase` is repeated until it succeeds.
+    /// Fails a step that timed out on transient errors. If it stops, `phase` is repeated until it succeeds.
     pub(crate) fn time_out(&mut self, now: Now, driver: &mut Driver, index: usize, phase: Phase, reason: String) {
         let recheck = Some(phase).filter(|phase| self.ledger.runs[&driver.run].may_resume(index, *phase));
-        self.fail_or_park(now, driver, index, reason, recheck);
+        self.fail_or_stop(now, driver, index, reason, recheck);
     }
 }
 
 impl Runs {
-    /// Checks the target of a parked step. That changes nothing at the target.
+    /// Checks the target of a stopped step, without changing it.
     pub(crate) fn recheck(&mut self, decider: &mut Decider, now: Now, driver: &mut Driver, index: usize) {
         let run = &decider.journal.ledger.runs[&driver.run];
-        let is_due = !decider.journal.is_held(&run.id) && now.wall.since(run.started) < RESUME_FOR;
+        let is_due = !decider.journal.is_suspended(&run.id) && now.wall.since(run.started) < MAX_AUTO_RESUME_AGE;
         let activity = &mut driver.steps[index];
-        match (run.recheck_of(index).filter(|_| is_due), &activity.doing) {
-            (None, _) => activity.doing = Doing::Idle,
-            (Some(_), Doing::Calling { until, .. }) if now.mono < *until + BACKSTOP => {}
-            (Some(_), Doing::Backoff { until }) if now.mono < *until => {}
-            (Some(phase), Doing::Backoff { .. }) => {
-                activity.deadline = Some(now.mono + RECHECK + run.plan.steps[index].estimate.get());
-                self.call(decider, now, driver, index, phase);
+        match (run.recheck_phase(index).filter(|_| is_due), &activity.state) {
+            (None, _) => activity.state = ActivityState::Idle,
+            (Some(_), ActivityState::Calling { until, .. }) if now.mono < *until + CALL_GRACE => {}
+            (Some(_), ActivityState::Backoff { until }) if now.mono < *until => {}
+            (Some(phase), ActivityState::Backoff { .. }) => {
+                activity.deadline = Some(now.mono + RECHECK_INTERVAL + run.plan.steps[index].estimate.get());
+                self.dispatch_call(decider, now, driver, index, phase);
             }
-            (Some(_), _) => activity.doing = Doing::Backoff { until: now.mono + RECHECK },
+            (Some(_), _) => activity.state = ActivityState::Backoff { until: now.mono + RECHECK_INTERVAL },
         }
     }
 }
 
 impl Decider {
-    /// Takes the outcome of a recheck. The guards are evaluated again before the step changes anything.
-    pub(crate) fn rechecked(&mut self, now: Now, driver: &mut Driver, index: usize, outcome: CallOutcome) {
-        let answers = match &outcome {
+    /// Handles the outcome of a recheck. The guards are evaluated again before the step changes anything.
+    pub(crate) fn on_recheck_outcome(&mut self, now: Now, driver: &mut Driver, index: usize, outcome: CallOutcome) {
+        let is_responding = match &outcome {
             CallOutcome::Observed(observed) => !matches!(observed, Observed::Unknown { .. }),
             CallOutcome::Verified(verified) => !matches!(verified, Verified::NotYet { .. } | Verified::Failed { .. }),
             _ => false,
         };
-        if !answers || self.journal.is_held(&driver.run) || self.journal.ledger.runs[&driver.run].is_stopped(index) {
+        if !is_responding
+            || self.journal.is_suspended(&driver.run)
+            || self.journal.ledger.runs[&driver.run].is_stopped(index)
+        {
             return;
         }
         let started = driver.steps[index].started;
@@ -117,14 +122,13 @@ impl Decider {
         }
         (driver.steps[index].started, driver.steps[index].has_resumed) = (started, true);
         if let CallOutcome::Verified(verified @ Verified::Yes { .. }) = outcome {
-            self.verified_step(now, driver, index, verified);
+            self.on_verified(now, driver, index, verified);
         }
     }
 }
 
-/// Doubled for each attempt, bounded, and between half and the whole of that: so that two runs that
-/// were throttled together do not come back together. Taken from the names, since the core has no
-/// randomness.
+/// Returns an exponential, capped backoff with jitter between 50% and 100%, so that runs that were throttled together
+/// do not retry together. The jitter is a hash of the names, because the kernel has no randomness.
 pub(crate) fn backoff(retry: &Retry, attempt: u32, run: &str, step: &str) -> Duration {
     let doubled = retry.backoff.get().saturating_mul(1 << attempt.saturating_sub(1).min(16));
     let bounded = doubled.min(retry.max_backoff.get());

@@ -1,8 +1,8 @@
-//! What two runs change: one database of two services, one zone. The run that began first does it; the other waits
-//! until that one is through with it, looks, and takes over what it finds.
+//! Resources that two runs change, such as one database of two services, or one zone. The earlier run makes the change.
+//! The later one waits for it, observes, and reuses the result.
 //!
-//! It waits for all steps of the earlier run that touch the thing, and not only for the one that is under way:
-//! so the epochs that reach a target only ever grow, and no two runs can wait for each other.
+//! It waits for all steps of the earlier run that touch the resource, not only the current one. The epochs that reach a
+//! target therefore only increase, and two runs cannot deadlock.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,78 +10,82 @@ use serde::{Deserialize, Serialize};
 
 use crate::journal::ledger::Ledger;
 use crate::journal::run::{RunLedger, StepState};
-use crate::model::{RunId, StepEnd, Thing, Touch, Trigger};
+use crate::model::{ResourceKind, RunId, StepEnd, Touch, Trigger};
 use crate::run::Runs;
 use crate::run::driver::Driver;
 
-/// A step that changes what a step of an earlier run changes.
+/// A step that changes the same resource as a step of an earlier run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shared {
-    /// The place of ours in the plan.
+pub(crate) struct SharedStep {
+    /// The index of this run's step.
     step: usize,
-    /// The other run, and the place of its step.
+    /// The other run, and the index of its step.
     with: (RunId, usize),
 }
 
-/// What the steps of the active runs change, to be found without asking each of a thousand runs.
+/// An index of the resources that the active runs change, which avoids scanning thousands of runs.
 #[derive(Debug, Default)]
-pub(crate) struct Touched(HashMap<Thing, Bucket>);
+pub(crate) struct ResourceIndex(HashMap<ResourceKind, Bucket>);
 
-/// By the widest name; `None` for what is known only in the run. Each with its run, and the place of its step.
+/// Resources by their widest name, each with its run and step index. The key is `None` for names that are known only at
+/// run time.
 type Bucket = HashMap<Option<String>, Vec<(Touch, RunId, usize)>>;
 
-impl Touched {
-    /// The steps that change the same.
+impl ResourceIndex {
+    /// Returns the steps that change the same resource.
     fn overlaps(&self, touch: &Touch) -> impl Iterator<Item = &(Touch, RunId, usize)> {
-        let (thing, name) = touch.bucket();
-        let of_thing = self.0.get(&thing).into_iter().flatten();
-        let near = of_thing
-            .filter(move |(known, _)| name.is_none() || known.as_deref().is_none_or(|known| Some(known) == name));
-        near.flat_map(|(_, all)| all).filter(|(other, ..)| touch.overlaps(other))
+        let (kind, name) = touch.bucket();
+        let buckets = self.0.get(&kind).into_iter().flatten();
+        let candidates = buckets.filter(move |(bucket_name, _)| {
+            name.is_none() || bucket_name.as_deref().is_none_or(|bucket_name| Some(bucket_name) == name)
+        });
+        candidates.flat_map(|(_, entries)| entries).filter(|(other, ..)| touch.overlaps(other))
     }
 
     fn insert(&mut self, touch: Touch, run: &RunId, step: usize) {
-        let (thing, name) = touch.bucket();
-        let bucket = self.0.entry(thing).or_default().entry(name.map(str::to_owned)).or_default();
+        let (kind, name) = touch.bucket();
+        let bucket = self.0.entry(kind).or_default().entry(name.map(str::to_owned)).or_default();
         bucket.push((touch, run.clone(), step));
     }
 }
 
 impl Runs {
-    /// What a run that begins shares with those that are under way.
-    pub(crate) fn share(&mut self, ledger: &Ledger, run: &RunLedger) -> Vec<Shared> {
+    /// Registers a starting run's resources and returns the steps that it shares with active runs.
+    pub(crate) fn register_shared_steps(&mut self, ledger: &Ledger, run: &RunLedger) -> Vec<SharedStep> {
         if self.drivers.is_empty() {
-            self.touched = Touched::default();
+            self.touched = ResourceIndex::default();
         }
-        let own = self.facts.touched_by(&run.plan);
+        let touches = self.facts.touched_by(&run.plan);
         let mut shared = Vec::new();
-        for (step, touch) in &own {
+        for (step, touch) in &touches {
             let earlier = self.touched.overlaps(touch);
-            shared.extend(earlier.map(|(_, run, place)| Shared { step: *step, with: (run.clone(), *place) }));
+            shared.extend(
+                earlier.map(|(_, run, other_step)| SharedStep { step: *step, with: (run.clone(), *other_step) }),
+            );
         }
-        own.into_iter().for_each(|(step, touch)| self.touched.insert(touch, &run.id, step));
+        touches.into_iter().for_each(|(step, touch)| self.touched.insert(touch, &run.id, step));
         shared.dedup();
         if matches!(run.trigger, Trigger::TwoPrimaries { .. }) {
-            // A fence cannot wait for a step behind the one that two primaries have stopped.
-            shared.retain(|Shared { with: (other, step), .. }| ledger.runs[other].is_ready(*step));
+            // A fence must not wait for a step that comes after one stopped by the two primaries.
+            shared.retain(|SharedStep { with: (other, step), .. }| ledger.runs[other].is_ready(*step));
         }
         shared
     }
 }
 
 impl Driver {
-    /// The run that a step waits for, and its step, where that one changes the same thing.
+    /// Returns the run and step that this step waits for because they change the same resource.
     pub(crate) fn waits_for<'l>(&self, ledger: &'l Ledger, step: usize) -> Option<(&'l RunLedger, usize)> {
-        let mut of_step = self.shared.iter().filter(|shared| shared.step == step);
-        of_step.find_map(|Shared { with: (run, place), .. }| {
+        let mut shared_steps = self.shared.iter().filter(|shared| shared.step == step);
+        shared_steps.find_map(|SharedStep { with: (run, other_step), .. }| {
             let run = ledger.runs.get(run).filter(|_| ledger.is_active(run))?;
-            // One that aborts may undo it.
-            (!run.steps[*place].is_over() || run.aborting.is_some()).then_some((run, *place))
+            // An aborting run may undo the change.
+            (!run.steps[*other_step].is_finished() || run.aborting.is_some()).then_some((run, *other_step))
         })
     }
 }
 
-/// The steps of runs that abort, of which another run needs that they stand.
+/// Returns the steps whose changes another run relies on, so that an abort must not undo them.
 pub(crate) fn relied_on(ledger: &Ledger, drivers: &[Driver]) -> BTreeSet<(RunId, usize)> {
     let is_done = |driver: &Driver, step: usize| {
         let run = ledger.runs.get(&driver.run).filter(|run| run.aborting.is_none());

@@ -1,5 +1,5 @@
-//! A step's turn: whether it is done at all, what it begins with, and what it waits for without a call: a
-//! verdict, a person, a probe.
+//! Starts a step once it is ready: decides whether it runs, makes its first call, and handles steps that wait for a
+//! verdict, an operator or a probe.
 
 use crate::Effect;
 use crate::decide::decider::Decider;
@@ -7,54 +7,56 @@ use crate::journal::book::Journal;
 use crate::model::said;
 use crate::model::{Health, Importance, MonoTime, NoticeKind, Now, Phase, StepEnd, Work};
 use crate::run::Runs;
-use crate::run::activity::Doing;
+use crate::run::activity::ActivityState;
 use crate::run::driver::{Driver, done};
-use crate::run::values::Turn;
+use crate::run::values::StepDisposition;
 
 impl Runs {
-    /// Begins a step whose turn has come, or looks again whether it has to be done.
+    /// Starts a ready step, or re-evaluates whether it has to run.
     pub(crate) fn begin_step(&mut self, decider: &mut Decider, now: Now, driver: &mut Driver, index: usize) -> bool {
         let run = &decider.journal.ledger.runs[&driver.run];
         let step = &run.plan.steps[index];
         let activity = &mut driver.steps[index];
         activity.started.get_or_insert(now.mono);
         activity.deadline.get_or_insert(now.mono + step.timeout.get());
-        // What was begun is gone on with: its terms held then.
+        // A step that has made an attempt continues, because its conditions were met at that time.
         if run.steps[index].attempts == 0 {
-            match decider.monitor.turn(now.mono, run, index) {
-                Turn::Due => {}
-                Turn::LeftOut(by) => {
+            match decider.monitor.step_disposition(now.mono, run, index) {
+                StepDisposition::Run => {}
+                StepDisposition::Skip(by) => {
                     decider.journal.end_step(now, driver, index, StepEnd::Skipped { by });
                     return true;
                 }
-                Turn::Unclear(why) => return decider.journal.await_turn(now, driver, index, why),
+                StepDisposition::Unknown(reason) => {
+                    return decider.journal.await_conditions(now, driver, index, reason);
+                }
             }
         }
-        if matches!(activity.doing, Doing::Unclear { .. }) {
-            // The time that it waited for its turn is not its own.
+        if matches!(activity.state, ActivityState::Unclear { .. }) {
+            // Time spent waiting for its conditions does not count against the step's timeout.
             (activity.started, activity.deadline) = (Some(now.mono), Some(now.mono + step.timeout.get()));
         }
         match &step.work {
-            Work::Action(_) => match run.filled(index) {
-                Ok(_) => self.call(decider, now, driver, index, Phase::Observe),
-                Err(why) => return decider.journal.fail_step(now, driver, index, why),
+            Work::Action(_) => match run.resolved_action(index) {
+                Ok(_) => self.dispatch_call(decider, now, driver, index, Phase::Observe),
+                Err(reason) => return decider.journal.fail_step(now, driver, index, reason),
             },
             Work::Wait { duration } => {
-                activity.doing = Doing::Waiting { until: activity.started.unwrap_or(now.mono) + duration.get() }
+                activity.state = ActivityState::Waiting { until: activity.started.unwrap_or(now.mono) + duration.get() }
             }
-            Work::Approval { .. } | Work::Task { .. } => return decider.journal.ask_person(now, driver, index),
-            Work::Gather { of, minimum } => {
-                let end = run.gathered(of, *minimum);
+            Work::Approval { .. } | Work::Task { .. } => return decider.journal.prompt_operator(now, driver, index),
+            Work::Gather { of: members, minimum } => {
+                let end = run.gather(members, *minimum);
                 return match end {
                     Ok(end) => {
                         decider.journal.end_step(now, driver, index, end);
                         true
                     }
-                    Err(why) => decider.journal.fail_step(now, driver, index, why),
+                    Err(reason) => decider.journal.fail_step(now, driver, index, reason),
                 };
             }
             Work::VerifyProbe { probe, .. } => {
-                activity.doing = Doing::Holding { from: now.mono, look: None };
+                activity.state = ActivityState::Holding { from: now.mono, probe_at: None };
                 decider.journal.effects.push(Effect::ProbeNow(probe.clone()));
             }
         }
@@ -63,49 +65,51 @@ impl Runs {
 }
 
 impl Journal {
-    /// Whether the step has to be done is not known yet: a verdict is missing, which may come in a
-    /// moment. So the probes are asked, and the step waits for as long as it has time itself; only then
-    /// it is for a person. Neither doing it nor leaving it out could be taken back.
-    fn await_turn(&mut self, now: Now, driver: &mut Driver, index: usize, why: String) -> bool {
+    /// Waits for a missing verdict that decides whether the step runs. It requests probe attempts and waits until the
+    /// step's timeout; only then does the step fail. Neither running nor skipping it could be undone.
+    fn await_conditions(&mut self, now: Now, driver: &mut Driver, index: usize, reason: String) -> bool {
         let step = &self.ledger.runs[&driver.run].plan.steps[index];
         let activity = &mut driver.steps[index];
         if activity.deadline.is_some_and(|deadline| now.mono >= deadline) {
-            let reason = format!("{why}, and it could not be told for {} either", step.timeout);
+            let reason = format!("{reason}, and it could not be told for {} either", step.timeout);
             return self.fail_step(now, driver, index, reason);
         }
-        if !matches!(activity.doing, Doing::Unclear { .. }) {
+        if !matches!(activity.state, ActivityState::Unclear { .. }) {
             self.effects.extend(step.terms.probes().into_iter().map(Effect::ProbeNow));
         }
-        activity.doing = Doing::Unclear { why };
+        activity.state = ActivityState::Unclear { why: reason };
         false
     }
 
-    /// Asks a person, or hands them a job; again where it is time to remind them.
-    pub(crate) fn ask_person(&mut self, now: Now, driver: &mut Driver, index: usize) -> bool {
+    /// Sends an operator the step's approval request or task, or a reminder of it.
+    pub(crate) fn prompt_operator(&mut self, now: Now, driver: &mut Driver, index: usize) -> bool {
         let run = &self.ledger.runs[&driver.run];
         let step = &run.plan.steps[index];
-        let again = matches!(driver.steps[index].doing, Doing::Asking { .. });
-        let (message, verb, remind) = match &step.work {
+        let is_reminder = matches!(driver.steps[index].state, ActivityState::Asking { .. });
+        let (message, subcommand, remind) = match &step.work {
             Work::Approval { message } => (message, "approve", None),
             Work::Task { message, remind } => (message, "done", *remind),
             _ => return false,
         };
-        // A question is asked also where a value of it is missing.
-        let message = run.message(index, message).unwrap_or_else(|why| format!("{message} ({why})"));
+        // The request is sent even if one of its values is missing.
+        let message = run.render_message(index, message).unwrap_or_else(|reason| format!("{message} ({reason})"));
         let due = driver.steps[index].deadline.map(|at| now.wall_of(at));
         let due = due
-            .map(|at| format!(", due {}", said::deadline(now.wall, at)))
-            .filter(|_| verb == "done")
+            .map(|at| format!(", due {}", said::format_deadline(now.wall, at)))
+            .filter(|_| subcommand == "done")
             .unwrap_or_default();
-        let asks = match (verb, again) {
+        let prompt = match (subcommand, is_reminder) {
             ("done", false) => "has a task for you",
             ("done", true) => "still has a task for you",
             _ => "asks",
         };
-        let subject =
-            format!("run {id} {asks}: {message}{due} (failoverd step {verb} {} --run {id})", step.name, id = run.id);
-        let remind = remind.filter(|every| !every.get().is_zero()).map(|every| now.mono + every.get());
-        driver.steps[index].doing = Doing::Asking { remind };
+        let subject = format!(
+            "run {id} {prompt}: {message}{due} (failoverd step {subcommand} {} --run {id})",
+            step.name,
+            id = run.id
+        );
+        let remind = remind.filter(|interval| !interval.get().is_zero()).map(|interval| now.mono + interval.get());
+        driver.steps[index].state = ActivityState::Asking { remind };
         let run = driver.run.clone();
         self.notify_run(now, NoticeKind::ApprovalAsked, Importance::Page, &run, subject);
         true
@@ -113,14 +117,15 @@ impl Journal {
 }
 
 impl Decider {
-    /// `verify.probe`: Up without interruption for the hold, by looks begun within the step.
-    pub(crate) fn drive_hold(
+    /// Drives a `verify.probe` step: the probe must be Up without interruption for the hold time, in attempts started
+    /// during the step.
+    pub(crate) fn drive_verify_probe(
         &mut self,
         now: Now,
         driver: &mut Driver,
         index: usize,
         from: MonoTime,
-        over: bool,
+        is_expired: bool,
     ) -> bool {
         let Work::VerifyProbe { probe, hold } = self.journal.ledger.runs[&driver.run].plan.steps[index].work.clone()
         else {
@@ -130,32 +135,32 @@ impl Decider {
             return self.journal.fail_step(now, driver, index, format!("there is no probe {probe} any more"));
         };
         let up = detector.health() == Some(Health::Up) && detector.seen() >= from && !detector.in_doubt();
-        // One bad answer is an interruption, also where it does not make the probe fall.
+        // One failed attempt is an interruption, even if the probe does not fall.
         let held_from = detector.since().max(from).max(detector.last_bad.unwrap_or_default());
-        let over_at = held_from + hold.get();
-        let ends = if up && detector.seen() >= over_at {
+        let hold_ends_at = held_from + hold.get();
+        let outcome = if up && detector.seen() >= hold_ends_at {
             let evidence =
                 format!("{probe} has been up for {}", crate::model::HumanDuration(detector.seen().since(held_from)));
             Some(done(evidence, false))
         } else {
             None
         };
-        let why = detector.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(ToString::to_string);
-        if let Doing::Holding { look, .. } = &mut driver.steps[index].doing {
-            let due = up && now.mono >= over_at && look.is_some();
-            *look = (up && now.mono < over_at).then_some(over_at);
+        let reason = detector.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(ToString::to_string);
+        if let ActivityState::Holding { probe_at, .. } = &mut driver.steps[index].state {
+            let due = up && now.mono >= hold_ends_at && probe_at.is_some();
+            *probe_at = (up && now.mono < hold_ends_at).then_some(hold_ends_at);
             if due {
                 self.journal.effects.push(Effect::ProbeNow(probe.clone()));
             }
         }
-        match ends {
+        match outcome {
             Some(end) => {
                 self.journal.end_step(now, driver, index, end);
                 true
             }
-            None if over => {
-                let why = why.unwrap_or_else(|| "it was not up for long enough".to_owned());
-                self.journal.fail_step(now, driver, index, format!("probe {probe}: {why}"))
+            None if is_expired => {
+                let reason = reason.unwrap_or_else(|| "it was not up for long enough".to_owned());
+                self.journal.fail_step(now, driver, index, format!("probe {probe}: {reason}"))
             }
             None => false,
         }

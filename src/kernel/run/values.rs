@@ -1,77 +1,79 @@
-//! What a step is told when its turn comes: values that earlier steps handed on, messages filled in,
-//! and whether it is done at all.
+//! Resolves a step when it becomes ready: outputs of earlier steps, message templates, and the conditions that decide
+//! whether it runs.
 
 use minijinja::{Environment, UndefinedBehavior};
 use serde_json::{Map, Value, json};
 
 use crate::detect::monitor::Monitor;
 use crate::journal::run::{RunLedger, StepState};
-use crate::model::reference::{Reference, resolve, resolve_at, told};
-use crate::model::{ActionSpec, DrillPart, Ended, MonoTime, StepEnd, StepGuard, StepName, Terms, Trigger, Truth};
+use crate::model::reference::{Reference, format_for_target, resolve, resolve_at};
+use crate::model::{ActionSpec, DrillPart, MonoTime, StepEnd, StepEndKind, StepGuard, StepName, Terms, Trigger, Truth};
 
-/// More work than this is no message any more.
-const FUEL: u64 = 20_000;
-/// A message is cut there.
-const LONGEST: usize = 64 * 1024;
+/// Maximum work that rendering one template may do.
+const TEMPLATE_FUEL: u64 = 20_000;
+/// Maximum length of a rendered message. Longer ones are truncated.
+const MAX_MESSAGE_BYTES: usize = 64 * 1024;
 
 impl RunLedger {
-    /// The action of a step with everything filled in.
+    /// Returns a step's action with all references and templates resolved.
     ///
     /// # Errors
-    /// A value that is not there, or a message that cannot be filled in; in one line.
-    pub(crate) fn filled(&self, index: usize) -> Result<Option<ActionSpec>, String> {
+    /// Returns a one-line message if a value is missing or a template cannot be rendered.
+    pub(crate) fn resolved_action(&self, index: usize) -> Result<Option<ActionSpec>, String> {
         let step = &self.plan.steps[index];
         let Some(spec) = step.work.action() else { return Ok(None) };
         let mut spec = spec.clone();
-        for (_, open) in Reference::all_in(&spec.params) {
-            let value = resolve(&open.to_value(), &mut |reference| self.handed(reference))?;
-            spec.target = spec.target.replace(&open.to_string(), &told(&value));
+        for (_, unresolved) in Reference::find_all(&spec.params) {
+            let value = resolve(&unresolved.to_value(), &mut |reference| self.resolve_output(reference))?;
+            spec.target = spec.target.replace(&unresolved.to_string(), &format_for_target(&value));
         }
-        spec.params = resolve_at("", &spec.params, &|at| spec.syntax_at(at), &mut |reference| self.handed(reference))?;
-        let values = self.values(&step.terms)?;
+        spec.params =
+            resolve_at("", &spec.params, &|at| spec.syntax_at(at), &mut |reference| self.resolve_output(reference))?;
+        let values = self.template_context(&step.terms)?;
         for pointer in &spec.messages {
             if let Some(message) = spec.params.pointer_mut(pointer) {
-                fill_all(message, &values)?;
+                render_all(message, &values)?;
             }
         }
         Ok(Some(spec))
     }
 
-    /// A message of the step, filled in.
-    pub(crate) fn message(&self, index: usize, template: &str) -> Result<String, String> {
-        fill(template, &self.values(&self.plan.steps[index].terms)?)
+    /// Renders a message template of the step.
+    pub(crate) fn render_message(&self, index: usize, template: &str) -> Result<String, String> {
+        render_template(template, &self.template_context(&self.plan.steps[index].terms)?)
     }
 
-    fn handed(&self, reference: &Reference) -> Result<Option<Value>, String> {
+    fn resolve_output(&self, reference: &Reference) -> Result<Option<Value>, String> {
         let Reference::Output { steps, output } = reference else {
             return Err(format!("{reference} was left open"));
         };
-        let mut why = Vec::new();
+        let mut reasons = Vec::new();
         for name in steps {
             match self.index(name).map(|index| &self.steps[index].state) {
                 Some(StepState::Ended(StepEnd::Done { outputs, .. })) => match outputs.get(output) {
                     Some(value) => return Ok(Some(Value::String(value.clone()))),
-                    None => why.push(format!("step {name} handed on no `{output}`")),
+                    None => reasons.push(format!("step {name} handed on no `{output}`")),
                 },
-                Some(StepState::Ended(StepEnd::Skipped { .. })) => why.push(format!("step {name} was left out")),
-                Some(StepState::Ended(StepEnd::Failed { .. })) => why.push(format!("step {name} failed")),
-                Some(_) => why.push(format!("step {name} has not ended")),
-                None => why.push(format!("there is no step {name}")),
+                Some(StepState::Ended(StepEnd::Skipped { .. })) => reasons.push(format!("step {name} was left out")),
+                Some(StepState::Ended(StepEnd::Failed { .. })) => reasons.push(format!("step {name} failed")),
+                Some(_) => reasons.push(format!("step {name} has not ended")),
+                None => reasons.push(format!("there is no step {name}")),
             }
         }
-        Err(format!("the value `{output}` is not there: {}", why.join(", ")))
+        Err(format!("the value `{output}` is not there: {}", reasons.join(", ")))
     }
 
-    /// What messages can name.
-    fn values(&self, terms: &Terms) -> Result<Value, String> {
+    /// Returns the values that templates can refer to.
+    fn template_context(&self, terms: &Terms) -> Result<Value, String> {
         let mut parameters: Map<String, Value> = self
             .plan
             .parameters
             .iter()
-            .filter_map(|parameter| Some((plain(&parameter.name), parameter.value.clone()?)))
+            .filter_map(|parameter| Some((template_identifier(&parameter.name), parameter.value.clone()?)))
             .collect();
         for (name, value) in &terms.values {
-            parameters.insert(plain(name), resolve(value, &mut |reference| self.handed(reference))?);
+            parameters
+                .insert(template_identifier(name), resolve(value, &mut |reference| self.resolve_output(reference))?);
         }
         let mut steps = Map::new();
         for (step, ledger) in self.plan.steps.iter().zip(&self.steps) {
@@ -84,9 +86,9 @@ impl RunLedger {
             let mut values = outputs;
             values["ended"] = ended.into();
             if let Some(short) = step.name.as_str().strip_prefix(&terms.scope).filter(|_| !terms.scope.is_empty()) {
-                steps.insert(plain(short), values.clone());
+                steps.insert(template_identifier(short), values.clone());
             }
-            steps.insert(plain(step.name.as_str()), values);
+            steps.insert(template_identifier(step.name.as_str()), values);
         }
         Ok(json!({
             "run": {
@@ -100,22 +102,22 @@ impl RunLedger {
     }
 }
 
-/// Names as templates can write them: `restore-db` is `restore_db` there.
-pub fn plain(name: &str) -> String {
+/// Converts a name to a template identifier: `restore-db` becomes `restore_db`.
+pub fn template_identifier(name: &str) -> String {
     name.replace(['-', '.'], "_")
 }
 
-/// Fills in one message.
+/// Renders one message template.
 ///
 /// # Errors
-/// What is wrong with the template, or which value is not there.
-pub fn fill(template: &str, values: &Value) -> Result<String, String> {
+/// Fails if the template is invalid or refers to a missing value.
+pub fn render_template(template: &str, values: &Value) -> Result<String, String> {
     if !template.contains("{{") && !template.contains("{%") && !template.contains("{#") {
         return Ok(template.to_owned());
     }
     let mut environment = Environment::new();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
-    environment.set_fuel(Some(FUEL));
+    environment.set_fuel(Some(TEMPLATE_FUEL));
     environment.set_auto_escape_callback(|_| minijinja::AutoEscape::None);
     let mut text =
         environment.render_str(template, minijinja::Value::from(minijinja::value::Serde(values))).map_err(|error| {
@@ -123,76 +125,76 @@ pub fn fill(template: &str, values: &Value) -> Result<String, String> {
             let detail = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
             format!("the message cannot be filled in{line}: {}{detail}", error.kind())
         })?;
-    if text.len() > LONGEST {
-        let end = (0..=LONGEST).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
+    if text.len() > MAX_MESSAGE_BYTES {
+        let end = (0..=MAX_MESSAGE_BYTES).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
         text.truncate(end);
     }
     Ok(text)
 }
 
-/// Fills in every text below a value.
-fn fill_all(value: &mut Value, values: &Value) -> Result<(), String> {
+/// Renders every string nested in `value`.
+fn render_all(value: &mut Value, values: &Value) -> Result<(), String> {
     match value {
-        Value::String(text) => *text = fill(text, values)?,
-        Value::Array(of) => of.iter_mut().try_for_each(|part| fill_all(part, values))?,
-        Value::Object(table) => table.values_mut().try_for_each(|part| fill_all(part, values))?,
+        Value::String(text) => *text = render_template(text, values)?,
+        Value::Array(items) => items.iter_mut().try_for_each(|part| render_all(part, values))?,
+        Value::Object(table) => table.values_mut().try_for_each(|part| render_all(part, values))?,
         _ => {}
     }
     Ok(())
 }
 
-/// Is a step done?
-pub(crate) enum Turn {
-    /// Yes.
-    Due,
-    /// It is left out, and why.
-    LeftOut(String),
-    /// That cannot be told, and why.
-    Unclear(String),
+/// The result of evaluating a step's conditions.
+pub(crate) enum StepDisposition {
+    /// The step runs.
+    Run,
+    /// The step is skipped, for the given reason.
+    Skip(String),
+    /// The conditions cannot be evaluated, for the given reason.
+    Unknown(String),
 }
 
 impl Monitor {
-    /// Do the terms of a step hold, now that its turn has come?
-    pub(crate) fn turn(&self, now: MonoTime, run: &RunLedger, index: usize) -> Turn {
+    /// Evaluates the conditions of a step that has become ready.
+    pub(crate) fn step_disposition(&self, now: MonoTime, run: &RunLedger, index: usize) -> StepDisposition {
         let terms = &run.plan.steps[index].terms;
         if terms.drill == DrillPart::LeftOut {
-            return Turn::LeftOut("the drill: it is in `skip`".to_owned());
+            return StepDisposition::Skip("the drill: it is in `skip`".to_owned());
         }
         if let Some(only) = terms.only_in.filter(|only| *only != run.kind) {
-            return Turn::LeftOut(format!("the plan: it is for {only} runs, and this one is {}", run.kind));
+            return StepDisposition::Skip(format!("the plan: it is for {only} runs, and this one is {}", run.kind));
         }
         for guard in &terms.when {
-            let holds = match guard {
-                StepGuard::Parameter { value, is, .. } => truth(is.contains(value)),
-                StepGuard::Step { step, ended } => truth(ended_so(run, step, *ended)),
-                // Whoever stands in for a quorum knows that some vantages are missing.
+            let is_met = match guard {
+                StepGuard::Parameter { value, is, .. } => to_truth(is.contains(value)),
+                StepGuard::Step { step, ended } => to_truth(has_ended_as(run, step, *ended)),
+                // An approver who substitutes for the quorum knows that some vantages are missing.
                 StepGuard::Holds(condition)
                     if matches!(run.trigger, Trigger::Approved { without_quorum: Some(_), .. }) =>
                 {
-                    self.truth_by_those_left(condition, now)
+                    self.truth_without_quorum(condition, now)
                 }
                 StepGuard::Holds(condition) => self.truth(condition, now),
             };
-            match holds {
+            match is_met {
                 Truth::True => {}
-                Truth::False => return Turn::LeftOut(format!("the plan: {guard} does not hold")),
-                Truth::Unknown => return Turn::Unclear(format!("it cannot be told whether {guard}")),
+                Truth::False => return StepDisposition::Skip(format!("the plan: {guard} does not hold")),
+                Truth::Unknown => return StepDisposition::Unknown(format!("it cannot be told whether {guard}")),
             }
         }
-        Turn::Due
+        StepDisposition::Run
     }
 }
 
-fn truth(holds: bool) -> Truth {
-    if holds { Truth::True } else { Truth::False }
+fn to_truth(is_met: bool) -> Truth {
+    if is_met { Truth::True } else { Truth::False }
 }
 
-fn ended_so(run: &RunLedger, step: &StepName, ended: Ended) -> bool {
+fn has_ended_as(run: &RunLedger, step: &StepName, ended: StepEndKind) -> bool {
     let state = run.index(step).map(|index| &run.steps[index].state);
     match state {
-        Some(StepState::Ended(StepEnd::Done { .. })) => ended == Ended::Done,
-        Some(StepState::Ended(StepEnd::Failed { .. })) => ended == Ended::Failed,
-        Some(StepState::Ended(StepEnd::Skipped { .. })) => ended == Ended::Skipped,
+        Some(StepState::Ended(StepEnd::Done { .. })) => ended == StepEndKind::Done,
+        Some(StepState::Ended(StepEnd::Failed { .. })) => ended == StepEndKind::Failed,
+        Some(StepState::Ended(StepEnd::Skipped { .. })) => ended == StepEndKind::Skipped,
         _ => false,
     }
 }
@@ -203,37 +205,37 @@ mod tests {
     use crate::model::Syntax;
 
     #[test]
-    fn messages_are_filled_in_and_what_is_missing_is_said() {
+    fn templates_render_and_report_missing_values() {
         let values = json!({ "run": { "id": "RUN-1" }, "step": { "restore": { "endpoint": "db.example" } } });
-        assert_eq!(fill("{{ run.id }}: {{ step.restore.endpoint }}", &values).unwrap(), "RUN-1: db.example");
-        assert_eq!(fill("{ \"a\": {} }", &values).unwrap(), "{ \"a\": {} }");
-        assert!(fill("{{ run.idd }}", &values).unwrap_err().contains("undefined"));
-        assert!(fill("{{ run.id ", &values).is_err());
+        assert_eq!(render_template("{{ run.id }}: {{ step.restore.endpoint }}", &values).unwrap(), "RUN-1: db.example");
+        assert_eq!(render_template("{ \"a\": {} }", &values).unwrap(), "{ \"a\": {} }");
+        assert!(render_template("{{ run.idd }}", &values).unwrap_err().contains("undefined"));
+        assert!(render_template("{{ run.id ", &values).is_err());
         let endless = "{% for a in range(10000) %}{% for b in range(10000) %}x{% endfor %}{% endfor %}";
-        assert!(fill(endless, &values).unwrap_err().contains("fuel"));
+        assert!(render_template(endless, &values).unwrap_err().contains("fuel"));
     }
 
     #[test]
-    fn every_text_of_a_subtree_is_a_message() {
+    fn nested_strings_are_rendered() {
         let mut value = json!({ "a": ["{{ x }}", 1], "b": { "c": "{{ x }}!" } });
-        fill_all(&mut value, &json!({ "x": "y" })).unwrap();
+        render_all(&mut value, &json!({ "x": "y" })).unwrap();
         assert_eq!(value, json!({ "a": ["y", 1], "b": { "c": "y!" } }));
     }
 
-    /// Whatever was typed or answered: filled in later as a template, it is the same text again.
+    /// A value from an operator or a response renders as the same string when the message is later used as a template.
     #[test]
-    fn a_value_in_a_message_stays_a_text() {
+    fn substituted_values_are_not_evaluated() {
         let values = ["Müller & Söhne", "50% off", "{{ run.id }}", "{% off", "{#", "\"}}", "a\\n", " x ", "{", "a\nb"];
         for value in values {
-            for (message, is) in [
+            for (message, expected) in [
                 (json!({ "param": "x" }), value.to_owned()),
                 (json!({ "join": ["a {", { "param": "x" }, "}"] }), format!("a {{{value}}}")),
                 (json!({ "join": [{ "param": "x" }, { "param": "x" }, "!"] }), format!("{value}{value}!")),
             ] {
-                let mut known = |_: &Reference| Ok(Some(json!(value)));
-                let template = resolve_at("", &message, &|_| Some(Syntax::Template), &mut known).unwrap();
-                let text = fill(template.as_str().unwrap(), &json!({})).unwrap();
-                assert_eq!(text, is, "{template}");
+                let mut resolver = |_: &Reference| Ok(Some(json!(value)));
+                let template = resolve_at("", &message, &|_| Some(Syntax::Template), &mut resolver).unwrap();
+                let text = render_template(template.as_str().unwrap(), &json!({})).unwrap();
+                assert_eq!(text, expected, "{template}");
             }
         }
     }

@@ -1,7 +1,7 @@
-//! The limits of an autoscaler, which would take away what a step has started before the traffic arrives.
+//! Adjusts the limits of an autoscaler, which would otherwise remove a step's new capacity before the traffic arrives.
 //!
-//! A step that grows raises them, and leaves a note on the target of what they were. An undo, or a later step that
-//! shrinks, puts them back.
+//! A step that scales up raises the limits and records the original ones in a note on the target. An undo, or a later
+//! step that scales down, restores them.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -9,23 +9,23 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::phases::{CHANGE, until};
+use super::phases::{WRITE_TIMEOUT, call_deadline};
 use crate::clients::{Failure, FailureKind};
 use crate::ports::{Action, ActionContext, AnyAction, Denied, ReadyContext};
 use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
-/// The tag of AWS with the note.
-pub const TAG: &str = "failoverd:limits";
-/// The capacity does not wait longer for a look at its autoscaler.
-const GLANCE: Duration = Duration::from_secs(4);
-const WOULD_SET: &str = "limits in a run";
+/// The AWS tag that holds the note.
+pub const LIMITS_TAG: &str = "failoverd:limits";
+/// Maximum time that scaling waits for a read of the autoscaler.
+const AUTOSCALER_READ_TIMEOUT: Duration = Duration::from_secs(4);
+const PLANNED_LIMITS_KEY: &str = "limits in a run";
 
-/// The least and the most.
+/// The minimum and maximum size of an autoscaler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bounds {
-    /// The least.
+    /// The minimum.
     pub min: i32,
-    /// The most.
+    /// The maximum.
     pub max: i32,
 }
 
@@ -35,50 +35,53 @@ impl fmt::Display for Bounds {
     }
 }
 
-/// An autoscaler as it was seen.
-pub struct Found<H> {
-    /// For people.
+/// The observed state of an autoscaler.
+pub struct AutoscalerState<H> {
+    /// The name used in messages.
     pub name: String,
-    /// Its limits.
+    /// The current limits.
     pub bounds: Bounds,
-    /// Does it scale in by itself?
+    /// True if the autoscaler scales in by itself.
     pub scales_in: bool,
-    /// Our note: the owner's limits, and then those before and after our last change.
+    /// failoverd's note: the owner's limits, then the limits before and after failoverd's last change.
     pub note: Option<String>,
-    /// What a change of it needs.
+    /// The data needed to change the autoscaler.
     pub handle: H,
 }
 
-impl<H> Found<H> {
-    /// The limits that its owner gave it. A note is outdated once somebody else has set others.
-    fn owners(&self) -> Bounds {
-        let read = |word: &str| {
+impl<H> AutoscalerState<H> {
+    /// Returns the limits that the owner configured. The note is stale once anyone else has changed the limits.
+    fn owner_bounds(&self) -> Bounds {
+        let parse_bounds = |word: &str| {
             let (min, max) = word.split_once('-')?;
             Some(Bounds { min: min.parse().ok()?, max: max.parse().ok()? })
         };
-        let noted: Vec<Bounds> = self.note.iter().flat_map(|note| note.split(' ')).filter_map(read).collect();
+        let noted: Vec<Bounds> = self.note.iter().flat_map(|note| note.split(' ')).filter_map(parse_bounds).collect();
         noted.first().copied().filter(|_| noted.contains(&self.bounds)).unwrap_or(self.bounds)
     }
 
-    fn wanted(&self, count: i32, exact: bool) -> Bounds {
-        let (now, owners) = (self.bounds, self.owners());
+    fn desired_bounds(&self, count: i32, exact: bool) -> Bounds {
+        let (current, original) = (self.bounds, self.owner_bounds());
         if exact || count == 0 {
-            return Bounds { min: owners.min.min(count), max: owners.max.max(count) };
+            return Bounds { min: original.min.min(count), max: original.max.max(count) };
         }
-        let min = now.min.max(owners.min).max(if self.scales_in { count } else { 0 });
-        Bounds { min, max: now.max.max(count).max(min) }
+        let min = current.min.max(original.min).max(if self.scales_in { count } else { 0 });
+        Bounds { min, max: current.max.max(count).max(min) }
     }
 }
 
 /// The autoscaler of one target.
 pub trait Autoscaler: Send + Sync + 'static {
-    /// What a change needs of a look.
+    /// The data from a read that a change needs.
     type Handle: Send + Sync;
-    /// The lowest minimum that it takes.
+    /// The lowest minimum that the autoscaler accepts.
     const LEAST: i32 = 0;
 
-    /// `None` where the target has none.
-    fn find(&self, until: Instant) -> impl Future<Output = Result<Option<Found<Self::Handle>>, Failure>> + Send;
+    /// Reads the autoscaler. Returns `None` if the target has none.
+    fn find(
+        &self,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Option<AutoscalerState<Self::Handle>>, Failure>> + Send;
 
     /// Writes the note, and then the limits.
     fn set(
@@ -87,64 +90,70 @@ pub trait Autoscaler: Send + Sync + 'static {
         handle: &Self::Handle,
         to: Bounds,
         note: &str,
-        until: Instant,
+        deadline: Instant,
     ) -> impl Future<Output = Result<Result<(), Failure>, Denied>> + Send;
 
-    /// Who else would undo a change of it.
-    fn rivals(&self, _handle: &Self::Handle, _until: Instant) -> impl Future<Output = Vec<Finding>> + Send {
+    /// Returns findings about other controllers that would revert a change.
+    fn rivals(&self, _handle: &Self::Handle, _deadline: Instant) -> impl Future<Output = Vec<Finding>> + Send {
         std::future::ready(Vec::new())
     }
 }
 
-/// Does this finding say that a run would change limits? The step then needs the permissions for it.
-pub fn would_change(finding: &Finding) -> bool {
-    finding.measured.contains_key(WOULD_SET)
+/// Returns true if `finding` says that a run would change limits. The step then needs the permissions to do so.
+pub fn would_change_limits(finding: &Finding) -> bool {
+    finding.measured.contains_key(PLANNED_LIMITS_KEY)
 }
 
-/// An action that scales, together with the limits of its target. Limits that cannot be seen, or may not be changed, do
-/// not keep it from scaling: its evidence then says so.
-pub struct WithLimits<A> {
-    /// What sets the number.
+/// Wraps a scaling action so that it also adjusts the target's autoscaler limits. If the limits cannot be read or may
+/// not be changed, it still scales and says so in its evidence.
+pub struct WithAutoscalerLimits<A> {
+    /// The action that sets the count.
     pub action: Box<dyn AnyAction>,
-    /// Whose limits.
+    /// The target's autoscaler.
     pub autoscaler: A,
-    /// The number.
+    /// The desired count.
     pub count: i32,
-    /// Does it shrink to it?
+    /// True if the action also scales down to `count`.
     pub exact: bool,
 }
 
-impl<A: Autoscaler> WithLimits<A> {
-    /// The autoscaler with the limits that it should have, where it has others.
-    async fn due(&self, context: &ActionContext) -> Result<Option<(Found<A::Handle>, Bounds)>, Failure> {
-        let Some(found) = self.autoscaler.find(until(context, GLANCE.min(context.left() / 3))).await? else {
+impl<A: Autoscaler> WithAutoscalerLimits<A> {
+    /// Returns the autoscaler and its desired limits, or `None` if no change is needed.
+    async fn pending_change(
+        &self,
+        context: &ActionContext,
+    ) -> Result<Option<(AutoscalerState<A::Handle>, Bounds)>, Failure> {
+        let Some(state) =
+            self.autoscaler.find(call_deadline(context, AUTOSCALER_READ_TIMEOUT.min(context.remaining() / 3))).await?
+        else {
             return Ok(None);
         };
-        // One that cannot go so low rests meanwhile, with its owner's limits.
-        let wanted = if self.count < A::LEAST { found.owners() } else { found.wanted(self.count, self.exact) };
-        Ok((wanted != found.bounds).then_some((found, wanted)))
+        // An autoscaler that cannot go this low is idle in the meantime, so it gets its owner's limits.
+        let desired =
+            if self.count < A::LEAST { state.owner_bounds() } else { state.desired_bounds(self.count, self.exact) };
+        Ok((desired != state.bounds).then_some((state, desired)))
     }
 
     async fn set(
         &self,
         context: &ActionContext,
-        found: &Found<A::Handle>,
+        state: &AutoscalerState<A::Handle>,
         to: Bounds,
     ) -> Result<Result<(), Failure>, Denied> {
-        let note = format!("{} {} {to}", found.owners(), found.bounds);
-        self.autoscaler.set(context, &found.handle, to, &note, until(context, CHANGE)).await
+        let note = format!("{} {} {to}", state.owner_bounds(), state.bounds);
+        self.autoscaler.set(context, &state.handle, to, &note, call_deadline(context, WRITE_TIMEOUT)).await
     }
 
-    /// Changes limits that are one of `from`; those that somebody else has set are left alone.
-    async fn put_back(
+    /// Sets the limits to `to` if they equal one of `from`. Limits that anyone else has set are left alone.
+    async fn restore_bounds(
         &self,
         context: &ActionContext,
         from: [Bounds; 2],
         to: Bounds,
     ) -> Result<Result<(), Failure>, Denied> {
-        match self.autoscaler.find(until(context, GLANCE)).await {
-            Ok(Some(found)) if found.bounds != to && from.contains(&found.bounds) => {
-                self.set(context, &found, to).await
+        match self.autoscaler.find(call_deadline(context, AUTOSCALER_READ_TIMEOUT)).await {
+            Ok(Some(state)) if state.bounds != to && from.contains(&state.bounds) => {
+                self.set(context, &state, to).await
             }
             Ok(_) => Ok(Ok(())),
             Err(failure) => Ok(Err(Failure { kind: failure.kind.before_sending(), ..failure })),
@@ -152,7 +161,7 @@ impl<A: Autoscaler> WithLimits<A> {
     }
 }
 
-impl<A: Autoscaler> Action for WithLimits<A> {
+impl<A: Autoscaler> Action for WithAutoscalerLimits<A> {
     async fn observe(&self, context: &ActionContext) -> Observed {
         let observed = self.action.observe(context).await;
         let (evidence, mut before) = match &observed {
@@ -162,11 +171,11 @@ impl<A: Autoscaler> Action for WithLimits<A> {
             }
             Observed::Unknown { .. } | Observed::Impossible { .. } | Observed::Unobservable => return observed,
         };
-        match self.due(context).await {
-            Ok(Some((found, to))) => {
-                before["limits"] = json!([found.bounds, to]);
+        match self.pending_change(context).await {
+            Ok(Some((state, to))) => {
+                before["limits"] = json!([state.bounds, to]);
                 Observed::NotDone {
-                    evidence: format!("{evidence}; the limits of {} go from {} to {to}", found.name, found.bounds),
+                    evidence: format!("{evidence}; the limits of {} go from {} to {to}", state.name, state.bounds),
                     before,
                 }
             }
@@ -179,23 +188,23 @@ impl<A: Autoscaler> Action for WithLimits<A> {
     }
 
     async fn apply(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        let due = if before["limits_fit"] == true { Ok(None) } else { self.due(context).await };
+        let change = if before["limits_fit"] == true { Ok(None) } else { self.pending_change(context).await };
         let limits_may_be_read_later =
-            due.as_ref().is_err_and(|failure| failure.kind.before_sending() == FailureKind::Again);
-        let told = match due {
+            change.as_ref().is_err_and(|failure| failure.kind.before_sending() == FailureKind::Again);
+        let suffix = match change {
             Ok(None) => String::new(),
             Err(failure) => format!("; an autoscaler may undo it: {failure}"),
-            Ok(Some((found, to))) => match self.set(context, &found, to).await? {
-                Ok(()) => format!("; the limits of {} went from {} to {to}", found.name, found.bounds),
-                Err(failure) if failure.kind == FailureKind::Denied && self.count <= found.bounds.max => {
-                    format!("; {} may undo it: {failure}", found.name)
+            Ok(Some((state, to))) => match self.set(context, &state, to).await? {
+                Ok(()) => format!("; the limits of {} went from {} to {to}", state.name, state.bounds),
+                Err(failure) if failure.kind == FailureKind::Denied && self.count <= state.bounds.max => {
+                    format!("; {} may undo it: {failure}", state.name)
                 }
-                Err(failure) => return Ok(failure.applied()),
+                Err(failure) => return Ok(failure.into_applied()),
             },
         };
         Ok(match self.action.apply(context, before).await? {
-            Applied::Accepted { evidence } => Applied::Accepted { evidence: evidence + &told },
-            // The limits that could not be read may be what refused the number.
+            Applied::Accepted { evidence } => Applied::Accepted { evidence: evidence + &suffix },
+            // The unreadable limits may be the reason that the count was rejected.
             Applied::Refused { reason, .. } if limits_may_be_read_later => Applied::Refused { reason, again: true },
             other => other,
         })
@@ -206,14 +215,14 @@ impl<A: Autoscaler> Action for WithLimits<A> {
     }
 
     async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        let Ok([stood, ours]) = <[Bounds; 2]>::deserialize(&before["limits"]) else {
+        let Ok([previous, applied]) = <[Bounds; 2]>::deserialize(&before["limits"]) else {
             return self.action.compensate(context, before).await;
         };
-        // The number goes back between limits that hold the old one and the new one.
-        let wide = Bounds { min: stood.min.min(ours.min), max: stood.max.max(ours.max) };
+        // Restore the count under limits that allow both the old and the new value.
+        let wide = Bounds { min: previous.min.min(applied.min), max: previous.max.max(applied.max) };
         if before["only_limits"] != true {
-            if let Err(failure) = self.put_back(context, [ours, wide], wide).await? {
-                return Ok(failure.applied());
+            if let Err(failure) = self.restore_bounds(context, [applied, wide], wide).await? {
+                return Ok(failure.into_applied());
             }
             let undone = self.action.compensate(context, before).await?;
             if !matches!(undone, Applied::Accepted { .. }) {
@@ -222,26 +231,37 @@ impl<A: Autoscaler> Action for WithLimits<A> {
         }
         let evidence = "it is as before, but for limits that somebody else has set".to_owned();
         Ok(self
-            .put_back(context, [ours, wide], stood)
+            .restore_bounds(context, [applied, wide], previous)
             .await?
-            .map_or_else(Failure::applied, |()| Applied::Accepted { evidence }))
+            .map_or_else(Failure::into_applied, |()| Applied::Accepted { evidence }))
     }
 
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        let (mut findings, due) = tokio::join!(self.action.ready(look), self.due(&look.context));
-        match due {
+    async fn ready(&self, ready_context: &ReadyContext) -> Vec<Finding> {
+        let (mut findings, change) =
+            tokio::join!(self.action.ready(ready_context), self.pending_change(&ready_context.context));
+        match change {
             Ok(None) => {}
-            // What is wrong with the target itself is told once.
+            // A problem with the target itself is already reported.
             Err(_) if findings.iter().any(|finding| finding.verdict != Readiness::Ready) => {}
-            Ok(Some((found, to))) => {
+            Ok(Some((state, to))) => {
                 findings.push(
-                    Finding::ready(&found.name, Aspect::Capacity).with("limits", found.bounds).measuring(WOULD_SET, to),
+                    Finding::ready(&state.name, Aspect::Capacity)
+                        .with("limits", state.bounds)
+                        .with_measurement(PLANNED_LIMITS_KEY, to),
                 );
-                findings.extend(self.autoscaler.rivals(&found.handle, until(&look.context, GLANCE)).await);
+                findings.extend(
+                    self.autoscaler
+                        .rivals(&state.handle, call_deadline(&ready_context.context, AUTOSCALER_READ_TIMEOUT))
+                        .await,
+                );
             }
             Err(failure) => {
                 let reason = format!("{failure}; `keep_limits = true` does without this look");
-                findings.push(Finding::unknown(format!("autoscaler of {}", look.subject), Aspect::Capacity, reason));
+                findings.push(Finding::unknown(
+                    format!("autoscaler of {}", ready_context.subject),
+                    Aspect::Capacity,
+                    reason,
+                ));
             }
         }
         findings
@@ -265,8 +285,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_raised_where_needed_and_go_back_to_the_owners() {
-        for ((min, max), note, scales_in, count, exact, wanted) in [
+    fn limits_are_raised_as_needed_and_restored() {
+        for ((min, max), note, scales_in, count, exact, expected) in [
             ((1, 4), "", false, 3, false, "1-4"),
             ((1, 4), "", false, 6, false, "1-6"),
             ((1, 4), "", true, 3, false, "3-4"),
@@ -276,14 +296,14 @@ mod tests {
             ((2, 4), "", false, 0, false, "0-4"),
             ((0, 4), "2-4 2-4 0-4", false, 3, false, "2-4"),
         ] {
-            let found = Found {
+            let state = AutoscalerState {
                 name: String::new(),
                 bounds: Bounds { min, max },
                 scales_in,
                 note: Some(note.into()),
                 handle: (),
             };
-            assert_eq!(found.wanted(count, exact).to_string(), wanted, "{min}-{max} {note:?} to {count}");
+            assert_eq!(state.desired_bounds(count, exact).to_string(), expected, "{min}-{max} {note:?} to {count}");
         }
     }
 }

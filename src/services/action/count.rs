@@ -1,4 +1,4 @@
-//! How many instances, tasks or replicas a step asks for.
+//! The number of instances, tasks or replicas that a step requests.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, IntoDeserializer, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::settings::common::{at_least_one, not_empty};
+use crate::settings::common::{validate_at_least_one, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 
@@ -39,7 +39,7 @@ pub struct Like {
 }
 
 impl Count {
-    /// What it follows, where it is no number.
+    /// Returns the reference to another region's capacity, or `None` for a fixed number.
     pub fn like(&self) -> Option<&Like> {
         match self {
             Self::Fixed(_) => None,
@@ -47,13 +47,13 @@ impl Count {
         }
     }
 
-    /// Tells what is wrong with it.
-    pub fn check(&self, at: &Path, report: &mut Report<'_>) {
+    /// Validates the count at `path`.
+    pub fn validate(&self, path: &Path, report: &mut Report<'_>) {
         let Some(like) = self.like() else { return };
-        not_empty(report, &at.key("like"), &like.like);
-        at_least_one(report, &at.key("at_least"), like.at_least);
+        validate_not_empty(report, &path.key("like"), &like.like);
+        validate_at_least_one(report, &path.key("at_least"), like.at_least);
         if like.percent.is_some_and(|percent| !(1..=1000).contains(&percent)) {
-            report.error("bad_share", &at.key("percent"), "this is from 1 to 1000", "write 100 for as many as there");
+            report.error("bad_share", &path.key("percent"), "this is from 1 to 1000", "write 100 for as many as there");
         }
     }
 }
@@ -67,7 +67,7 @@ impl fmt::Display for Count {
     }
 }
 
-// Not derived: an untagged enum does not say which key or value is wrong.
+// Not derived, because an untagged enum's error does not name the invalid key or value.
 impl<'de> Deserialize<'de> for Count {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(CountVisitor)

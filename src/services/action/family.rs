@@ -1,42 +1,42 @@
-//! The actions of one service, as a step of a plan names them: `actions!` declares them, in the service's folder.
+//! The family of actions of one service, declared with `actions!` in the service's folder.
 
-use crate::services::{Needs, Output, Parameters};
+use crate::services::{Output, Parameters, Requirements};
 
-/// A kind of action.
+/// Static metadata of one kind of action.
 #[derive(Debug)]
 pub struct Kind {
-    /// `family.verb`, as in the file.
+    /// The name as spelled in the configuration: `family.verb`.
     pub name: &'static str,
-    /// What it does, in one line.
+    /// A one-line description.
     pub about: &'static str,
-    /// What it can hand on; with some parameters it does not.
+    /// The outputs that the action can produce. Some depend on its parameters.
     pub outputs: &'static [Output],
-    /// What it needs, for people; `None` where that depends on what it is told to do.
+    /// Describes the required permissions. Returns `None` if they depend on what the step does.
     pub needs: fn() -> Option<String>,
-    /// Does it call AWS? Then its step can have a role.
+    /// Returns true if the action calls AWS, so that its step can have a role.
     pub calls_aws: fn() -> bool,
-    /// Does it work on something in the region that it calls?
+    /// True if the action operates on a resource in the region that it calls.
     pub regional: bool,
 }
 
 /// The actions of one service.
 pub trait Family {
-    /// The service, in one line.
+    /// A one-line description of the service.
     const ABOUT: &'static str;
-    /// What it can do.
+    /// The kinds of action in this family.
     const KINDS: &'static [Kind];
 
-    /// `family.verb`, as in the file.
+    /// Returns the name as spelled in the configuration: `family.verb`.
     fn kind(&self) -> &'static str;
 
-    /// What its parameters tell.
+    /// Returns the action's parameters.
     fn parameters(&self) -> &dyn Parameters;
 
-    /// The same, to fill in what follows from the rest of the file.
+    /// Returns the parameters for filling in values derived from the rest of the configuration.
     fn parameters_mut(&mut self) -> &mut dyn Parameters;
 
-    /// What it needs in order to work.
-    fn needs(&self) -> Needs;
+    /// Returns the permissions and servers that the action requires.
+    fn needs(&self) -> Requirements;
 }
 
 /// Declares the actions of a service, each with the type of its parameters.
@@ -58,14 +58,14 @@ macro_rules! actions {
             const ABOUT: &'static str = concat!($($about),+).trim_ascii();
             const KINDS: &'static [$crate::services::action::family::Kind] = {
                 #[allow(unused_imports)]
-                use $crate::services::HandsOnNothing as _;
+                use $crate::services::NoOutputs as _;
                 &[$( $crate::services::action::family::Kind {
                     name: $kind,
                     about: concat!($($does),+).trim_ascii(),
                     outputs: <$parameters>::OUTPUTS,
-                    needs: $crate::services::action::needs::in_words::<$parameters>,
+                    needs: $crate::services::action::needs::describe_requirements::<$parameters>,
                     calls_aws: $crate::services::action::needs::calls_aws::<$parameters>,
-                    regional: <$parameters as $crate::services::action::needs::Needing>::REGIONAL,
+                    regional: <$parameters as $crate::services::action::needs::RequiredPermissions>::REGIONAL,
                 }, )+]
             };
 
@@ -87,10 +87,10 @@ macro_rules! actions {
                 }
             }
 
-            fn needs(&self) -> $crate::services::Needs {
+            fn needs(&self) -> $crate::services::Requirements {
                 let region = self.parameters().region();
                 match self {
-                    $( Self::$verb(parameters) => $crate::services::Needs::of(parameters, region.as_deref()), )+
+                    $( Self::$verb(parameters) => $crate::services::Requirements::for_parameters(parameters, region.as_deref()), )+
                 }
             }
         }

@@ -1,14 +1,15 @@
-//! What all actions share: their parameters tell what plans, guards, `check` and the documentation need to know.
+//! Code that all actions share. An action's parameters provide the metadata that plans, guards, `check` and the
+//! documentation need.
 //!
-//! Rules that every action keeps:
-//! - `observe` and `verify` change nothing. Where `apply` or `compensate` makes several changes, a look finds its
-//!   way on after each of them. [`ActionContext::permit`](crate::ports::ActionContext::permit) stands immediately
+//! Rules for every action:
+//! - `observe` and `verify` change nothing. If `apply` or `compensate` makes several changes, an observation can
+//!   resume after any of them. [`ActionContext::permit`](crate::ports::ActionContext::permit) is called immediately
 //!   before each.
-//! - An action keeps nothing that a later phase needs: it may be built anew for each call, and by
+//! - An action holds no state that a later phase needs: it may be rebuilt for each call, or by
 //!   another process after a crash.
-//! - Each call is bounded by the context's deadline and by a limit of its own, so that one that
-//!   hangs does not use up the step's time.
-//! - What is not known for sure is `Unknown`.
+//! - Each call is bounded by the context's deadline and by its own timeout, so that a hung call
+//!   does not use up the step's time.
+//! - Any uncertain outcome is `Unknown`.
 
 pub mod autoscaler;
 pub mod count;

@@ -1,70 +1,70 @@
-//! What an action needs in order to work, stated once beside its parameters: permissions of AWS and of
-//! Kubernetes with what they are needed on, and the servers that it calls.
+//! The requirements of an action, declared once next to its parameters: AWS and Kubernetes permissions with their
+//! resources, and the servers that it calls.
 //!
-//! Whoever has to know reads it here: `failoverd iam`, `rbac` and `actions`, readiness, and the proof that
-//! a plan does not depend on what it recovers from.
+//! This is the single source for `failoverd iam`, `rbac` and `actions`, for readiness, and for the proof that a plan
+//! does not depend on what it recovers from.
 
 use serde_json::Value;
 
-use super::objects::{Objects, Plural};
+use super::objects::{ObjectSelection, ResourceType};
 use crate::settings::KubernetesCluster;
 use crate::settings::arn::Arn;
 use crate::settings::secret::SecretText;
 
-/// The parameters of an action that say what it needs. There is no default: whoever adds an action says it.
-pub trait Needing: Sized + 'static {
-    /// All that it may need; with some parameters it is less.
-    const NEEDS: &'static [Need<Self>];
-    /// Does it work on something in the region that it calls? If not, only its API answers from there, and a plan
-    /// that has this step may well be needed when that region is lost.
+/// Declares the requirements of an action's parameters. There is no default, so every new action must declare them.
+pub trait RequiredPermissions: Sized + 'static {
+    /// Every requirement that the action can have. Some apply only with certain parameters.
+    const NEEDS: &'static [Requirement<Self>];
+    /// True if the action operates on a resource in the region that it calls. If false, only its API is hosted there,
+    /// and a plan with this step may well be needed when that region is lost.
     const REGIONAL: bool = true;
 }
 
-/// One thing that an action with the parameters `P` needs.
-pub struct Need<P: 'static> {
-    what: What<P>,
-    case: Case,
+/// One requirement of an action with the parameters `P`.
+pub struct Requirement<P: 'static> {
+    kind: RequirementKind<P>,
+    applicability: Applicability,
 }
 
-enum What<P: 'static> {
+enum RequirementKind<P: 'static> {
     Aws { actions: &'static [&'static str], on: fn(&P) -> Vec<Arn>, condition: fn(&P) -> Option<Value> },
     AwsEverywhere { actions: &'static [&'static str], when: fn(&P) -> bool },
-    AwsDeclared(fn(&P) -> Vec<AwsNeed>),
-    Key { actions: &'static [&'static str], of: &'static str, via: &'static str, region: fn(&P) -> Option<String> },
-    Kubernetes { verbs: &'static [Verb], resource: &'static str, on: fn(&P) -> Vec<Objects> },
-    KubernetesNamed { verbs: &'static [Verb], on: fn(&P) -> (Plural, Objects) },
+    AwsDeclared(fn(&P) -> Vec<AwsPermission>),
+    Key { actions: &'static [&'static str], subject: &'static str, via: &'static str, region: fn(&P) -> Option<String> },
+    Kubernetes { verbs: &'static [Verb], resource: &'static str, on: fn(&P) -> Vec<ObjectSelection> },
+    KubernetesNamed { verbs: &'static [Verb], on: fn(&P) -> (ResourceType, ObjectSelection) },
     Call(fn(&P) -> Endpoint),
-    Words(&'static str),
+    Manual(&'static str),
 }
 
-/// When it is needed.
+/// The circumstances in which a requirement applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Case {
-    /// Where there is something that it is needed on.
+enum Applicability {
+    /// Applies whenever there is a resource that it is needed on.
     Always,
-    /// The same, and only with some parameters: which, in words.
-    With(&'static str),
-    /// Without it the step is done all the same: what would be missing, in words.
-    Dispensable(&'static str),
+    /// Applies only with certain parameters, which the string describes.
+    Conditional(&'static str),
+    /// The step succeeds without it. The string describes what would be missing.
+    Optional(&'static str),
 }
 
-/// What may be done with objects of Kubernetes.
+/// A Kubernetes RBAC verb.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verb {
-    /// One is read.
+    /// Reads one object.
     Get,
-    /// All are read.
+    /// Reads all objects.
     List,
-    /// One is changed.
+    /// Changes one object.
     Patch,
-    /// One is made.
+    /// Creates one object.
     Create,
-    /// One is deleted.
+    /// Deletes one object.
     Delete,
 }
 
 impl Verb {
-    /// As Kubernetes has it.
+    /// Returns the verb as spelled in RBAC rules.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Get => "get",
@@ -79,280 +79,304 @@ impl Verb {
 /// A server that an action calls.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Endpoint {
-    /// The API of a service of AWS, as it is called from a region.
+    /// The API of an AWS service, as called from a region.
     Aws {
-        /// As its permissions begin: `rds`.
+        /// The prefix of the service's IAM actions, such as `rds`.
         service: String,
         /// The region.
         region: String,
     },
     /// The API server of a cluster.
     Kubernetes(KubernetesCluster),
-    /// The server of a PostgreSQL address.
+    /// The server of a PostgreSQL connection string.
     Postgres(SecretText),
-    /// The server of a Redis address.
+    /// The server of a Redis URL.
     Redis(SecretText),
     /// The server of a URL.
     Url(SecretText),
     /// A name server: `address`, `address:port` or a name.
     Dns(String),
-    /// A service with servers in several regions, any of which is enough.
+    /// A service with servers in several regions, any one of which is enough.
     Anywhere(&'static str),
 }
 
-/// What an action with its parameters needs.
+/// The requirements of an action with specific parameters.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Needs {
-    /// Permissions of AWS.
-    pub aws: Vec<AwsNeed>,
+pub struct Requirements {
+    /// The AWS permissions.
+    pub aws: Vec<AwsPermission>,
     /// Permissions on KMS keys, which the configuration does not name.
-    pub keys: Vec<KeyNeed>,
-    /// Permissions of Kubernetes.
-    pub kubernetes: Vec<KubernetesNeed>,
-    /// What it calls.
+    pub keys: Vec<KmsPermission>,
+    /// The Kubernetes permissions.
+    pub kubernetes: Vec<KubernetesPermission>,
+    /// The servers that the action calls.
     pub calls: Vec<Endpoint>,
 }
 
-/// An action of AWS that has to be permitted.
+/// A required IAM action.
 #[derive(Clone, Debug, PartialEq)]
-pub struct AwsNeed {
-    /// `rds:PromoteReadReplica`.
+pub struct AwsPermission {
+    /// The action, such as `rds:PromoteReadReplica`.
     pub action: String,
-    /// What it is needed on; `None`: AWS does not let it be limited to resources.
+    /// The resources, or `None` if AWS does not support resource-level permissions for the action.
     pub on: Option<Vec<Arn>>,
-    /// What else may be asked of a call, as a policy writes it.
+    /// A condition that a policy may add, in IAM policy syntax.
     pub condition: Option<Value>,
-    /// Without it the step is done all the same.
+    /// True if the step succeeds without this permission.
     pub dispensable: bool,
 }
 
-/// What has to be permitted on a KMS key, if the target has one.
+/// The permissions required on the target's KMS key, if it has one.
 #[derive(Clone, Debug, PartialEq)]
-pub struct KeyNeed {
-    /// `kms:Decrypt`.
+pub struct KmsPermission {
+    /// The actions, such as `kms:Decrypt`.
     pub actions: &'static [&'static str],
-    /// The service that uses the key on our behalf: `s3`.
+    /// The service that uses the key on failoverd's behalf, such as `s3`.
     pub via: &'static str,
-    /// Where the key is.
+    /// The region of the key.
     pub region: Option<String>,
-    /// For people.
+    /// A human-readable description.
     pub told: String,
 }
 
-/// Something that has to be permitted in a cluster.
+/// A required Kubernetes permission.
 #[derive(Clone, Debug, PartialEq)]
-pub struct KubernetesNeed {
-    /// What is done.
+pub struct KubernetesPermission {
+    /// The RBAC verb.
     pub verb: Verb,
-    /// With its group: `deployments.apps`.
+    /// The resource with its group, such as `deployments.apps`.
     pub resource: String,
-    /// Whose kind Kubernetes does not know by itself: the resource is made of its name.
+    /// True if the kind is not built into Kubernetes, so that the resource name was derived from it.
     pub guessed: bool,
-    /// With which objects.
-    pub on: Objects,
-    /// Without it the step is done all the same.
+    /// The objects that the permission applies to.
+    pub on: ObjectSelection,
+    /// True if the step succeeds without this permission.
     pub dispensable: bool,
 }
 
-impl<P: 'static> Need<P> {
-    const fn new(what: What<P>) -> Self {
-        Self { what, case: Case::Always }
+impl<P: 'static> Requirement<P> {
+    const fn new(kind: RequirementKind<P>) -> Self {
+        Self { kind, applicability: Applicability::Always }
     }
 
-    /// Actions of AWS on each of these resources; on none: it is not needed.
+    /// Requires IAM actions on each resource that `on` returns. An empty list means that they are not required.
     pub const fn aws(actions: &'static [&'static str], on: fn(&P) -> Vec<Arn>) -> Self {
         Self::aws_if(actions, on, |_| None)
     }
 
-    /// The same; a policy may ask for this condition.
+    /// Like `aws`, with a condition that a policy may add.
     pub const fn aws_if(
         actions: &'static [&'static str],
         on: fn(&P) -> Vec<Arn>,
         condition: fn(&P) -> Option<Value>,
     ) -> Self {
-        Self::new(What::Aws { actions, on, condition })
+        Self::new(RequirementKind::Aws { actions, on, condition })
     }
 
-    /// Actions of AWS that cannot be limited to resources.
+    /// Requires IAM actions that do not support resource-level permissions.
     /// <https://docs.aws.amazon.com/service-authorization/latest/reference/>
     pub const fn aws_everywhere(actions: &'static [&'static str]) -> Self {
         Self::aws_everywhere_if(actions, |_| true)
     }
 
-    /// The same, only for parameters that satisfy `when`.
+    /// Like `aws_everywhere`, but only for parameters that satisfy `when`.
     pub(crate) const fn aws_everywhere_if(actions: &'static [&'static str], when: fn(&P) -> bool) -> Self {
-        Self::new(What::AwsEverywhere { actions, when })
+        Self::new(RequirementKind::AwsEverywhere { actions, when })
     }
 
-    /// Actions on the KMS key `of` something, which the service `via` uses in that region.
-    pub const fn key(
+    /// Requires actions on the KMS key of `subject`, which the service `via` uses in `region`.
+    pub const fn kms_key(
         actions: &'static [&'static str],
-        of: &'static str,
+        subject: &'static str,
         via: &'static str,
         region: fn(&P) -> Option<String>,
     ) -> Self {
-        Self::new(What::Key { actions, of, via, region })
+        Self::new(RequirementKind::Key { actions, subject, via, region })
     }
 
-    /// Actions of AWS that the parameters themselves name.
-    pub const fn aws_declared(needs: fn(&P) -> Vec<AwsNeed>) -> Self {
-        Self::new(What::AwsDeclared(needs))
+    /// Requires the IAM actions that the parameters themselves list.
+    pub const fn aws_declared(needs: fn(&P) -> Vec<AwsPermission>) -> Self {
+        Self::new(RequirementKind::AwsDeclared(needs))
     }
 
-    /// Verbs on objects of a resource, which is with its group: `deployments.apps`.
-    pub const fn kubernetes(verbs: &'static [Verb], resource: &'static str, on: fn(&P) -> Vec<Objects>) -> Self {
-        Self::new(What::Kubernetes { verbs, resource, on })
+    /// Requires verbs on objects of a resource, given with its group: `deployments.apps`.
+    pub const fn kubernetes(
+        verbs: &'static [Verb],
+        resource: &'static str,
+        on: fn(&P) -> Vec<ObjectSelection>,
+    ) -> Self {
+        Self::new(RequirementKind::Kubernetes { verbs, resource, on })
     }
 
-    /// The same on a resource that the parameters name.
-    pub const fn kubernetes_named(verbs: &'static [Verb], on: fn(&P) -> (Plural, Objects)) -> Self {
-        Self::new(What::KubernetesNamed { verbs, on })
+    /// Like `kubernetes`, for a resource that the parameters name.
+    pub const fn kubernetes_named(verbs: &'static [Verb], on: fn(&P) -> (ResourceType, ObjectSelection)) -> Self {
+        Self::new(RequirementKind::KubernetesNamed { verbs, on })
     }
 
-    /// A server that is called. Those of AWS, and of Kubernetes where there is a verb, follow from the permissions.
+    /// Declares a server that is called. AWS and Kubernetes API servers are derived from the permissions instead.
     pub const fn call(server: fn(&P) -> Endpoint) -> Self {
-        Self::new(What::Call(server))
+        Self::new(RequirementKind::Call(server))
     }
 
-    /// What only people can see to.
-    pub const fn words(text: &'static str) -> Self {
-        Self::new(What::Words(text))
+    /// Declares a requirement that only an operator can check.
+    pub const fn manual(text: &'static str) -> Self {
+        Self::new(RequirementKind::Manual(text))
     }
 
-    /// Only with some parameters: `with` says with which.
-    pub const fn only(self, with: &'static str) -> Self {
-        Self { case: Case::With(with), ..self }
+    /// Marks the requirement as conditional on the parameters that `condition` describes.
+    pub const fn conditional(self, condition: &'static str) -> Self {
+        Self { applicability: Applicability::Conditional(condition), ..self }
     }
 
-    /// Not for the step itself, but `for` something beside it.
-    pub const fn dispensable(self, for_what: &'static str) -> Self {
-        Self { case: Case::Dispensable(for_what), ..self }
+    /// Marks the requirement as optional: it is needed only for `purpose`, not for the step itself.
+    pub const fn optional(self, purpose: &'static str) -> Self {
+        Self { applicability: Applicability::Optional(purpose), ..self }
     }
 
-    /// For people: each part of a sentence.
-    fn told(&self) -> Vec<String> {
-        let quoted = |all: &[&str]| all.iter().map(|one| format!("`{one}`")).collect::<Vec<_>>();
-        let verbs = |verbs: &[Verb]| listed(&quoted(&verbs.iter().map(|verb| verb.as_str()).collect::<Vec<_>>()));
-        let parts = match &self.what {
-            What::Aws { actions, .. } | What::AwsEverywhere { actions, .. } => quoted(actions),
-            What::Key { actions, of, .. } => vec![format!("{} on the KMS key of {of}", listed(&quoted(actions)))],
-            What::Kubernetes { verbs: of, resource, .. } => vec![format!("{} on `{resource}`", verbs(of))],
-            What::KubernetesNamed { verbs: of, .. } => vec![format!("{} on its resource", verbs(of))],
-            What::AwsDeclared(_) => vec!["the permissions that the step names".to_owned()],
-            What::Call(_) => Vec::new(),
-            What::Words(text) => vec![(*text).to_owned()],
+    /// Describes the requirement as parts of a sentence.
+    fn describe(&self) -> Vec<String> {
+        let quoted = |names: &[&str]| names.iter().map(|part| format!("`{part}`")).collect::<Vec<_>>();
+        let verbs =
+            |verbs: &[Verb]| join_with_and(&quoted(&verbs.iter().map(|verb| verb.as_str()).collect::<Vec<_>>()));
+        let parts = match &self.kind {
+            RequirementKind::Aws { actions, .. } | RequirementKind::AwsEverywhere { actions, .. } => quoted(actions),
+            RequirementKind::Key { actions, subject: of, .. } => {
+                vec![format!("{} on the KMS key of {of}", join_with_and(&quoted(actions)))]
+            }
+            RequirementKind::Kubernetes { verbs: required_verbs, resource, .. } => {
+                vec![format!("{} on `{resource}`", verbs(required_verbs))]
+            }
+            RequirementKind::KubernetesNamed { verbs: required_verbs, .. } => {
+                vec![format!("{} on its resource", verbs(required_verbs))]
+            }
+            RequirementKind::AwsDeclared(_) => vec!["the permissions that the step names".to_owned()],
+            RequirementKind::Call(_) => Vec::new(),
+            RequirementKind::Manual(text) => vec![(*text).to_owned()],
         };
-        match self.case {
-            Case::Always => parts,
-            Case::With(text) | Case::Dispensable(text) => vec![format!("{} ({text})", listed(&parts))],
+        match self.applicability {
+            Applicability::Always => parts,
+            Applicability::Conditional(text) | Applicability::Optional(text) => {
+                vec![format!("{} ({text})", join_with_and(&parts))]
+            }
         }
     }
 }
 
-/// `a`, `a and b`, `a, b and c`.
-fn listed(parts: &[String]) -> String {
+/// Joins parts as `a`, `a and b` or `a, b and c`.
+fn join_with_and(parts: &[String]) -> String {
     match parts {
         [] => String::new(),
-        [one] => one.clone(),
-        [begin @ .., last] => {
-            // A part that has an "and" of its own has to end visibly.
+        [part] => part.clone(),
+        [init @ .., last] => {
+            // Add a serial comma if a part contains "and" itself.
             let comma = if parts.iter().any(|part| part.contains(" and ")) { "," } else { "" };
-            format!("{}{comma} and {last}", begin.join(", "))
+            format!("{}{comma} and {last}", init.join(", "))
         }
     }
 }
 
-/// What an action needs, for people; `None` where that depends on what it is told to do.
-pub fn in_words<P: Needing>() -> Option<String> {
-    let parts: Vec<String> = P::NEEDS.iter().flat_map(Need::told).collect();
-    (!parts.is_empty()).then(|| listed(&parts))
+/// Describes an action's requirements. Returns `None` if they depend on what the step does.
+pub fn describe_requirements<P: RequiredPermissions>() -> Option<String> {
+    let parts: Vec<String> = P::NEEDS.iter().flat_map(Requirement::describe).collect();
+    (!parts.is_empty()).then(|| join_with_and(&parts))
 }
 
-/// Does an action with these parameters call AWS?
-pub fn calls_aws<P: Needing>() -> bool {
-    P::NEEDS.iter().any(|need| {
-        matches!(need.what, What::Aws { .. } | What::AwsEverywhere { .. } | What::AwsDeclared(_) | What::Key { .. })
+/// Returns true if an action with these parameters calls AWS.
+pub fn calls_aws<P: RequiredPermissions>() -> bool {
+    P::NEEDS.iter().any(|requirement| {
+        matches!(
+            requirement.kind,
+            RequirementKind::Aws { .. }
+                | RequirementKind::AwsEverywhere { .. }
+                | RequirementKind::AwsDeclared(_)
+                | RequirementKind::Key { .. }
+        )
     })
 }
 
-impl Needs {
-    /// Of these parameters, which call AWS in this region.
-    pub fn of<P: Needing>(parameters: &P, region: Option<&str>) -> Self {
-        let mut all = Self::default();
-        for need in P::NEEDS {
-            all.add(need, parameters);
+impl Requirements {
+    /// Collects the requirements of `parameters`, which call AWS in `region`.
+    pub fn for_parameters<P: RequiredPermissions>(parameters: &P, region: Option<&str>) -> Self {
+        let mut requirements = Self::default();
+        for requirement in P::NEEDS {
+            requirements.add(requirement, parameters);
         }
-        let mut services: Vec<&str> = all
+        let mut services: Vec<&str> = requirements
             .aws
             .iter()
-            .filter(|need| !need.dispensable)
-            .filter_map(|need| Some(need.action.split_once(':')?.0))
+            .filter(|requirement| !requirement.dispensable)
+            .filter_map(|requirement| Some(requirement.action.split_once(':')?.0))
             .collect();
         services.dedup();
         if let Some(region) = region {
             let api = |service: &str| Endpoint::Aws { service: service.to_owned(), region: region.to_owned() };
-            all.calls.extend(services.into_iter().map(api));
+            requirements.calls.extend(services.into_iter().map(api));
         }
-        for need in all.kubernetes.iter().filter(|need| !need.dispensable) {
-            let server = Endpoint::Kubernetes(need.on.cluster.clone());
-            if !all.calls.contains(&server) {
-                all.calls.push(server);
+        for requirement in requirements.kubernetes.iter().filter(|requirement| !requirement.dispensable) {
+            let server = Endpoint::Kubernetes(requirement.on.cluster.clone());
+            if !requirements.calls.contains(&server) {
+                requirements.calls.push(server);
             }
         }
-        all
+        requirements
     }
 
-    fn add<P: 'static>(&mut self, need: &Need<P>, parameters: &P) {
-        let dispensable = matches!(need.case, Case::Dispensable(_));
-        match &need.what {
-            What::Aws { actions, on, condition } => {
+    fn add<P: 'static>(&mut self, requirement: &Requirement<P>, parameters: &P) {
+        let optional = matches!(requirement.applicability, Applicability::Optional(_));
+        match &requirement.kind {
+            RequirementKind::Aws { actions, on, condition } => {
                 let (on, condition) = (on(parameters), condition(parameters));
                 if on.is_empty() {
                     return;
                 }
-                self.aws.extend(actions.iter().map(|&action| AwsNeed {
+                self.aws.extend(actions.iter().map(|&action| AwsPermission {
                     action: action.to_owned(),
                     on: Some(on.clone()),
                     condition: condition.clone(),
-                    dispensable,
+                    dispensable: optional,
                 }));
             }
-            What::AwsEverywhere { actions, when } => {
-                let all = actions.iter().filter(|_| when(parameters)).map(|&action| AwsNeed {
+            RequirementKind::AwsEverywhere { actions, when } => {
+                let permissions = actions.iter().filter(|_| when(parameters)).map(|&action| AwsPermission {
                     action: action.to_owned(),
                     on: None,
                     condition: None,
-                    dispensable,
+                    dispensable: optional,
                 });
-                self.aws.extend(all);
+                self.aws.extend(permissions);
             }
-            What::AwsDeclared(needs) => self.aws.extend(needs(parameters)),
-            What::Key { actions, via, region, .. } => {
-                self.keys.push(KeyNeed { actions, via, region: region(parameters), told: need.told().concat() });
+            RequirementKind::AwsDeclared(needs) => self.aws.extend(needs(parameters)),
+            RequirementKind::Key { actions, via, region, .. } => {
+                self.keys.push(KmsPermission {
+                    actions,
+                    via,
+                    region: region(parameters),
+                    told: requirement.describe().concat(),
+                });
             }
-            What::Kubernetes { verbs, resource, on } => {
+            RequirementKind::Kubernetes { verbs, resource, on } => {
                 for on in on(parameters) {
-                    let plural = Plural { resource: (*resource).to_owned(), cluster_wide: false, guessed: false };
-                    self.verbs(verbs, &plural, &on, dispensable);
+                    let plural = ResourceType { resource: (*resource).to_owned(), cluster_wide: false, guessed: false };
+                    self.add_verbs(verbs, &plural, &on, optional);
                 }
             }
-            What::KubernetesNamed { verbs, on } => {
+            RequirementKind::KubernetesNamed { verbs, on } => {
                 let (resource, on) = on(parameters);
-                self.verbs(verbs, &resource, &on, dispensable);
+                self.add_verbs(verbs, &resource, &on, optional);
             }
-            What::Call(server) => self.calls.push(server(parameters)),
-            What::Words(_) => {}
+            RequirementKind::Call(server) => self.calls.push(server(parameters)),
+            RequirementKind::Manual(_) => {}
         }
     }
 
-    fn verbs(&mut self, verbs: &[Verb], kind: &Plural, on: &Objects, dispensable: bool) {
-        let need = |verb: &Verb| KubernetesNeed {
+    fn add_verbs(&mut self, verbs: &[Verb], kind: &ResourceType, on: &ObjectSelection, optional: bool) {
+        let requirement = |verb: &Verb| KubernetesPermission {
             verb: *verb,
             resource: kind.resource.clone(),
             guessed: kind.guessed,
             on: on.clone(),
-            dispensable,
+            dispensable: optional,
         };
-        self.kubernetes.extend(verbs.iter().map(need));
+        self.kubernetes.extend(verbs.iter().map(requirement));
     }
 }

@@ -1,59 +1,59 @@
-//! Objects of Kubernetes, as the needs and touches of any service name them.
+//! References to Kubernetes objects, as used in the permissions and touches of any service.
 
 use crate::settings::KubernetesCluster;
-use kernel::model::{OPEN, Thing, Touch};
+use kernel::model::{ResourceKind, Touch, UNRESOLVED};
 
-/// The resource of a kind.
-pub struct Plural {
-    /// With its group: `deployments.apps`.
+/// The API resource of a Kubernetes kind.
+pub struct ResourceType {
+    /// The resource with its group, such as `deployments.apps`.
     pub resource: String,
-    /// It has no namespace.
+    /// True if the resource is not namespaced.
     pub cluster_wide: bool,
-    /// The kind is none of Kubernetes' own: the plural is made as English makes it.
+    /// True if the kind is not built in, so that its plural was derived by English rules.
     pub guessed: bool,
 }
 
-/// Objects of one resource of a cluster.
+/// A selection of objects of one resource in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Objects {
+pub struct ObjectSelection {
     /// The cluster.
     pub cluster: KubernetesCluster,
-    /// The namespace; `None` for what has none.
+    /// The namespace, or `None` for cluster-scoped objects.
     pub namespace: Option<String>,
-    /// Their names; empty: all of the namespace, or of the cluster.
+    /// The object names. Empty means all objects in the namespace or cluster.
     pub names: Vec<String>,
-    /// The labels that choose among all.
+    /// A label selector that narrows the selection.
     pub labels: Option<String>,
 }
 
 impl KubernetesCluster {
-    /// One object, by `namespace/name`.
-    pub(crate) fn object(&self, place: &str) -> Objects {
-        let (_, name) = place.split_once('/').unwrap_or((OPEN, OPEN));
-        Objects { names: vec![name.to_owned()], ..self.around(place) }
+    /// Selects one object by `namespace/name`.
+    pub(crate) fn object(&self, qualified_name: &str) -> ObjectSelection {
+        let (_, name) = qualified_name.split_once('/').unwrap_or((UNRESOLVED, UNRESOLVED));
+        ObjectSelection { names: vec![name.to_owned()], ..self.namespace_of(qualified_name) }
     }
 
-    /// All of the namespace in `namespace/name`: RBAC cannot name what is listed, nor what is created.
+    /// Selects the whole namespace of `namespace/name`, because RBAC cannot restrict `list` or `create` by name.
     /// <https://kubernetes.io/docs/reference/access-authn-authz/rbac/#referring-to-resources>
-    pub(crate) fn around(&self, place: &str) -> Objects {
-        self.all_of(place.split_once('/').map_or(OPEN, |(namespace, _)| namespace), None)
+    pub(crate) fn namespace_of(&self, qualified_name: &str) -> ObjectSelection {
+        self.in_namespace(qualified_name.split_once('/').map_or(UNRESOLVED, |(namespace, _)| namespace), None)
     }
 
-    /// All of a namespace, or those with some labels.
-    pub(crate) fn all_of(&self, namespace: &str, labels: Option<&str>) -> Objects {
+    /// Selects all objects of a namespace, or those that match `labels`.
+    pub(crate) fn in_namespace(&self, namespace: &str, labels: Option<&str>) -> ObjectSelection {
         let (cluster, namespace) = (self.clone(), Some(namespace.to_owned()));
-        Objects { cluster, namespace, names: Vec::new(), labels: labels.map(str::to_owned) }
+        ObjectSelection { cluster, namespace, names: Vec::new(), labels: labels.map(str::to_owned) }
     }
 
-    /// The objects of all namespaces, for one whose namespace only the cluster knows.
-    pub(crate) fn everywhere(&self) -> Objects {
-        Objects { cluster: self.clone(), namespace: None, names: Vec::new(), labels: None }
+    /// Selects the objects of all namespaces, for an object whose namespace only the cluster knows.
+    pub(crate) fn all_namespaces(&self) -> ObjectSelection {
+        ObjectSelection { cluster: self.clone(), namespace: None, names: Vec::new(), labels: None }
     }
 
-    /// All that is in a namespace, or in the cluster. A cluster is what the file calls it: two contexts count as
-    /// two clusters.
+    /// Returns a touch of a whole namespace or cluster. Clusters are identified by their configured name, so two
+    /// contexts count as two clusters.
     pub(crate) fn touch(&self, namespace: Option<&str>) -> Touch {
-        Touch::new(Thing::Kubernetes, [self.name()].into_iter().chain(namespace.map(str::to_owned)))
+        Touch::new(ResourceKind::Kubernetes, [self.name()].into_iter().chain(namespace.map(str::to_owned)))
     }
 
     fn name(&self) -> String {
@@ -62,16 +62,16 @@ impl KubernetesCluster {
     }
 }
 
-impl Objects {
-    /// The objects as what a step changes; `resource` is with its group.
+impl ObjectSelection {
+    /// Returns the objects as a step's touches. `resource` includes its group.
     pub(crate) fn touches(&self, resource: &str) -> Vec<Touch> {
-        let place = [self.cluster.name(), self.namespace.clone().unwrap_or_default(), resource.to_owned()];
-        let of = |names: Vec<String>| Touch::new(Thing::Kubernetes, place.iter().cloned().chain(names));
+        let prefix = [self.cluster.name(), self.namespace.clone().unwrap_or_default(), resource.to_owned()];
+        let to_touch = |names: Vec<String>| Touch::new(ResourceKind::Kubernetes, prefix.iter().cloned().chain(names));
         match &self.labels {
-            // Which ones have the labels is not known; two sets of them are taken for different objects.
-            Some(labels) => vec![of(vec![OPEN.to_owned(), labels.clone()])],
-            None if self.names.is_empty() => vec![of(Vec::new())],
-            None => self.names.iter().map(|name| of(vec![name.clone()])).collect(),
+            // The matching objects are unknown, so different selectors are assumed to select different objects.
+            Some(labels) => vec![to_touch(vec![UNRESOLVED.to_owned(), labels.clone()])],
+            None if self.names.is_empty() => vec![to_touch(Vec::new())],
+            None => self.names.iter().map(|name| to_touch(vec![name.clone()])).collect(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the parameters of every action tell of it, without any call.
+//! The metadata that every action derives from its parameters, without making any call.
 
 use serde::Serialize;
 
@@ -8,118 +8,118 @@ use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Repeat, Syntax, Touch};
 
-/// What an action's parameters tell of it, without any call.
+/// Metadata derived from an action's parameters, without making any call.
 pub trait Parameters {
-    /// What it changes, for the guards.
+    /// Returns the kind of change, which the guards use.
     fn effect(&self) -> EffectKind;
 
-    /// How an unknown outcome is resolved.
+    /// Returns the strategy for resolving an unknown outcome.
     fn repeat(&self) -> Repeat {
         Repeat::ByObservation
     }
 
-    /// The service whose writable copy it moves; `Some` exactly where the effect is `Promote`.
+    /// Returns the service whose writable copy the action moves. `Some` if and only if the effect is `Promote`.
     fn service(&self) -> Option<String> {
         None
     }
 
-    /// The region that it calls, where it calls one.
+    /// Returns the region that the action calls, if any.
     fn region(&self) -> Option<String> {
         None
     }
 
-    /// All regions are in this partition of AWS: an action without a region of its own calls the control plane there.
-    /// The default is not written down, so that a plan keeps its hash.
+    /// Sets the AWS partition of all regions. An action without its own region calls that partition's control plane.
+    /// The default partition is not serialized, so plans keep their hash.
     fn use_partition(&mut self, _partition: Partition) {}
 
-    /// Where it promotes: does it choose among copies in one region, so that the primary region is as
-    /// good a place for it as any?
+    /// Returns true if a promotion chooses among copies within one region, so that it may also run in the primary
+    /// region.
     fn within_region(&self) -> bool {
         false
     }
 
-    /// One line for people: what it touches. Without a secret.
+    /// Returns a one-line description of the target, without secrets.
     fn target(&self) -> String;
 
-    /// What it changes: the things themselves, whatever they are changed to. Nothing where it only looks.
+    /// Returns the resources that the action changes, regardless of their new values. Empty for a read-only action.
     fn touches(&self) -> Vec<Touch>;
 
-    /// How long it is expected to take, until runs have measured it.
+    /// Returns the expected duration, used until runs have measured it.
     fn estimate(&self) -> HumanDuration;
 
-    /// The values that later steps can use, told by `verify`.
+    /// Returns the outputs that `verify` provides to later steps.
     fn outputs(&self) -> &'static [Output] {
         &[]
     }
 
-    /// The same, where the file gives them their names.
+    /// Returns the outputs whose names are defined in the configuration.
     fn named_outputs(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Does it destroy what nobody can bring back (a store is emptied, tables are dropped), so that a
-    /// person has to say yes first? `check` refuses a plan where no `approval` comes before it.
+    /// Returns true if the action destroys data irreversibly (flushes a store, drops tables) and so needs an approval.
+    /// `check` rejects a plan without an `approval` before it.
     fn needs_approval(&self) -> bool {
         false
     }
 
-    /// Does it make things that later steps need to be there? A dry run does not hold their absence
-    /// against those.
+    /// Returns true if the action creates resources that later steps need. A dry run does not fail those steps because
+    /// the resources are absent.
     fn makes(&self) -> bool {
         false
     }
 
-    /// Is the work done by the call itself, and not by whoever is called? Then it has the whole time of its step.
+    /// Returns true if the call performs the work itself instead of delegating it. It then gets the whole timeout of
+    /// its step.
     fn works(&self) -> bool {
         false
     }
 
-    /// The parameters that are messages, as JSON pointers (one to a table or a list means each text
-    /// in it): templates that are filled in when the step
-    /// begins.
+    /// Returns JSON pointers to the parameters that are message templates, rendered when the step starts. A pointer to
+    /// a table or list covers every string in it.
     fn messages(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// By which rules the text at a place is read (a JSON pointer from the parameters on), so that a value in
-    /// it stays one.
+    /// Returns the syntax of the string at `pointer` (relative to the parameters), so that interpolated values can be
+    /// escaped.
     fn syntax(&self, pointer: &str) -> Option<Syntax> {
-        let url = ["/url", "/source"].iter().any(|end| pointer.ends_with(end));
-        url.then_some(Syntax::Url)
+        let is_url = ["/url", "/source"].iter().any(|suffix| pointer.ends_with(suffix));
+        is_url.then_some(Syntax::Url)
     }
 
-    /// Tells what can be seen to be wrong before an outage; `at` is the path of the parameters.
-    fn check(&self, at: &Path, report: &mut Report<'_>);
+    /// Validates the parameters at `path` without making any call.
+    fn check(&self, path: &Path, report: &mut Report<'_>);
 }
 
-/// A value that an action hands to later steps.
+/// A value that an action provides to later steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Output {
-    /// Its name: `endpoint`.
+    /// The name, such as `endpoint`.
     pub name: &'static str,
-    /// What it is.
+    /// A description of the value.
     pub meaning: &'static str,
-    /// A value of its form, which stands for it in `check`.
+    /// An example value, which `check` uses as a placeholder.
     pub sample: &'static str,
 }
 
-/// What parameters without `OUTPUTS` of their own hand on; where they have them, those go before these.
-pub trait HandsOnNothing {
-    /// Nothing.
+/// Provides an empty `OUTPUTS` for parameters that define none. An inherent constant takes precedence.
+pub trait NoOutputs {
+    /// The empty list.
     const OUTPUTS: &'static [Output] = &[];
 }
 
-impl<T: Parameters> HandsOnNothing for T {}
+impl<T: Parameters> NoOutputs for T {}
 
-/// The name of a service for the guard "one promotion per service and epoch".
-pub fn service(report: &mut Report<'_>, at: &Path, service: Option<&str>) {
+/// Validates the service name that the guard "one promotion per service and epoch" uses.
+pub fn validate_service(report: &mut Report<'_>, path: &Path, service: Option<&str>) {
     if let Some(service) = service {
-        crate::settings::common::plain_value(report, &at.key("service"), service);
+        crate::settings::common::validate_name_value(report, &path.key("service"), service);
     }
 }
 
-/// An address without what may be secret in it: its user, query and fragment are left out.
-pub fn shown(text: &SecretText) -> String {
+/// Formats a URL for display, without its credentials, query and fragment.
+pub fn display_url(text: &SecretText) -> String {
     match text {
         SecretText::Reference(secret) => format!("the address in {secret}"),
         SecretText::Plain(plain) => match url::Url::parse(plain) {

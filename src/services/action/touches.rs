@@ -1,50 +1,50 @@
-//! Which thing it is that an action changes, where its parameters can say the same thing in several ways.
+//! Builds canonical touches for resources that parameters can name in several ways.
 
 use std::path::{Component, Path};
 
 use crate::outside::redact::redact;
-use crate::services::action::parameters::shown;
+use crate::services::action::parameters::display_url;
 use crate::settings::secret::SecretText;
-use kernel::model::{Thing, Touch};
+use kernel::model::{ResourceKind, Touch};
 
-/// A file or folder; a folder is all that is in it.
+/// Returns the touch of a file, or of a directory with all its content.
 pub fn file(path: &Path) -> Touch {
     let parts = path.components().filter_map(|part| match part {
         Component::Normal(name) => Some(name.to_string_lossy()),
         _ => None,
     });
-    Touch::new(Thing::File, parts)
+    Touch::new(ResourceKind::File, parts)
 }
 
-/// A record, whoever serves its zone.
+/// Returns the touch of a DNS record, for any provider.
 pub fn record(server: &str, zone: &str, name: &str) -> Touch {
-    let plain = |name: &str| name.trim_end_matches('.').to_ascii_lowercase();
-    Touch::new(Thing::DnsRecord, [server.to_ascii_lowercase(), plain(zone), plain(name)])
+    let normalize = |name: &str| name.trim_end_matches('.').to_ascii_lowercase();
+    Touch::new(ResourceKind::DnsRecord, [server.to_ascii_lowercase(), normalize(zone), normalize(name)])
 }
 
-/// What a web server does. Parameters of the query are compared, and not shown.
+/// Returns the touch of a URL. Query parameters are compared but not displayed.
 pub fn url(url: &SecretText) -> Touch {
     let query = match url {
         SecretText::Plain(text) => text.split_once('?').map(|(_, query)| redact(&format!("?{query}"), &[])),
         SecretText::Reference(_) => None,
     };
-    Touch::new(Thing::Url, std::iter::once(shown(url)).chain(query))
+    Touch::new(ResourceKind::Url, std::iter::once(display_url(url)).chain(query))
 }
 
-/// Everything on a server of PostgreSQL or Redis. An address that is given by reference is the thing that
-/// the reference names: two references count as two servers.
-pub fn server(thing: Thing, address: &SecretText) -> Touch {
-    Touch::new(thing, [place(thing, address).0])
+/// Returns the touch of a whole PostgreSQL or Redis server. An address given by reference is identified by the
+/// reference, so two references count as two servers.
+pub fn server(kind: ResourceKind, address: &SecretText) -> Touch {
+    Touch::new(kind, [parse_server_and_database(kind, address).0])
 }
 
-/// One database of it, as far as the address names one.
-pub fn database(thing: Thing, address: &SecretText) -> Touch {
-    let (server, database) = place(thing, address);
-    Touch::new(thing, std::iter::once(server).chain(database))
+/// Returns the touch of one database, or of the whole server if the address names none.
+pub fn database(kind: ResourceKind, address: &SecretText) -> Touch {
+    let (server, database) = parse_server_and_database(kind, address);
+    Touch::new(kind, std::iter::once(server).chain(database))
 }
 
-/// Host and port, and the database. Never the user or the password.
-fn place(thing: Thing, address: &SecretText) -> (String, Option<String>) {
+/// Returns `host:port` and the database, never the user or password.
+fn parse_server_and_database(kind: ResourceKind, address: &SecretText) -> (String, Option<String>) {
     let text = match address {
         SecretText::Reference(secret) => return (secret.to_string(), None),
         SecretText::Plain(text) => text,
@@ -53,17 +53,18 @@ fn place(thing: Thing, address: &SecretText) -> (String, Option<String>) {
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let rest = rest.rsplit('@').next().unwrap_or_default();
     let (host, database) = rest.split_once('/').unwrap_or((rest, ""));
-    let of_query = |key: &str| url::form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == key);
-    let of_query = |key: &str| of_query(key).map(|(_, value)| value.into_owned()).unwrap_or_default();
-    // The directory of a Unix socket stands there.
-    let host = if host.is_empty() { of_query("host") } else { host.to_ascii_lowercase() };
+    let query_value = |key: &str| url::form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == key);
+    let query_value = |key: &str| query_value(key).map(|(_, value)| value.into_owned()).unwrap_or_default();
+    // The `host` parameter holds the directory of a Unix socket.
+    let host = if host.is_empty() { query_value("host") } else { host.to_ascii_lowercase() };
     let (name, port) = match host.rsplit_once(':') {
         Some((name, port)) if !port.is_empty() && port.bytes().all(|c| c.is_ascii_digit()) => (name, port.to_owned()),
-        _ => (host.as_str(), of_query("port")),
+        _ => (host.as_str(), query_value("port")),
     };
-    let (usual_port, usual_database) = if thing == Thing::Redis { ("6379", Some("0")) } else { ("5432", None) };
-    let port = if port.is_empty() { usual_port } else { &port };
-    let database = Some(database).filter(|name| !name.is_empty()).or(usual_database);
+    let (default_port, default_database) =
+        if kind == ResourceKind::Redis { ("6379", Some("0")) } else { ("5432", None) };
+    let port = if port.is_empty() { default_port } else { &port };
+    let database = Some(database).filter(|name| !name.is_empty()).or(default_database);
     (format!("{name}:{port}"), database.map(str::to_owned))
 }
 
@@ -76,21 +77,21 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_the_server_that_it_leads_to() {
-        let shop = database(Thing::Postgres, &plain("postgresql://app:secret@DB.example/shop?sslmode=require"));
+    fn equivalent_addresses_overlap() {
+        let shop = database(ResourceKind::Postgres, &plain("postgresql://app:secret@DB.example/shop?sslmode=require"));
         assert_eq!(shop.to_string(), "PostgreSQL db.example:5432/shop");
-        let other = |text: &str| shop.overlaps(&database(Thing::Postgres, &plain(text)));
-        assert!(other("postgres://admin@db.example:5432/shop") && other("postgresql://db.example"));
-        assert!(!other("postgresql://db.example/billing") && !other("postgresql://db.example:5433/shop"));
-        assert!(shop.overlaps(&server(Thing::Postgres, &plain("postgresql://db.example/billing"))), "all of it");
-        let cache = database(Thing::Redis, &plain("redis://:p/w@cache"));
-        assert_eq!(cache, database(Thing::Redis, &plain("rediss://cache:6379/0")));
-        let socket = server(Thing::Postgres, &plain("postgresql:///shop?host=/run/postgresql&port=5433"));
+        let overlaps = |text: &str| shop.overlaps(&database(ResourceKind::Postgres, &plain(text)));
+        assert!(overlaps("postgres://admin@db.example:5432/shop") && overlaps("postgresql://db.example"));
+        assert!(!overlaps("postgresql://db.example/billing") && !overlaps("postgresql://db.example:5433/shop"));
+        assert!(shop.overlaps(&server(ResourceKind::Postgres, &plain("postgresql://db.example/billing"))), "all of it");
+        let cache = database(ResourceKind::Redis, &plain("redis://:p/w@cache"));
+        assert_eq!(cache, database(ResourceKind::Redis, &plain("rediss://cache:6379/0")));
+        let socket = server(ResourceKind::Postgres, &plain("postgresql:///shop?host=/run/postgresql&port=5433"));
         assert_eq!(socket.to_string(), "PostgreSQL /run/postgresql:5433");
     }
 
     #[test]
-    fn a_path_and_a_name_are_the_same_in_each_way_to_write_them() {
+    fn paths_and_names_are_normalized() {
         assert_eq!(file(Path::new("/var//lib/./x")), file(Path::new("/var/lib/x")));
         assert_eq!(record("route53", "Z1", "API.example."), record("route53", "z1", "api.example"));
         let hook = |query: &str| url(&plain(&format!("https://u:p@x.example/a?{query}")));

@@ -9,67 +9,73 @@ use super::{AddressRead, AddressSet};
 use crate::clients::Failure;
 use crate::clients::private_file::replace;
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, LOOK, on_disk, only_looks, until, value};
+use crate::services::action::phases::{
+    READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, refuse_read_only, run_blocking, sanitize_output,
+};
 use crate::services::secretsmanager::text::with_host;
-use crate::settings::server_name::{Server, url_in};
+use crate::settings::server_name::{HostPort, read_url_file};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
-/// Replaces the host of a URL in a file. The URL may hold a password: no text of ours has more of it than the host.
+/// Replaces the host of a URL in a file. The URL may contain a password, so messages show only its host.
 pub(crate) struct Set {
     pub(super) params: AddressSet,
 }
 
-/// The URL as it is and as it shall be, with the host and port of both. No `Debug`: it is a secret.
-struct Seen {
-    url: String,
-    wanted: String,
+/// The current and desired URL, with the host and port of each. Does not implement `Debug` because the URLs are secret.
+struct UrlChange {
+    current_url: String,
+    desired_url: String,
     from: String,
     to: String,
 }
 
 impl Set {
-    fn look(path: &Path, host: &str) -> Result<Seen, Failure> {
-        let url = url_in(path).map_err(Failure::refused)?;
-        let refused = |why: String| Failure::refused(format!("{} {why}", path.display()));
-        let wanted = with_host(&url, host).map_err(refused)?;
-        let place = |url: &str| Server::of(url).map(|server| server.to_string()).map_err(refused);
-        let (from, to) = (place(&url)?, place(&wanted)?);
-        Ok(Seen { url, wanted, from, to })
+    fn plan_change(path: &Path, host: &str) -> Result<UrlChange, Failure> {
+        let url = read_url_file(path).map_err(Failure::refused)?;
+        let refused = |reason: String| Failure::refused(format!("{} {reason}", path.display()));
+        let desired_url = with_host(&url, host).map_err(refused)?;
+        let address_of = |url: &str| HostPort::from_url(url).map(|server| server.to_string()).map_err(refused);
+        let (from, to) = (address_of(&url)?, address_of(&desired_url)?);
+        Ok(UrlChange { current_url: url, desired_url, from, to })
     }
 
-    async fn looked(&self, host: &str, until: Instant) -> Result<Seen, Failure> {
+    async fn read_change(&self, host: &str, deadline: Instant) -> Result<UrlChange, Failure> {
         let (path, host) = (self.params.file.clone(), host.to_owned());
-        on_disk(until, move || Self::look(&path, &host)).await?
+        run_blocking(deadline, move || Self::plan_change(&path, &host)).await?
     }
 
     async fn write(&self, context: &ActionContext, host: &str) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let seen = match self.looked(host, until).await {
-            Ok(seen) => seen,
-            Err(failure) => return Ok(failure.not_sent()),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let change = match self.read_change(host, deadline).await {
+            Ok(change) => change,
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
-        let (path, text) = (self.params.file.clone(), format!("{}\n", seen.wanted));
+        let (path, text) = (self.params.file.clone(), format!("{}\n", change.desired_url));
         context.permit()?;
-        Ok(match on_disk(until, move || replace(&path, text.as_bytes())).await {
-            Ok(Ok(())) => Applied::Accepted { evidence: self.told(&seen.to) },
+        Ok(match run_blocking(deadline, move || replace(&path, text.as_bytes())).await {
+            Ok(Ok(())) => Applied::Accepted { evidence: self.describe(&change.to) },
             Ok(Err(error)) => {
-                Failure::refused(format!("cannot write {}: {error}", self.params.file.display())).applied()
+                Failure::refused(format!("cannot write {}: {error}", self.params.file.display())).into_applied()
             }
-            Err(failure) => failure.applied(),
+            Err(failure) => failure.into_applied(),
         })
     }
 
-    fn told(&self, place: &str) -> String {
-        format!("{} leads to {place}", self.params.file.display())
+    fn describe(&self, address: &str) -> String {
+        format!("{} leads to {address}", self.params.file.display())
     }
 }
 
 impl Action for Set {
     async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.looked(&self.params.host, until(context, LOOK)).await {
-            Ok(seen) if seen.url == seen.wanted => Observed::Done { evidence: self.told(&seen.to) },
-            Ok(seen) => Observed::NotDone { evidence: self.told(&seen.from), before: json!({ "host": seen.from }) },
-            Err(failure) => failure.observed(),
+        match self.read_change(&self.params.host, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(change) if change.current_url == change.desired_url => {
+                Observed::Done { evidence: self.describe(&change.to) }
+            }
+            Ok(change) => {
+                Observed::NotDone { evidence: self.describe(&change.from), before: json!({ "host": change.from }) }
+            }
+            Err(failure) => failure.into_observed(),
         }
     }
 
@@ -78,10 +84,10 @@ impl Action for Set {
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.looked(&self.params.host, until(context, LOOK)).await {
-            Ok(seen) if seen.url == seen.wanted => Verified::yes(self.told(&seen.to)),
-            Ok(seen) => Verified::NotYet { evidence: self.told(&seen.from) },
-            Err(failure) => failure.verified(),
+        match self.read_change(&self.params.host, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(change) if change.current_url == change.desired_url => Verified::yes(self.describe(&change.to)),
+            Ok(change) => Verified::NotYet { evidence: self.describe(&change.from) },
+            Err(failure) => failure.into_verified(),
         }
     }
 
@@ -93,49 +99,52 @@ impl Action for Set {
     }
 }
 
-/// Hands on where the URL in a file leads to.
+/// Outputs the server address from the URL in a file.
 pub(crate) struct Read {
     pub(super) params: AddressRead,
 }
 
 impl Read {
-    async fn server(&self, context: &ActionContext) -> Result<(Server, Outputs), Failure> {
+    async fn read_server(&self, context: &ActionContext) -> Result<(HostPort, Outputs), Failure> {
         let params = self.params.clone();
-        on_disk(until(context, LOOK), move || read(&params)).await?.map_err(Failure::refused)
+        run_blocking(call_deadline(context, READ_TIMEOUT), move || read_address(&params))
+            .await?
+            .map_err(Failure::refused)
     }
 }
 
-fn read(AddressRead { file, begins }: &AddressRead) -> Result<(Server, Outputs), String> {
-    let server = Server::of(&url_in(file)?).map_err(|why| format!("{} {why}", file.display()))?;
-    let name = server.name().map(value);
+fn read_address(AddressRead { file, begins }: &AddressRead) -> Result<(HostPort, Outputs), String> {
+    let server = HostPort::from_url(&read_url_file(file)?).map_err(|reason| format!("{} {reason}", file.display()))?;
+    let name = server.name().map(sanitize_output);
     let rest = name.as_ref().and_then(|name| name.strip_prefix(begins.as_str())).map(str::to_owned);
     if rest.is_none() && !begins.is_empty() {
         return Err(format!("{} leads to {server}, whose name does not begin with {begins}", file.display()));
     }
     let port = server.port.map(|port| port.to_string());
-    let all = [("host", Some(value(&server.host))), ("port", port), ("name", name), (AddressRead::REST, rest)];
-    let outputs = all.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
+    let entries =
+        [("host", Some(sanitize_output(&server.host))), ("port", port), ("name", name), (AddressRead::REST, rest)];
+    let outputs = entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
     Ok((server, outputs))
 }
 
 impl Action for Read {
     async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.server(context).await {
+        match self.read_server(context).await {
             Ok((server, _)) => Observed::InProgress { evidence: format!("it leads to {server}") },
-            Err(failure) => failure.observed(),
+            Err(failure) => failure.into_observed(),
         }
     }
 
     async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        Ok(only_looks())
+        Ok(refuse_read_only())
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.server(context).await {
+        match self.read_server(context).await {
             Ok((server, outputs)) => {
                 Verified::Yes { evidence: format!("{} leads to {server}", self.params.file.display()), outputs }
             }
-            Err(failure) => failure.verified(),
+            Err(failure) => failure.into_verified(),
         }
     }
 }

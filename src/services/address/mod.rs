@@ -1,4 +1,4 @@
-//! Addresses in files of this host.
+//! Actions on server URLs that are stored in local files.
 
 mod file;
 mod settings;
@@ -12,16 +12,16 @@ use crate::services::action::family::actions;
 pub use settings::{AddressRead, AddressSet};
 
 actions! {
-    /// Addresses in files of this host.
+    /// Actions on server URLs that are stored in local files.
     AddressAction {
         /// Changes the host of the URL in a file.
         Set(AddressSet) = "address.set",
-        /// Reads which server the URL in a file leads to.
+        /// Reads the server address from the URL in a file.
         Read(AddressRead) = "address.read",
     }
 }
 
-/// Builds an action of the family.
+/// Builds an `address.*` action.
 pub fn build(action: AddressAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     match action {
         AddressAction::Set(params) => Ok(Box::new(file::Set { params })),

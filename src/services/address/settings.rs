@@ -1,17 +1,17 @@
-//! Addresses in files of this host.
+//! Parameters of the `address.*` actions.
 
 use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::services::action::touches::file;
-use crate::services::secretsmanager::settings::address_or_host;
+use crate::services::secretsmanager::settings::check_host;
 use crate::services::{Output, Parameters};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use crate::settings::server_name::file_of_url;
+use crate::settings::server_name::validate_url_file;
 use kernel::model::{EffectKind, HumanDuration, Syntax, Touch};
 
 /// `address.set` changes the host of the URL that a file on this machine contains. Every probe and step that reads its
@@ -30,8 +30,8 @@ pub struct AddressSet {
     pub host: String,
 }
 
-impl Needing for AddressSet {
-    const NEEDS: &'static [Need<Self>] = &[Need::words("to write in the directory of the file")];
+impl RequiredPermissions for AddressSet {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::manual("to write in the directory of the file")];
 }
 
 impl Parameters for AddressSet {
@@ -56,8 +56,8 @@ impl Parameters for AddressSet {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        file_of_url(report, &at.key("file"), &self.file);
-        address_or_host(report, &at.key("host"), &self.host);
+        validate_url_file(report, &at.key("file"), &self.file);
+        check_host(report, &at.key("host"), &self.host);
     }
 }
 
@@ -78,10 +78,10 @@ pub struct AddressRead {
 }
 
 impl AddressRead {
-    /// The output that `name` is made of, behind `begins`.
+    /// The name of the output that holds the part of `name` after the prefix `begins`.
     pub const REST: &'static str = "rest";
 
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[
         Output { name: "host", meaning: "the host of the URL", sample: "shop.c9aky.us-east-1.rds.amazonaws.com" },
         Output { name: "port", meaning: "its port, or the usual one of its scheme", sample: "5432" },
@@ -94,8 +94,8 @@ impl AddressRead {
     ];
 }
 
-impl Needing for AddressRead {
-    const NEEDS: &'static [Need<Self>] = &[Need::words("to read the file")];
+impl RequiredPermissions for AddressRead {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::manual("to read the file")];
 }
 
 impl Parameters for AddressRead {
@@ -124,6 +124,6 @@ impl Parameters for AddressRead {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        file_of_url(report, &at.key("file"), &self.file);
+        validate_url_file(report, &at.key("file"), &self.file);
     }
 }

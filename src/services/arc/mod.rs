@@ -19,7 +19,7 @@ actions! {
     }
 }
 
-/// The actions of the Application Recovery Controller.
+/// Builds an `arc.*` action.
 pub fn build(
     ArcAction::RoutingControl(params): ArcAction,
     clients: Arc<Clients>,

@@ -6,9 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Endpoint, Need, Needing};
+use crate::services::action::needs::{Endpoint, RequiredPermissions, Requirement};
 use crate::settings::arn::Arn;
-use crate::settings::common::aws_region;
+use crate::settings::common::validate_aws_region;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -57,23 +57,23 @@ pub enum ArcState {
 }
 
 impl ArcRoutingControl {
-    fn on(&self) -> Vec<Arn> {
+    fn arns(&self) -> Vec<Arn> {
         self.states.keys().filter_map(|control| Arn::parse(control)).collect()
     }
 }
 
-impl Needing for ArcRoutingControl {
+impl RequiredPermissions for ArcRoutingControl {
     const REGIONAL: bool = false;
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(
             &[
                 "route53-recovery-cluster:GetRoutingControlState",
                 "route53-recovery-cluster:UpdateRoutingControlState",
                 "route53-recovery-cluster:UpdateRoutingControlStates",
             ],
-            Self::on,
+            Self::arns,
         ),
-        Need::call(|_| Endpoint::Anywhere("route53-recovery-cluster")),
+        Requirement::call(|_| Endpoint::Anywhere("route53-recovery-cluster")),
     ];
 }
 
@@ -88,7 +88,7 @@ impl Parameters for ArcRoutingControl {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -108,11 +108,11 @@ impl Parameters for ArcRoutingControl {
         }
         for (index, endpoint) in self.endpoints.iter().enumerate() {
             let at = at.key("endpoints").index(index);
-            aws_region(report, &at.key("region"), &endpoint.region);
-            let well = url::Url::parse(&endpoint.url).is_ok_and(|url| {
+            validate_aws_region(report, &at.key("region"), &endpoint.region);
+            let is_valid = url::Url::parse(&endpoint.url).is_ok_and(|url| {
                 matches!(url.scheme(), "https" | "http") && url.has_host() && url.password().is_none()
             });
-            if !well {
+            if !is_valid {
                 report.error(
                     "bad_endpoint",
                     &at.key("url"),
@@ -121,7 +121,7 @@ impl Parameters for ArcRoutingControl {
                 );
             }
         }
-        // The API takes that many at once.
+        // The API accepts at most ten controls per call.
         if self.states.is_empty() || self.states.len() > 10 {
             report.error(
                 "how_many_controls",
@@ -139,7 +139,7 @@ impl Parameters for ArcRoutingControl {
     }
 }
 
-/// The last part of a routing control's ARN, for people.
+/// Returns the last segment of a routing control's ARN, for display.
 pub fn control_name(arn: &str) -> &str {
     arn.rsplit('/').next().unwrap_or(arn)
 }

@@ -11,7 +11,7 @@ use super::AutoscalingSetDesired;
 use super::set_desired::SetDesired;
 use crate::clients::{Clients, Failure, aws};
 use crate::ports::{ActionContext, AnyAction, Denied};
-use crate::services::action::autoscaler::{Autoscaler, Bounds, Found, TAG, WithLimits};
+use crate::services::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::services::action::count::Like;
 use crate::services::action::like::Scaling;
 
@@ -21,7 +21,7 @@ impl Scaling for AutoscalingSetDesired {
         if self.keep_limits {
             return Ok(Box::new(action));
         }
-        Ok(Box::new(WithLimits {
+        Ok(Box::new(WithAutoscalerLimits {
             autoscaler: Group(action.clone()),
             action: Box::new(action),
             count,
@@ -37,41 +37,41 @@ impl Scaling for AutoscalingSetDesired {
         &'a self,
         like: &'a Like,
         clients: &'a Arc<Clients>,
-        until: Instant,
+        deadline: Instant,
     ) -> BoxFuture<'a, Result<i32, Failure>> {
         let params = Self {
             region: like.like.clone(),
             group: like.name.as_ref().unwrap_or(&self.group).clone(),
             ..self.clone()
         };
-        let there = SetDesired { params, desired: 0, clients: Arc::clone(clients) };
-        Box::pin(async move { Ok(there.look(until).await?.desired_capacity().unwrap_or_default()) })
+        let source = SetDesired { params, desired: 0, clients: Arc::clone(clients) };
+        Box::pin(async move { Ok(source.fetch_group(deadline).await?.desired_capacity().unwrap_or_default()) })
     }
 }
 
 struct Group(SetDesired);
 
 impl Group {
-    async fn client(&self, until: Instant) -> Result<Client, Failure> {
-        Ok(self.0.clients.aws_turn(&self.0.params.region, until).await?.api(Client::new))
+    async fn client(&self, deadline: Instant) -> Result<Client, Failure> {
+        Ok(self.0.clients.paced_aws(&self.0.params.region, deadline).await?.api(Client::new))
     }
 }
 
 impl Autoscaler for Group {
     type Handle = ();
 
-    async fn find(&self, until: Instant) -> Result<Option<Found<()>>, Failure> {
-        let (name, group) = (&self.0.params.group, self.0.look(until).await?);
+    async fn find(&self, deadline: Instant) -> Result<Option<AutoscalerState<()>>, Failure> {
+        let (name, group) = (&self.0.params.group, self.0.fetch_group(deadline).await?);
         let bounds = Bounds { min: group.min_size().unwrap_or(0), max: group.max_size().unwrap_or(i32::MAX) };
-        let request = self.client(until).await?.describe_policies().auto_scaling_group_name(name);
-        let scales_in = match aws::call("autoscaling DescribePolicies", until, request.send()).await {
-            Ok(answer) => answer.scaling_policies().iter().any(|policy| policy.enabled() != Some(false)),
-            // The limits have to change whether there is a policy or not.
+        let request = self.client(deadline).await?.describe_policies().auto_scaling_group_name(name);
+        let scales_in = match aws::call("autoscaling DescribePolicies", deadline, request.send()).await {
+            Ok(response) => response.scaling_policies().iter().any(|policy| policy.enabled() != Some(false)),
+            // The limits must change whether or not there is a policy.
             Err(_) if !(bounds.min..=bounds.max).contains(&self.0.desired) => false,
             Err(failure) => return Err(failure),
         };
-        let note = group.tags().iter().find(|tag| tag.key() == Some(TAG)).and_then(|tag| tag.value.clone());
-        Ok(Some(Found { name: format!("Auto Scaling group {name}"), bounds, scales_in, note, handle: () }))
+        let note = group.tags().iter().find(|tag| tag.key() == Some(LIMITS_TAG)).and_then(|tag| tag.value.clone());
+        Ok(Some(AutoscalerState { name: format!("Auto Scaling group {name}"), bounds, scales_in, note, handle: () }))
     }
 
     /// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_UpdateAutoScalingGroup.html>
@@ -81,9 +81,9 @@ impl Autoscaler for Group {
         (): &(),
         to: Bounds,
         note: &str,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<Result<(), Failure>, Denied> {
-        let client = match self.client(until).await {
+        let client = match self.client(deadline).await {
             Ok(client) => client,
             Err(failure) => return Ok(Err(failure)),
         };
@@ -91,19 +91,19 @@ impl Autoscaler for Group {
         let tag = Tag::builder()
             .resource_type("auto-scaling-group")
             .resource_id(name)
-            .key(TAG)
+            .key(LIMITS_TAG)
             .value(note)
             .propagate_at_launch(false)
             .build();
         context.permit()?;
         if let Err(failure) =
-            aws::call("autoscaling CreateOrUpdateTags", until, client.create_or_update_tags().tags(tag).send()).await
+            aws::call("autoscaling CreateOrUpdateTags", deadline, client.create_or_update_tags().tags(tag).send()).await
         {
             return Ok(Err(failure));
         }
         let request =
             client.update_auto_scaling_group().auto_scaling_group_name(name).min_size(to.min).max_size(to.max);
         context.permit()?;
-        Ok(aws::call("autoscaling UpdateAutoScalingGroup", until, request.send()).await.map(drop))
+        Ok(aws::call("autoscaling UpdateAutoScalingGroup", deadline, request.send()).await.map(drop))
     }
 }

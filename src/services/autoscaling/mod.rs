@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::clients::Clients;
 use crate::ports::AnyAction;
 use crate::services::action::family::actions;
-use crate::services::action::like::scaled;
+use crate::services::action::like::build_scaling_action;
 
 pub use settings::AutoscalingSetDesired;
 
@@ -21,10 +21,10 @@ actions! {
     }
 }
 
-/// The actions of EC2 Auto Scaling.
+/// Builds an `autoscaling.*` action.
 pub fn build(
     AutoscalingAction::SetDesired(params): AutoscalingAction,
     clients: Arc<Clients>,
 ) -> Result<Box<dyn AnyAction>, String> {
-    scaled(params.desired.clone(), params, clients)
+    build_scaling_action(params.desired.clone(), params, clients)
 }

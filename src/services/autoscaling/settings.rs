@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
 use crate::services::action::count::Count;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::action::serving::check_percent;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::action::serving::validate_percent;
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty};
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// `autoscaling.set_desired` sets the desired capacity of an Auto Scaling group. Done when the group has this desired
 /// capacity and as many instances are healthy and in service.
@@ -50,24 +50,26 @@ pub struct AutoscalingSetDesired {
 }
 
 impl AutoscalingSetDesired {
-    /// The name holds an id that only AWS knows.
-    fn on(&self) -> Vec<Arn> {
-        let kind = format!("autoScalingGroup:{OPEN}:autoScalingGroupName/");
+    /// Returns the group's ARN. It contains an ID that only AWS knows, which is left open.
+    fn arns(&self) -> Vec<Arn> {
+        let kind = format!("autoScalingGroup:{UNRESOLVED}:autoScalingGroupName/");
         vec![Arn::new("autoscaling", &self.region, &kind, &self.group)]
     }
 }
 
-impl Needing for AutoscalingSetDesired {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws_everywhere(&["autoscaling:DescribeAutoScalingGroups"]),
-        Need::aws(&["autoscaling:SetDesiredCapacity"], Self::on),
-        Need::aws_everywhere(&["autoscaling:DescribePolicies"]).dispensable("to see scaling policies"),
-        Need::aws(&["autoscaling:UpdateAutoScalingGroup", "autoscaling:CreateOrUpdateTags"], |it: &Self| {
-            if it.keep_limits { Vec::new() } else { it.on() }
+impl RequiredPermissions for AutoscalingSetDesired {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws_everywhere(&["autoscaling:DescribeAutoScalingGroups"]),
+        Requirement::aws(&["autoscaling:SetDesiredCapacity"], Self::arns),
+        Requirement::aws_everywhere(&["autoscaling:DescribePolicies"]).optional("to see scaling policies"),
+        Requirement::aws(&["autoscaling:UpdateAutoScalingGroup", "autoscaling:CreateOrUpdateTags"], |params: &Self| {
+            if params.keep_limits { Vec::new() } else { params.arns() }
         })
-        .dispensable("to change its limits"),
-        Need::aws_everywhere_if(&["elasticloadbalancing:DescribeTargetHealth"], |it: &Self| it.healthy_targets)
-            .only("with `healthy_targets`"),
+        .optional("to change its limits"),
+        Requirement::aws_everywhere_if(&["elasticloadbalancing:DescribeTargetHealth"], |params: &Self| {
+            params.healthy_targets
+        })
+        .conditional("with `healthy_targets`"),
     ];
 }
 
@@ -85,7 +87,7 @@ impl Parameters for AutoscalingSetDesired {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -93,9 +95,9 @@ impl Parameters for AutoscalingSetDesired {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("group"), &self.group);
-        check_percent(report, at, self.done_at_percent);
-        self.desired.check(&at.key("desired"), report);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("group"), &self.group);
+        validate_percent(report, at, self.done_at_percent);
+        self.desired.validate(&at.key("desired"), report);
     }
 }

@@ -1,4 +1,4 @@
-//! Any API of AWS, for what no other action does.
+//! Generic calls to any AWS API, for changes that no dedicated action covers.
 
 mod call;
 mod pattern;
@@ -21,13 +21,13 @@ actions! {
     }
 }
 
-/// Builds the action of these parameters.
+/// Builds an `aws.*` action.
 ///
 /// # Errors
-/// Where they contradict each other.
+/// Fails if the parameters are inconsistent.
 pub fn build(AwsAction::Call(params): AwsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
-    match params.faults().into_iter().next() {
-        Some((key, what, fix)) => Err(format!("`{key}`: {what}; {fix}")),
+    match params.validation_errors().into_iter().next() {
+        Some((key, problem, fix)) => Err(format!("`{key}`: {problem}; {fix}")),
         None => Ok(Box::new(call::Call { params, clients })),
     }
 }

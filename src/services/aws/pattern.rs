@@ -1,39 +1,39 @@
-//! Answers held against patterns, and the values that an undo takes from them.
+//! Matches responses against patterns, and extracts the values that an undo needs.
 
 use serde_json::{Map, Value, json};
 
-/// XML has only texts: `true` and `"true"` are the same.
-pub(super) fn text(value: &Value) -> String {
+/// Converts a scalar to a string. XML has only strings, so `true` and `"true"` are equal.
+pub(super) fn scalar_string(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// The keys of the pattern that the answer does not match.
-pub(super) fn unmatched<'p>(answer: &Value, pattern: &'p Map<String, Value>) -> Vec<&'p str> {
-    pattern.iter().filter(|(key, wanted)| !matches(&answer[key], wanted)).map(|(key, _)| key.as_str()).collect()
+/// Returns the keys of the pattern that the response does not match.
+pub(super) fn unmatched_keys<'p>(response: &Value, pattern: &'p Map<String, Value>) -> Vec<&'p str> {
+    pattern.iter().filter(|(key, expected)| !matches(&response[key], expected)).map(|(key, _)| key.as_str()).collect()
 }
 
-fn matches(found: &Value, wanted: &Value) -> bool {
-    match (found, wanted) {
-        _ if *wanted == json!({ "absent": true }) || *wanted == json!([]) => {
-            [json!(null), json!(""), json!([]), json!({})].contains(found)
+fn matches(actual: &Value, expected: &Value) -> bool {
+    match (actual, expected) {
+        _ if *expected == json!({ "absent": true }) || *expected == json!([]) => {
+            [json!(null), json!(""), json!([]), json!({})].contains(actual)
         }
-        (_, Value::Array(all)) => all.iter().all(|wanted| matches(found, wanted)),
-        (Value::Array(all), _) => all.iter().any(|found| matches(found, wanted)),
-        (_, Value::Object(pattern)) => found.is_object() && unmatched(found, pattern).is_empty(),
-        (Value::Number(found), Value::Number(wanted)) => found.as_f64() == wanted.as_f64(),
-        _ => !found.is_null() && text(found) == text(wanted),
+        (_, Value::Array(items)) => items.iter().all(|expected| matches(actual, expected)),
+        (Value::Array(items), _) => items.iter().any(|actual| matches(actual, expected)),
+        (_, Value::Object(pattern)) => actual.is_object() && unmatched_keys(actual, pattern).is_empty(),
+        (Value::Number(actual), Value::Number(expected)) => actual.as_f64() == expected.as_f64(),
+        _ => !actual.is_null() && scalar_string(actual) == scalar_string(expected),
     }
 }
 
-/// Calls `each` with every `{ before = POINTER }` and its pointer.
-pub(super) fn each_before(value: &mut Value, each: &mut impl FnMut(&mut Value, &str)) {
-    let only = value.as_object().filter(|table| table.len() == 1);
-    if let Some(pointer) = only.and_then(|table| table.get("before")?.as_str()).map(str::to_owned) {
-        return each(value, &pointer);
+/// Calls `visit` with every `{ before = POINTER }` placeholder and its pointer.
+pub(super) fn visit_placeholders(value: &mut Value, visit: &mut impl FnMut(&mut Value, &str)) {
+    let single_entry = value.as_object().filter(|table| table.len() == 1);
+    if let Some(pointer) = single_entry.and_then(|table| table.get("before")?.as_str()).map(str::to_owned) {
+        return visit(value, &pointer);
     }
     match value {
-        Value::Object(table) => table.values_mut().for_each(|value| each_before(value, each)),
-        Value::Array(all) => all.iter_mut().for_each(|value| each_before(value, each)),
+        Value::Object(table) => table.values_mut().for_each(|value| visit_placeholders(value, visit)),
+        Value::Array(items) => items.iter_mut().for_each(|value| visit_placeholders(value, visit)),
         _ => {}
     }
 }
@@ -43,12 +43,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_item_of_a_list_has_to_match_all_of_a_pattern() {
-        let found = json!([{ "name": "a", "writer": "true" }, { "name": "b", "writer": "false" }]);
-        assert!(matches(&found, &json!({ "name": "a", "writer": true, "other": { "absent": true } })));
-        assert!(!matches(&found, &json!({ "name": "b", "writer": true })));
-        assert!(!matches(&found, &json!([{ "name": "a" }, { "name": "c" }])));
-        assert!(!matches(&found, &json!([])));
-        assert!(!matches(&found, &json!({ "mistyped": { "x": { "absent": true } } })));
+    fn single_list_item_must_match_whole_pattern() {
+        let actual = json!([{ "name": "a", "writer": "true" }, { "name": "b", "writer": "false" }]);
+        assert!(matches(&actual, &json!({ "name": "a", "writer": true, "other": { "absent": true } })));
+        assert!(!matches(&actual, &json!({ "name": "b", "writer": true })));
+        assert!(!matches(&actual, &json!([{ "name": "a" }, { "name": "c" }])));
+        assert!(!matches(&actual, &json!([])));
+        assert!(!matches(&actual, &json!({ "mistyped": { "x": { "absent": true } } })));
     }
 }

@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::request::AwsRequest;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::action::parameters::service;
-use crate::services::{AwsNeed, Parameters};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::action::parameters::validate_service;
+use crate::services::{AwsPermission, Parameters};
 use crate::settings::arn::{Arn, Partition};
-use crate::settings::common::{aws_region, is_host};
+use crate::settings::common::{is_host, validate_aws_region};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Syntax, Touch};
@@ -82,23 +82,23 @@ pub enum AwsEffect {
 }
 
 impl AwsCall {
-    fn on(&self) -> Vec<Arn> {
+    fn arns(&self) -> Vec<Arn> {
         self.touches.iter().map(|name| Arn::new(&self.api, &self.region, "", name)).collect()
     }
 
-    /// What is wrong: the key, what, and what to do.
-    pub(super) fn faults(&self) -> Vec<(&'static str, &'static str, &'static str)> {
+    /// Returns the validation errors as (key, problem, fix).
+    pub(super) fn validation_errors(&self) -> Vec<(&'static str, &'static str, &'static str)> {
         let is_word = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
         let is_permission =
             |text: &String| text.split_once(':').is_some_and(|(api, verb)| is_word(api) && is_word(verb));
-        let partition = Partition::of(&self.region);
+        let partition = Partition::for_region(&self.region);
         let suffixes = [partition.suffix, partition.dual_stack_suffix()].map(|suffix| format!(".{suffix}"));
-        let is_of_aws = |host: &String| is_host(host) && suffixes.iter().any(|suffix| host.ends_with(suffix));
+        let is_aws_host = |host: &String| is_host(host) && suffixes.iter().any(|suffix| host.ends_with(suffix));
         let permissions: Vec<&String> = self.needs.iter().chain(&self.needs_everywhere).collect();
         let rules = [
             (is_word(&self.api), "api", "this is not the name of an API", "write it like `events`"),
             (is_word(&self.region), "region", "this is not a region", "write it like `us-west-2`"),
-            (self.host.iter().all(is_of_aws), "host", "signed requests go to AWS only", "leave it out"),
+            (self.host.iter().all(is_aws_host), "host", "signed requests go to AWS only", "leave it out"),
             (
                 !permissions.is_empty() && permissions.into_iter().all(is_permission),
                 "needs",
@@ -107,7 +107,7 @@ impl AwsCall {
             ),
             (!self.touches.is_empty(), "touches", "nothing says what is changed", "write its ARN"),
             (
-                self.look.only_reads(),
+                self.look.is_read_only(),
                 "look",
                 "this may change something, and is sent in dry runs too",
                 "use a `GET`, or `Describe…`, `Get…` or `List…`",
@@ -121,22 +121,23 @@ impl AwsCall {
             ),
         ];
         let requests = [("request", Some(&self.request)), ("look", Some(&self.look)), ("undo", self.undo.as_ref())];
-        let of_requests = requests
+        let request_errors = requests
             .into_iter()
-            .filter_map(|(key, request)| Some((key, "this is not a request", request?.shape().err()?)));
-        of_requests
-            .chain(rules.into_iter().filter(|rule| !rule.0).map(|(_, key, what, fix)| (key, what, fix)))
+            .filter_map(|(key, request)| Some((key, "this is not a request", request?.protocol().err()?)));
+        request_errors
+            .chain(rules.into_iter().filter(|rule| !rule.0).map(|(_, key, problem, fix)| (key, problem, fix)))
             .collect()
     }
 }
 
-impl Needing for AwsCall {
-    // Nothing tells whether the API only answers from its region.
+impl RequiredPermissions for AwsCall {
+    // There is no way to know whether the API is served only from its own region.
     const REGIONAL: bool = false;
-    const NEEDS: &'static [Need<Self>] = &[Need::aws_declared(|call| {
-        let need = |action: &String, on| AwsNeed { action: action.clone(), on, condition: None, dispensable: false };
-        let named = call.needs.iter().map(|action| need(action, Some(call.on())));
-        named.chain(call.needs_everywhere.iter().map(|action| need(action, None))).collect()
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_declared(|call| {
+        let need =
+            |action: &String, on| AwsPermission { action: action.clone(), on, condition: None, dispensable: false };
+        let scoped = call.needs.iter().map(|action| need(action, Some(call.arns())));
+        scoped.chain(call.needs_everywhere.iter().map(|action| need(action, None))).collect()
     })];
 }
 
@@ -168,7 +169,7 @@ impl Parameters for AwsCall {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -180,15 +181,15 @@ impl Parameters for AwsCall {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        service(report, at, self.service.as_deref());
-        for (key, what, fix) in self.faults() {
-            report.error("bad_call", &at.key(key), what, fix);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_service(report, at, self.service.as_deref());
+        for (key, problem, fix) in self.validation_errors() {
+            report.error("bad_call", &at.key(key), problem, fix);
         }
-        for (place, name) in self.touches.iter().enumerate().filter(|(_, name)| Arn::parse(name).is_none()) {
+        for (index, name) in self.touches.iter().enumerate().filter(|(_, name)| Arn::parse(name).is_none()) {
             report.error(
                 "bad_call",
-                &at.key("touches").index(place),
+                &at.key("touches").index(index),
                 format!("{name:?} is not an ARN"),
                 "write `arn:aws:…`",
             );

@@ -1,4 +1,4 @@
-//! Does AWS tell of an open issue in a region?
+//! Probes AWS Health for open issues in a region.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
@@ -9,24 +9,24 @@ use super::AwsHealthProbe;
 use crate::clients::Api;
 use crate::clients::failure::one_line;
 use crate::ports::Probe;
-use crate::probing::account::Account;
-use crate::probing::classify::Fault;
-use crate::probing::stage::{Stage, waiting_for};
-use crate::probing::{ProbeContext, judged};
+use crate::probing::account::AwsProbeClient;
+use crate::probing::classify::ProbeError;
+use crate::probing::stage::{Stage, in_stage};
+use crate::probing::{ProbeContext, to_observation};
 use kernel::model::{Cause, CauseKind, Observation};
 
 /// See [`AwsHealthProbe`].
 pub struct AwsHealth {
     context: ProbeContext,
-    /// Where the API is; the usual one first.
+    /// The regions that host the API, the usual one first.
     regions: &'static [&'static str],
-    /// How many attempts have failed.
-    failed: AtomicUsize,
+    /// The number of failed attempts.
+    failed_attempts: AtomicUsize,
     filter: EventFilter,
 }
 
 impl AwsHealth {
-    /// Calls nothing.
+    /// Creates the probe without calling AWS.
     pub fn new(config: &AwsHealthProbe, context: &ProbeContext) -> Self {
         let services = (!config.services.is_empty()).then(|| config.services.clone());
         let filter = EventFilter::builder()
@@ -38,36 +38,37 @@ impl AwsHealth {
         Self {
             context: context.clone(),
             regions: endpoint_regions(&config.region),
-            failed: AtomicUsize::new(0),
+            failed_attempts: AtomicUsize::new(0),
             filter,
         }
     }
 
-    /// The active region, as DNS tells it. Where it does not, each in turn until one answers.
-    /// <https://docs.aws.amazon.com/health/latest/ug/health-api.html>
-    async fn active(&self, turn: usize, until: Instant) -> &str {
-        let (clients, guess) = (&self.context.clients, self.regions[turn % self.regions.len()]);
-        let of_guess = waiting_for(Stage::Secret, clients.apis.aws(guess, until)).await;
-        if self.regions.len() == 1 || of_guess.is_ok_and(|region| region.given_endpoint("Health").is_some()) {
-            return guess;
+    /// Returns the API's active region according to DNS. Without a DNS answer, rotates through the regions until one
+    /// responds. <https://docs.aws.amazon.com/health/latest/ug/health-api.html>
+    async fn active_region(&self, attempt: usize, deadline: Instant) -> &str {
+        let (clients, fallback) = (&self.context.clients, self.regions[attempt % self.regions.len()]);
+        let fallback_clients = in_stage(Stage::Secret, clients.apis.aws(fallback, deadline)).await;
+        if self.regions.len() == 1 || fallback_clients.is_ok_and(|region| region.endpoint_override("Health").is_some())
+        {
+            return fallback;
         }
-        let asked =
-            tokio::time::timeout(self.context.timeout / 4, clients.names.alias_of("global.health.amazonaws.com."));
-        let host = asked.await.ok().flatten().unwrap_or_default();
-        self.regions.iter().copied().find(|region| host.contains(region)).unwrap_or(guess)
+        let lookup =
+            tokio::time::timeout(self.context.timeout / 4, clients.names.lookup_cname("global.health.amazonaws.com."));
+        let host = lookup.await.ok().flatten().unwrap_or_default();
+        self.regions.iter().copied().find(|region| host.contains(region)).unwrap_or(fallback)
     }
 
-    async fn look(&self) -> Result<Option<Cause>, Fault> {
-        let until = Instant::now() + self.context.timeout;
-        // Counted first: an attempt that runs out of time is dropped.
-        let turn = self.failed.fetch_add(1, Ordering::Relaxed);
-        let account = Account::new(&self.context, self.active(turn, until).await, Api::Aws);
-        let clients = account.clients(until).await?;
+    async fn check(&self) -> Result<Option<Cause>, ProbeError> {
+        let deadline = Instant::now() + self.context.timeout;
+        // Count the failure in advance, because an attempt that times out is dropped.
+        let attempt = self.failed_attempts.fetch_add(1, Ordering::Relaxed);
+        let account = AwsProbeClient::new(&self.context, self.active_region(attempt, deadline).await, Api::Aws);
+        let clients = account.clients(deadline).await?;
         let request =
             clients.api(aws_sdk_health::Client::new).describe_events().filter(self.filter.clone()).max_results(10);
-        let answer = account.ask("health DescribeEvents", until, request.send()).await?;
-        self.failed.store(turn, Ordering::Relaxed);
-        let open: Vec<String> = answer
+        let response = account.call("health DescribeEvents", deadline, request.send()).await?;
+        self.failed_attempts.store(attempt, Ordering::Relaxed);
+        let open_events: Vec<String> = response
             .events()
             .iter()
             .map(|event| {
@@ -76,12 +77,12 @@ impl AwsHealth {
                 since.map(|since| format!("{code} since {since}")).unwrap_or(code)
             })
             .collect();
-        Ok((!open.is_empty())
-            .then(|| Cause::new(CauseKind::ProviderEvent, format!("AWS tells of {}", open.join(", ")))))
+        Ok((!open_events.is_empty())
+            .then(|| Cause::new(CauseKind::ProviderEvent, format!("AWS tells of {}", open_events.join(", ")))))
     }
 }
 
-/// Where the API of a partition is; it has no regional ones.
+/// Returns the regions that host a partition's API, which has no regional endpoints.
 /// <https://docs.aws.amazon.com/general/latest/gr/health.html>
 fn endpoint_regions(region: &str) -> &'static [&'static str] {
     if region.starts_with("cn-") {
@@ -96,7 +97,7 @@ fn endpoint_regions(region: &str) -> &'static [&'static str] {
 impl Probe for AwsHealth {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        judged(self.look().await, started.elapsed())
+        to_observation(self.check().await, started.elapsed())
     }
 }
 
@@ -106,20 +107,20 @@ mod tests {
 
     use super::*;
     use crate::clients::Clients;
-    use crate::services::probe::tests::LONG;
-    use crate::services::probe::tests::names::{clients_through, name_server};
+    use crate::services::probe::tests::LONG_TIMEOUT;
+    use crate::services::probe::tests::names::{context_with_resolver, start_dns_server};
 
-    /// Only the name server of the tests is asked; no API is called.
+    /// Queries only the test name server and calls no API.
     #[tokio::test]
-    async fn the_active_region_is_the_one_that_dns_names() {
-        let (server, _serving) = name_server().await;
-        let mut context = clients_through(server);
+    async fn active_region_comes_from_dns() {
+        let (server, _serving) = start_dns_server().await;
+        let mut context = context_with_resolver(server);
         let apis = Clients::new(&Default::default())
             .with_aws(Box::new(|loader| loader.empty_test_environment().no_credentials()));
-        context.clients = context.clients.through(Arc::new(apis));
+        context.clients = context.clients.with_apis(Arc::new(apis));
         for (region, active) in [("eu-west-1", "us-east-2"), ("us-gov-east-1", "us-gov-west-1")] {
             let config = serde_json::from_value(serde_json::json!({ "region": region })).unwrap();
-            assert_eq!(AwsHealth::new(&config, &context).active(0, Instant::now() + LONG).await, active);
+            assert_eq!(AwsHealth::new(&config, &context).active_region(0, Instant::now() + LONG_TIMEOUT).await, active);
         }
     }
 }

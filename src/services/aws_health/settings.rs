@@ -1,15 +1,15 @@
-//! Events of AWS Health.
+//! Parameters of the AWS Health probe.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::Needs;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::probe::causes::{CONTROL_PLANE, OURS, degraded};
+use crate::services::Requirements;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::probe::causes::{CONTROL_PLANE, LOCAL, degraded};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::aws_region;
+use crate::settings::common::validate_aws_region;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration};
@@ -37,27 +37,27 @@ pub struct AwsHealthProbe {
     pub services: Vec<String>,
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] =
     &[degraded(CauseKind::ProviderEvent, "AWS reports an open issue of one of the services in the region")];
 
-impl Needing for AwsHealthProbe {
-    const NEEDS: &'static [Need<Self>] = &[Need::aws_everywhere(&["health:DescribeEvents"])];
+impl RequiredPermissions for AwsHealthProbe {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_everywhere(&["health:DescribeEvents"])];
 }
 
 impl ProbeParameters for AwsHealthProbe {
     const ABOUT: &'static str = "Checks AWS Health for open issues in a region.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
     const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        aws_region(report, &at.key("region"), &self.region);
+        validate_aws_region(report, &at.key("region"), &self.region);
         let services = at.key("services");
-        // The API's own limits of a filter.
+        // The API imposes these limits on a filter.
         if self.services.len() > 10 {
             report.error(
                 "too_many",
@@ -66,12 +66,12 @@ impl ProbeParameters for AwsHealthProbe {
                 "leave some out, or write none at all for every service",
             );
         }
-        for (place, service) in self.services.iter().enumerate() {
-            let upper = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || "-_".contains(c);
-            if !(2..=30).contains(&service.len()) || !service.chars().all(upper) {
+        for (index, service) in self.services.iter().enumerate() {
+            let is_allowed = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || "-_".contains(c);
+            if !(2..=30).contains(&service.len()) || !service.chars().all(is_allowed) {
                 report.error(
                     "bad_service",
-                    &services.index(place),
+                    &services.index(index),
                     format!("{service:?} is not a service as AWS Health names it"),
                     format!("write it in capitals, for example {:?}", service.trim().to_uppercase()),
                 );

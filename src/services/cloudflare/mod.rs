@@ -19,7 +19,7 @@ actions! {
     }
 }
 
-/// Builds an action of the family.
+/// Builds a `cloudflare.*` action.
 pub fn build(action: CloudflareAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     match action {
         CloudflareAction::Dns(params) => dns::SetRecord::new(params, clients).map(|action| Box::new(action) as _),

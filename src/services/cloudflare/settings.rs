@@ -1,14 +1,14 @@
-//! Cloudflare.
+//! Parameters of `cloudflare.dns`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Endpoint, Need, Needing};
+use crate::services::action::needs::{Endpoint, RequiredPermissions, Requirement};
 use crate::services::action::touches::record;
 use crate::services::dns::RouteRecordType;
-use crate::services::dns::settings::{long_ttl, record_values, whole_name};
-use crate::settings::common::not_zero;
+use crate::services::dns::settings::{validate_fqdn, validate_record_values, warn_long_ttl};
+use crate::settings::common::validate_nonzero;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
@@ -55,14 +55,14 @@ pub struct CloudflareDns {
     pub base_url: Option<String>,
 }
 
-/// Where the API is, where nobody says otherwise.
-pub const API: &str = "https://api.cloudflare.com/client/v4";
+/// The default base URL of the Cloudflare API.
+pub const DEFAULT_API_URL: &str = "https://api.cloudflare.com/client/v4";
 
-impl Needing for CloudflareDns {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::words("an API token with `Zone / DNS / Edit` for this zone"),
-        Need::call(|record| {
-            Endpoint::Url(SecretText::Plain(record.base_url.clone().unwrap_or_else(|| API.to_owned())))
+impl RequiredPermissions for CloudflareDns {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual("an API token with `Zone / DNS / Edit` for this zone"),
+        Requirement::call(|record| {
+            Endpoint::Url(SecretText::Plain(record.base_url.clone().unwrap_or_else(|| DEFAULT_API_URL.to_owned())))
         }),
     ];
 }
@@ -86,32 +86,32 @@ impl Parameters for CloudflareDns {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         if self.zone.len() != 32 || !self.zone.chars().all(|c| c.is_ascii_hexdigit()) {
-            let text = format!("{:?} is not the id of a zone", self.zone);
-            report.error("bad_zone", &at.key("zone"), text, "write its id of 32 hexadecimal digits, not its name");
+            let message = format!("{:?} is not the id of a zone", self.zone);
+            report.error("bad_zone", &at.key("zone"), message, "write its id of 32 hexadecimal digits, not its name");
         }
-        whole_name(report, &at.key("name"), &self.name);
-        // One value, which the list of the shared check holds alone.
-        record_values(report, &at.key("content"), self.record, std::slice::from_ref(&self.content));
-        not_zero(report, &at.key("ttl"), self.ttl);
-        long_ttl(report, &at.key("ttl"), self.ttl);
+        validate_fqdn(report, &at.key("name"), &self.name);
+        // The shared check takes a list, so pass the single value as a slice.
+        validate_record_values(report, &at.key("content"), self.record, std::slice::from_ref(&self.content));
+        validate_nonzero(report, &at.key("ttl"), self.ttl);
+        warn_long_ttl(report, &at.key("ttl"), self.ttl);
         if self.ttl.is_some() && self.proxied == Some(true) {
-            let text = "the time to live of a proxied record is Cloudflare's";
-            report.error("bad_record", &at.key("ttl"), text, "leave `ttl` out");
+            let message = "the time to live of a proxied record is Cloudflare's";
+            report.error("bad_record", &at.key("ttl"), message, "leave `ttl` out");
         }
-        secrets::secret(report, &at.key("token"), &self.token);
+        secrets::validate_secret(report, &at.key("token"), &self.token);
         if let Some(url) = &self.base_url {
-            base_url(report, &at.key("base_url"), url);
+            check_base_url(report, &at.key("base_url"), url);
         }
     }
 }
 
-/// The token goes there.
-fn base_url(report: &mut Report<'_>, at: &Path, text: &str) {
-    secrets::address(report, at, &SecretText::Plain(text.to_owned()), &["https", "http"]);
-    let is_open = url::Url::parse(text).is_ok_and(|url| {
+/// Validates the API URL. The token is sent there, so it must be encrypted unless it is loopback.
+fn check_base_url(report: &mut Report<'_>, at: &Path, text: &str) {
+    secrets::validate_url(report, at, &SecretText::Plain(text.to_owned()), &["https", "http"]);
+    let is_cleartext = url::Url::parse(text).is_ok_and(|url| {
         url.scheme() == "http" && !matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"))
     });
-    if is_open {
+    if is_cleartext {
         report.error("not_encrypted", at, "the token would be sent unencrypted", "write `https://…`");
     }
 }

@@ -1,4 +1,4 @@
-//! The state of an existing CloudWatch alarm.
+//! Probes the state of an existing CloudWatch alarm.
 
 use std::time::Instant;
 
@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use crate::clients::Api;
 use crate::clients::failure::one_line;
 use crate::ports::{AnyProbe, Probe};
-use crate::probing::account::Account;
-use crate::probing::classify::Fault;
-use crate::probing::{ProbeBuildError, ProbeContext, judged};
-use crate::services::action::needs::{Need, Needing};
-use crate::services::probe::causes::{CONTROL_PLANE, OURS, down, unknown};
-use crate::services::{CauseRow, Needs, ProbeParameters};
-use crate::settings::common::{aws_region, not_empty};
+use crate::probing::account::AwsProbeClient;
+use crate::probing::classify::ProbeError;
+use crate::probing::{ProbeBuildError, ProbeContext, to_observation};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
+use crate::services::{CauseRow, ProbeParameters, Requirements};
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration, Observation};
@@ -42,66 +42,66 @@ const CAUSES: &[CauseRow] = &[
     unknown(CauseKind::QueryFailed, "there is no such alarm, or CloudWatch refused the request"),
 ];
 
-impl Needing for CloudwatchAlarmProbe {
+impl RequiredPermissions for CloudwatchAlarmProbe {
     // Composite alarms are returned only with a permission on all resources.
-    const NEEDS: &'static [Need<Self>] = &[Need::aws_everywhere(&["cloudwatch:DescribeAlarms"])];
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_everywhere(&["cloudwatch:DescribeAlarms"])];
 }
 
 impl ProbeParameters for CloudwatchAlarmProbe {
     const ABOUT: &'static str = "Checks the state of an existing Amazon CloudWatch alarm.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
     const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("alarm"), &self.alarm);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("alarm"), &self.alarm);
         if self.alarm.starts_with("arn:") {
             report.error("bad_name", &at.key("alarm"), "this is an ARN", "write the name: the part after `:alarm:`");
         }
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(Alarm { account: Account::new(context, &self.region, Api::Aws), name: self.alarm.clone() }))
+        Ok(Box::new(Alarm { account: AwsProbeClient::new(context, &self.region, Api::Aws), name: self.alarm.clone() }))
     }
 }
 
 struct Alarm {
-    account: Account,
+    account: AwsProbeClient,
     name: String,
 }
 
 impl Alarm {
-    async fn check(&self) -> Result<(), Fault> {
-        let (name, until) = (&self.name, self.account.until());
-        let client = self.account.clients(until).await?.api(aws_sdk_cloudwatch::Client::new);
+    async fn check(&self) -> Result<(), ProbeError> {
+        let (name, deadline) = (&self.name, self.account.deadline());
+        let client = self.account.clients(deadline).await?.api(aws_sdk_cloudwatch::Client::new);
         let request = client
             .describe_alarms()
             .alarm_names(name)
             .alarm_types(AlarmType::MetricAlarm)
             .alarm_types(AlarmType::CompositeAlarm);
-        let answer = self.account.ask("cloudwatch DescribeAlarms", until, request.send()).await?;
-        let metric = answer.metric_alarms().iter().map(|alarm| (alarm.state_value(), alarm.state_reason()));
-        let composite = answer.composite_alarms().iter().map(|alarm| (alarm.state_value(), alarm.state_reason()));
+        let response = self.account.call("cloudwatch DescribeAlarms", deadline, request.send()).await?;
+        let metric = response.metric_alarms().iter().map(|alarm| (alarm.state_value(), alarm.state_reason()));
+        let composite = response.composite_alarms().iter().map(|alarm| (alarm.state_value(), alarm.state_reason()));
         let Some((state, reason)) = metric.chain(composite).next() else {
-            // A deleted alarm says nothing about what it watched.
-            return Err(Fault::ours(
+            // A deleted alarm gives no information about the resource that it monitored.
+            return Err(ProbeError::local(
                 CauseKind::QueryFailed,
                 format!("there is no alarm {name}: check its name and region"),
             ));
         };
-        let text = one_line(&format!(
+        let message = one_line(&format!(
             "{name} is {}: {}",
             state.map_or("unknown", StateValue::as_str),
             reason.unwrap_or("no reason")
         ));
         match state {
             Some(StateValue::Ok) => Ok(()),
-            Some(StateValue::Alarm) => Err(Fault::theirs(CauseKind::ThresholdCrossed, text)),
-            _ => Err(Fault::ours(CauseKind::NoData, text)),
+            Some(StateValue::Alarm) => Err(ProbeError::target(CauseKind::ThresholdCrossed, message)),
+            _ => Err(ProbeError::local(CauseKind::NoData, message)),
         }
     }
 }
@@ -109,6 +109,6 @@ impl Alarm {
 impl Probe for Alarm {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        judged(self.check().await.map(|()| None), started.elapsed())
+        to_observation(self.check().await.map(|()| None), started.elapsed())
     }
 }

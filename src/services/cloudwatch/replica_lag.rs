@@ -9,30 +9,30 @@ use aws_sdk_cloudwatch::types::{Dimension, Metric, MetricDataQuery, MetricStat};
 
 use super::CloudwatchMetric;
 use super::probe::{Datapoint, read_series};
-use crate::probing::account::Account;
-use crate::probing::classify::Fault;
+use crate::probing::account::AwsProbeClient;
+use crate::probing::classify::ProbeError;
 use kernel::model::Lag;
 
 const NAMESPACE: &str = "AWS/RDS";
-/// Older datapoints are not asked for.
-const WINDOW: Duration = Duration::from_secs(15 * 60);
+/// Maximum age of the datapoints that are queried.
+const QUERY_WINDOW: Duration = Duration::from_secs(15 * 60);
 
-/// A metric that says how far a replica is behind its source.
+/// A metric that measures how far a replica is behind its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LagMetric {
-    /// Of a read replica, in seconds. For PostgreSQL it is the age of the last replayed transaction, so that it grows
-    /// to five minutes on an idle source. That cannot be told from real lag, and counts as such.
+    /// The lag of a read replica, in seconds. For PostgreSQL it is the age of the last replayed transaction, so it
+    /// grows to five minutes on an idle source. That is indistinguishable from real lag and counts as such.
     ReadReplica,
-    /// Of a secondary cluster of an Aurora global database, in milliseconds.
+    /// The lag of a secondary cluster of an Aurora global database, in milliseconds.
     AuroraGlobal,
 }
 
 impl LagMetric {
-    /// Recognises a configured metric. It must be that of one replica, and its statistic must be a lag too.
-    pub(super) fn of(metric: &CloudwatchMetric) -> Option<Self> {
+    /// Recognises a configured metric. It must belong to one replica, and its statistic must also be a lag.
+    pub(super) fn from_metric(metric: &CloudwatchMetric) -> Option<Self> {
         let is_lag = metric.namespace == NAMESPACE && matches!(metric.stat.as_str(), "Average" | "Maximum" | "Minimum");
-        let mut all = [Self::ReadReplica, Self::AuroraGlobal].into_iter();
-        all.find(|kind| is_lag && metric.name == kind.name() && metric.dimensions.contains_key(kind.dimension()))
+        let mut kinds = [Self::ReadReplica, Self::AuroraGlobal].into_iter();
+        kinds.find(|kind| is_lag && metric.name == kind.name() && metric.dimensions.contains_key(kind.dimension()))
     }
 
     fn name(self) -> &'static str {
@@ -50,27 +50,32 @@ impl LagMetric {
         }
     }
 
-    /// The lag by the newest datapoint: its value plus its age, since the replication may have stopped right after it.
-    /// `None` for -1, which RDS publishes while it cannot measure.
+    /// Returns the lag according to the newest datapoint: its value plus its age, since replication may have stopped
+    /// right after it. Returns `None` for -1, which RDS publishes while it cannot measure.
     pub(super) fn lag(self, newest: Datapoint, now: SystemTime) -> Option<Lag> {
         let seconds = if self == Self::AuroraGlobal { newest.value / 1000.0 } else { newest.value };
         let measured = Duration::try_from_secs_f64(seconds).ok().filter(|lag| lag.as_secs() < u64::from(u32::MAX))?;
-        let period_start = SystemTime::try_from(newest.at).ok()?;
+        let period_start = SystemTime::try_from(newest.timestamp).ok()?;
         let age = now.duration_since(period_start).unwrap_or_default();
-        // Whole seconds, rounded up: the datapoints are no more exact.
+        // Round up to whole seconds, the precision of the datapoints.
         let time = measured + age;
         Some(Lag { time: Duration::from_secs(time.as_secs() + u64::from(time.subsec_nanos() > 0)), bytes: None })
     }
 
     /// Reads the lag of the instance or cluster `replica`.
-    pub(crate) async fn read(self, account: &Account, replica: &str, until: Instant) -> Result<Option<Lag>, Fault> {
+    pub(crate) async fn read(
+        self,
+        account: &AwsProbeClient,
+        replica: &str,
+        deadline: Instant,
+    ) -> Result<Option<Lag>, ProbeError> {
         let dimension = Dimension::builder().name(self.dimension()).value(replica).build();
         let metric = Metric::builder().namespace(NAMESPACE).metric_name(self.name()).dimensions(dimension).build();
         let stat = MetricStat::builder().metric(metric).period(60).stat("Maximum").build();
         let query = MetricDataQuery::builder().id("lag").metric_stat(stat).return_data(true).build();
         let now = SystemTime::now();
-        let window = (DateTime::from(now.checked_sub(WINDOW).unwrap_or(now)), DateTime::from(now));
-        let series = read_series(account, vec![query], window, until).await?;
+        let window = (DateTime::from(now.checked_sub(QUERY_WINDOW).unwrap_or(now)), DateTime::from(now));
+        let series = read_series(account, vec![query], window, deadline).await?;
         Ok(series.first().and_then(|newest| self.lag(*newest, SystemTime::now())))
     }
 }
@@ -90,7 +95,7 @@ mod tests {
             (LagMetric::ReadReplica, f64::NAN, None),
             (LagMetric::ReadReplica, 1e19, None),
         ] {
-            let lag = metric.lag(Datapoint { at: DateTime::from_secs(1000), value }, now);
+            let lag = metric.lag(Datapoint { timestamp: DateTime::from_secs(1000), value }, now);
             assert_eq!(lag.map(|lag| lag.time.as_secs()), expected, "{metric:?} {value}");
         }
     }

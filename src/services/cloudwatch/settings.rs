@@ -1,4 +1,4 @@
-//! Metrics of Amazon CloudWatch.
+//! Parameters of the CloudWatch metric probe.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use super::replica_lag::LagMetric;
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::Needs;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::probe::causes::{CONTROL_PLANE, OURS, down, unknown};
+use crate::services::Requirements;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::{at_least_one, aws_region, not_empty, threshold};
+use crate::settings::common::{validate_at_least_one, validate_aws_region, validate_not_empty, validate_thresholds};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::server_name::ServerName;
 use kernel::model::{CauseKind, HumanDuration};
 
-/// The most datapoints that are looked at.
-const MOST: u32 = 100;
+/// Maximum number of datapoints that are evaluated.
+const MAX_DATAPOINTS: u32 = 100;
 
 /// Compares a CloudWatch metric, or an expression over several metrics, with a threshold. The target is down if at
 /// least `datapoints_to_alarm` of the newest `of` datapoints cross the threshold. A CloudWatch alarm works the same
@@ -100,7 +100,7 @@ fn minute() -> HumanDuration {
     HumanDuration::secs(60)
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
     down(
         CauseKind::ThresholdCrossed,
@@ -110,22 +110,22 @@ const CAUSES: &[CauseRow] = &[
 ];
 
 impl CloudwatchProbe {
-    /// How many of the newest datapoints are looked at.
-    pub fn of(&self) -> u32 {
-        self.of.unwrap_or(self.datapoints_to_alarm).clamp(1, MOST)
+    /// Returns the number of newest datapoints that are evaluated.
+    pub fn window_size(&self) -> u32 {
+        self.of.unwrap_or(self.datapoints_to_alarm).clamp(1, MAX_DATAPOINTS)
     }
 
     /// The kind of replication lag that the probe reads, if it reads nothing else.
     pub(crate) fn lag_metric(&self) -> Option<LagMetric> {
         match (&self.metrics[..], &self.expression) {
-            ([metric], None) => LagMetric::of(metric),
+            ([metric], None) => LagMetric::from_metric(metric),
             _ => None,
         }
     }
 
-    /// The identifier of the replica whose lag it reads, if the file spells it out.
+    /// Returns the identifier of the replica whose lag is read, if the configuration gives it literally.
     pub(crate) fn replica(&self) -> Option<&str> {
-        self.metrics.first()?.dimensions.get(self.lag_metric()?.dimension())?.written()
+        self.metrics.first()?.dimensions.get(self.lag_metric()?.dimension())?.as_literal()
     }
 
     fn check_metrics(&self, at: &Path, report: &mut Report<'_>) {
@@ -133,11 +133,11 @@ impl CloudwatchProbe {
             report.error("empty", at, "there is no metric", "add at least one");
         }
         let mut ids = BTreeSet::new();
-        for (place, metric) in self.metrics.iter().enumerate() {
-            let at = at.index(place);
-            let well = metric.id.starts_with(|c: char| c.is_ascii_lowercase())
+        for (index, metric) in self.metrics.iter().enumerate() {
+            let at = at.index(index);
+            let is_valid = metric.id.starts_with(|c: char| c.is_ascii_lowercase())
                 && metric.id.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-            if !well || metric.id == RESULT {
+            if !is_valid || metric.id == RESULT_ID {
                 report.error(
                     "bad_id",
                     &at.key("id"),
@@ -148,15 +148,15 @@ impl CloudwatchProbe {
             if !ids.insert(&metric.id) {
                 report.error("twice", &at.key("id"), format!("`{}` is there twice", metric.id), "rename one of them");
             }
-            not_empty(report, &at.key("namespace"), &metric.namespace);
-            not_empty(report, &at.key("name"), &metric.name);
-            not_empty(report, &at.key("stat"), &metric.stat);
+            validate_not_empty(report, &at.key("namespace"), &metric.namespace);
+            validate_not_empty(report, &at.key("name"), &metric.name);
+            validate_not_empty(report, &at.key("stat"), &metric.stat);
             for (dimension, value) in &metric.dimensions {
-                value.check(&at.key("dimensions").key(dimension), report);
+                value.validate(&at.key("dimensions").key(dimension), report);
             }
             let seconds = metric.period.get().as_secs();
-            let whole = metric.period.get().subsec_nanos() == 0;
-            if !whole || !(matches!(seconds, 1 | 5 | 10 | 20 | 30) || (seconds > 0 && seconds % 60 == 0)) {
+            let is_whole_seconds = metric.period.get().subsec_nanos() == 0;
+            if !is_whole_seconds || !(matches!(seconds, 1 | 5 | 10 | 20 | 30) || (seconds > 0 && seconds % 60 == 0)) {
                 report.error(
                     "bad_period",
                     &at.key("period"),
@@ -175,25 +175,25 @@ impl CloudwatchProbe {
     }
 }
 
-impl Needing for CloudwatchProbe {
-    const NEEDS: &'static [Need<Self>] = &[Need::aws_everywhere(&["cloudwatch:GetMetricData"])];
+impl RequiredPermissions for CloudwatchProbe {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_everywhere(&["cloudwatch:GetMetricData"])];
 }
 
 impl ProbeParameters for CloudwatchProbe {
     const ABOUT: &'static str = "Compares an Amazon CloudWatch metric with a threshold.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
     const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        aws_region(report, &at.key("region"), &self.region);
-        threshold(report, at, &[("above", self.above), ("below", self.below)]);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_thresholds(report, at, &[("above", self.above), ("below", self.below)]);
         self.check_metrics(&at.key("metrics"), report);
         match &self.expression {
-            Some(expression) => not_empty(report, &at.key("expression"), expression),
+            Some(expression) => validate_not_empty(report, &at.key("expression"), expression),
             None if self.metrics.len() > 1 => report.error(
                 "no_expression",
                 &at.key("metrics"),
@@ -202,14 +202,14 @@ impl ProbeParameters for CloudwatchProbe {
             ),
             None => {}
         }
-        at_least_one(report, &at.key("datapoints_to_alarm"), Some(self.datapoints_to_alarm));
-        let of = self.of.unwrap_or(self.datapoints_to_alarm);
-        if of < self.datapoints_to_alarm || of > MOST {
+        validate_at_least_one(report, &at.key("datapoints_to_alarm"), Some(self.datapoints_to_alarm));
+        let window_size = self.of.unwrap_or(self.datapoints_to_alarm);
+        if window_size < self.datapoints_to_alarm || window_size > MAX_DATAPOINTS {
             report.error(
                 "bad_window",
                 &at.key(if self.of.is_some() { "of" } else { "datapoints_to_alarm" }),
-                format!("{} of {of} datapoints cannot be", self.datapoints_to_alarm),
-                format!("write `datapoints_to_alarm` at most as large as `of`, and `of` at most {MOST}"),
+                format!("{} of {window_size} datapoints cannot be", self.datapoints_to_alarm),
+                format!("write `datapoints_to_alarm` at most as large as `of`, and `of` at most {MAX_DATAPOINTS}"),
             );
         }
     }
@@ -219,5 +219,5 @@ impl ProbeParameters for CloudwatchProbe {
     }
 }
 
-/// The id of the figure that is asked for.
-pub const RESULT: &str = "failoverd_result";
+/// The query ID of the expression's result.
+pub const RESULT_ID: &str = "failoverd_result";

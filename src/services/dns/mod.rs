@@ -1,4 +1,4 @@
-//! The domain name system, whoever runs the zone.
+//! Provider-independent DNS actions and probes.
 
 pub(crate) mod probe;
 mod probe_settings;
@@ -28,7 +28,7 @@ actions! {
     }
 }
 
-/// Builds an action of the family.
+/// Builds a DNS action.
 pub fn build(action: DnsAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     match action {
         DnsAction::Verify(params) => verify::Verify::new(params).map(|action| Box::new(action) as _),

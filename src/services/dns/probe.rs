@@ -1,7 +1,7 @@
-//! A DNS query: Up when there is an answer and the expected records are in it.
+//! The DNS probe: Up if the response contains the expected records.
 //!
-//! Asked with a socket of its own each time, over UDP and, where the answer is cut, TCP; nothing
-//! is cached. A lost datagram is sent again long before the attempt's deadline.
+//! Each attempt uses its own socket, over UDP with a TCP fallback for truncated responses. Nothing is cached. A lost
+//! datagram is retransmitted well before the attempt's deadline.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,9 +17,9 @@ use super::{DnsProbe, DnsRecordType};
 use crate::clients::dns;
 use crate::ports::Probe;
 use crate::probing::ProbeBuildError;
-use crate::probing::classify::Fault;
-use crate::probing::dial::connect_fault;
-use crate::probing::stage::{Stage, waiting_for};
+use crate::probing::classify::ProbeError;
+use crate::probing::dial::classify_connect;
+use crate::probing::stage::{Stage, in_stage};
 use kernel::model::{CauseKind, Observation};
 
 /// See [`DnsProbe`].
@@ -32,72 +32,75 @@ pub struct Dns {
 }
 
 impl Dns {
-    /// Checks the name.
+    /// Validates the name and builds the probe.
     ///
     /// # Errors
-    /// Where it is not a domain name.
+    /// Fails if the name is not a domain name.
     pub fn new(config: &DnsProbe) -> Result<Self, ProbeBuildError> {
-        let name = dns::name(&config.name).map_err(|error| ProbeBuildError::new("name", error))?;
-        let plain = config.record == DnsRecordType::Txt;
+        let name = dns::parse_name(&config.name).map_err(|error| ProbeBuildError::new("name", error))?;
+        let is_txt = config.record == DnsRecordType::Txt;
         Ok(Self {
             name,
             record: record_type(config.record),
             expect: config
                 .expect
                 .iter()
-                .map(|text| if plain { text.clone() } else { dns::normal_text(text) })
+                .map(|text| if is_txt { text.clone() } else { dns::normalize_text(text) })
                 .collect(),
             server: config.server,
         })
     }
 
-    fn servers(&self) -> Result<Vec<SocketAddr>, Fault> {
+    fn servers(&self) -> Result<Vec<SocketAddr>, ProbeError> {
         if let Some(server) = self.server {
             return Ok(vec![server]);
         }
-        dns::resolvers().map_err(|error| Fault::ours(CauseKind::LocalResolver, error))
+        dns::system_resolvers().map_err(|error| ProbeError::local(CauseKind::LocalResolver, error))
     }
 
-    async fn ask(&self) -> Result<Message, Fault> {
+    async fn query(&self) -> Result<Message, ProbeError> {
         let servers = self.servers()?;
-        let answer = exchange(&servers, &self.name, self.record);
-        if self.server.is_some() { answer.await } else { waiting_for(Stage::Resolver, answer).await }
+        let response = exchange(&servers, &self.name, self.record);
+        if self.server.is_some() { response.await } else { in_stage(Stage::Resolver, response).await }
     }
 
-    fn judge(&self, answer: &Message) -> Result<(), Fault> {
-        match answer.metadata.response_code {
+    fn evaluate(&self, response: &Message) -> Result<(), ProbeError> {
+        match response.metadata.response_code {
             ResponseCode::NoError => {}
             ResponseCode::NXDomain => {
-                return Err(Fault::theirs(CauseKind::NameNotFound, format!("{} does not exist (NXDOMAIN)", self.name)));
+                return Err(ProbeError::target(
+                    CauseKind::NameNotFound,
+                    format!("{} does not exist (NXDOMAIN)", self.name),
+                ));
             }
             code => {
                 let text = format!("the server answered {code} for {}", self.name);
                 return Err(if self.server.is_some() {
-                    Fault::theirs(CauseKind::NameServerFailure, text)
+                    ProbeError::target(CauseKind::NameServerFailure, text)
                 } else {
-                    Fault::ours(CauseKind::LocalResolver, text)
+                    ProbeError::local(CauseKind::LocalResolver, text)
                 });
             }
         }
-        let found: Vec<String> = answer.answers.iter().map(|record| dns::normal(&record.data)).collect();
-        // What anybody can write into a record is marked as a text of theirs.
-        let is_text = answer.answers.iter().map(|record| record.record_type() == RecordType::TXT);
-        let told: Vec<String> = found
+        let records: Vec<String> = response.answers.iter().map(|record| dns::normalize_rdata(&record.data)).collect();
+        // Quote TXT data, since it is arbitrary text from a third party.
+        let is_text = response.answers.iter().map(|record| record.record_type() == RecordType::TXT);
+        let quoted: Vec<String> = records
             .iter()
             .zip(is_text)
-            .map(|(one, text)| if text { format!("\"{one}\"") } else { one.clone() })
+            .map(|(data, text)| if text { format!("\"{data}\"") } else { data.clone() })
             .collect();
-        if !answer.answers.iter().any(|record| record.record_type() == self.record) {
-            let aside = if found.is_empty() { String::new() } else { format!(", only {}", told.join(", ")) };
-            return Err(Fault::theirs(
+        if !response.answers.iter().any(|record| record.record_type() == self.record) {
+            let suffix = if records.is_empty() { String::new() } else { format!(", only {}", quoted.join(", ")) };
+            return Err(ProbeError::target(
                 CauseKind::WrongAnswer,
-                format!("{} has no {} record{aside}", self.name, self.record),
+                format!("{} has no {} record{suffix}", self.name, self.record),
             ));
         }
-        match self.expect.iter().find(|expected| !found.contains(expected)) {
+        match self.expect.iter().find(|expected| !records.contains(expected)) {
             Some(missing) => {
-                let text = format!("{missing} is not among the answers: {}", told.join(", "));
-                Err(Fault::theirs(CauseKind::WrongAnswer, text))
+                let text = format!("{missing} is not among the answers: {}", quoted.join(", "));
+                Err(ProbeError::target(CauseKind::WrongAnswer, text))
             }
             None => Ok(()),
         }
@@ -107,17 +110,20 @@ impl Dns {
 impl Probe for Dns {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        let answer = self.ask().await.map_err(|fault| if self.server.is_some() { fault } else { ours(fault) });
-        match answer.and_then(|message| self.judge(&message)) {
+        let response = self
+            .query()
+            .await
+            .map_err(|probe_error| if self.server.is_some() { probe_error } else { as_resolver_error(probe_error) });
+        match response.and_then(|message| self.evaluate(&message)) {
             Ok(()) => Observation::up(started.elapsed()),
-            Err(fault) => fault.into(),
+            Err(probe_error) => probe_error.into(),
         }
     }
 }
 
-/// A resolver of ours that does not answer says nothing of the name.
-fn ours(fault: Fault) -> Fault {
-    if fault.ours { fault } else { Fault::ours(CauseKind::LocalResolver, fault.detail) }
+/// Attributes an error to the local resolver, whose failure says nothing about the name.
+fn as_resolver_error(probe_error: ProbeError) -> ProbeError {
+    if probe_error.ours { probe_error } else { ProbeError::local(CauseKind::LocalResolver, probe_error.detail) }
 }
 
 fn record_type(record: DnsRecordType) -> RecordType {
@@ -133,69 +139,70 @@ fn record_type(record: DnsRecordType) -> RecordType {
     }
 }
 
-/// Asks until somebody answers; the caller bounds it in time.
-async fn exchange(servers: &[SocketAddr], name: &Name, record: RecordType) -> Result<Message, Fault> {
-    let query = dns::question(name, record, true);
-    let bytes = query.to_vec().map_err(|error| Fault::ours(CauseKind::LocalResource, error.to_string()))?;
+/// Queries the servers until one responds. The caller must apply a timeout.
+async fn exchange(servers: &[SocketAddr], name: &Name, record: RecordType) -> Result<Message, ProbeError> {
+    let query = dns::build_query(name, record, true);
+    let bytes = query.to_vec().map_err(|error| ProbeError::local(CauseKind::LocalResource, error.to_string()))?;
 
     let mut running: FuturesUnordered<_> = FuturesUnordered::new();
-    let mut waiting = servers.iter().copied();
-    let mut fault = None;
+    let mut remaining = servers.iter().copied();
+    let mut probe_error = None;
     loop {
-        let next = waiting.next();
+        let next = remaining.next();
         if let Some(server) = next {
-            running.push(ask_one(server, &query, &bytes));
+            running.push(query_one(server, &query, &bytes));
         }
         loop {
             let finished = if next.is_some() {
                 tokio::select! {
                     finished = running.next() => finished,
-                    () = tokio::time::sleep(dns::AGAIN) => break,
+                    () = tokio::time::sleep(dns::RETRANSMIT_INTERVAL) => break,
                 }
             } else {
                 running.next().await
             };
             match finished {
-                Some(Ok(answer)) => return Ok(answer),
+                Some(Ok(response)) => return Ok(response),
                 Some(Err(error)) => {
-                    fault.get_or_insert(error);
+                    probe_error.get_or_insert(error);
                     if next.is_some() {
                         break;
                     }
                 }
                 None => {
-                    let none = || Fault::ours(CauseKind::LocalResolver, "no name server is configured");
-                    return Err(fault.unwrap_or_else(none));
+                    let no_servers = || ProbeError::local(CauseKind::LocalResolver, "no name server is configured");
+                    return Err(probe_error.unwrap_or_else(no_servers));
                 }
             }
         }
     }
 }
 
-/// One server, over UDP with repetitions, then TCP where the answer was cut.
-async fn ask_one(server: SocketAddr, query: &Message, bytes: &[u8]) -> Result<Message, Fault> {
-    let answer = dns::over_udp(server, query, bytes).await.map_err(|error| connect_fault(server, &error))?;
-    match answer {
-        Some(answer) => Ok(answer),
-        None => over_tcp(server, query, bytes).await,
+/// Queries one server over UDP with retransmission, then over TCP if the response is truncated.
+async fn query_one(server: SocketAddr, query: &Message, bytes: &[u8]) -> Result<Message, ProbeError> {
+    let response = dns::exchange_udp(server, query, bytes).await.map_err(|error| classify_connect(server, &error))?;
+    match response {
+        Some(response) => Ok(response),
+        None => query_tcp(server, query, bytes).await,
     }
 }
 
-async fn over_tcp(server: SocketAddr, query: &Message, bytes: &[u8]) -> Result<Message, Fault> {
-    let fault = |error: io::Error| connect_fault(server, &error);
-    let mut stream = TcpStream::connect(server).await.map_err(fault)?;
-    let framed = dns::framed(bytes).ok_or_else(|| Fault::ours(CauseKind::LocalResource, "the question is too long"))?;
-    let buffer = dns::over_stream(&mut stream, &framed).await.map_err(fault)?;
+async fn query_tcp(server: SocketAddr, query: &Message, bytes: &[u8]) -> Result<Message, ProbeError> {
+    let probe_error = |error: io::Error| classify_connect(server, &error);
+    let mut stream = TcpStream::connect(server).await.map_err(probe_error)?;
+    let framed =
+        dns::frame(bytes).ok_or_else(|| ProbeError::local(CauseKind::LocalResource, "the question is too long"))?;
+    let buffer = dns::exchange_framed(&mut stream, &framed).await.map_err(probe_error)?;
     match Message::from_vec(&buffer) {
-        Ok(answer) if dns::belongs(query, &answer) => Ok(answer),
-        Ok(_) => Err(Fault::theirs(CauseKind::Protocol, "the server answered another question")),
-        Err(error) => Err(Fault::theirs(CauseKind::Protocol, error.to_string())),
+        Ok(response) if dns::is_response_to(query, &response) => Ok(response),
+        Ok(_) => Err(ProbeError::target(CauseKind::Protocol, "the server answered another question")),
+        Err(error) => Err(ProbeError::target(CauseKind::Protocol, error.to_string())),
     }
 }
 
-/// An answer of a server, read and judged.
+/// Fuzzing entry point: parses and evaluates a response.
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) fn answered(data: &[u8]) {
+pub(crate) fn fuzz_response(data: &[u8]) {
     let config = DnsProbe {
         name: "api.example".into(),
         record: DnsRecordType::A,
@@ -203,6 +210,6 @@ pub(crate) fn answered(data: &[u8]) {
         server: Some(SocketAddr::from(([192, 0, 2, 53], 53))),
     };
     if let (Ok(probe), Ok(message)) = (Dns::new(&config), Message::from_vec(data)) {
-        let _judged = probe.judge(&message);
+        let _result = probe.evaluate(&message);
     }
 }

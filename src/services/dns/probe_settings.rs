@@ -1,4 +1,4 @@
-//! A query of the domain name system.
+//! The parameters of the DNS probe.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{OURS, down};
+use crate::services::probe::causes::{LOCAL, down};
 use crate::services::{CauseRow, ProbeParameters};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
@@ -58,7 +58,7 @@ pub struct DnsProbe {
     pub server: Option<SocketAddr>,
 }
 
-const DNS: &[CauseRow] = &[
+const DNS_CAUSES: &[CauseRow] = &[
     down(
         CauseKind::NameNotFound,
         "the name does not exist (NXDOMAIN). If it exists but has no such record, the cause is `wrong_answer`",
@@ -70,13 +70,13 @@ const DNS: &[CauseRow] = &[
 
 impl ProbeParameters for DnsProbe {
     const ABOUT: &'static str = "Checks the answer to a DNS query.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[DNS, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[DNS_CAUSES, LOCAL];
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
         if self.name.is_empty() || self.name.contains(['/', ':', ' ']) {
             report.error(
                 "bad_name",
-                &at.key("name"),
+                &path.key("name"),
                 format!("{:?} is not a name that DNS knows", self.name),
                 "write a name without scheme and port, for example `api.example`",
             );

@@ -1,11 +1,11 @@
 use serde_json::json;
 
-use crate::services::probe::tests::names::name_server;
+use crate::services::probe::tests::names::start_dns_server;
 use crate::services::probe::tests::*;
 
 #[tokio::test]
-async fn dns_answers_are_told_apart() {
-    let (server, _tasks) = name_server().await;
+async fn classifies_dns_responses() {
+    let (server, _tasks) = start_dns_server().await;
     let dns = |name: &str, record: &str, expect: &[&str]| {
         probe(
             json!({ "dns": { "name": format!("{name}.example"), "record": record, "expect": expect, "server": server } }),
@@ -20,8 +20,8 @@ async fn dns_answers_are_told_apart() {
         ("long", "A", &["192.0.2.2"]),
         ("lossy", "A", &["192.0.2.1"]),
     ] {
-        let seen = attempt(&*dns(name, record, expect), LONG).await;
-        assert_eq!(seen.health(), Health::Up, "{name}: {seen:?}");
+        let observation = attempt(&*dns(name, record, expect), LONG_TIMEOUT).await;
+        assert_eq!(observation.health(), Health::Up, "{name}: {observation:?}");
     }
     for (name, record, expect, kind) in [
         ("up", "A", &["192.0.2.1", "192.0.2.9"][..], CauseKind::WrongAnswer),
@@ -33,9 +33,9 @@ async fn dns_answers_are_told_apart() {
         ("failing", "A", &[], CauseKind::NameServerFailure),
         ("refusing", "A", &[], CauseKind::NameServerFailure),
     ] {
-        assert_saw(&attempt(&*dns(name, record, expect), LONG).await, Health::Down, kind);
+        assert_observed(&attempt(&*dns(name, record, expect), LONG_TIMEOUT).await, Health::Down, kind);
     }
-    assert_saw(&attempt(&*dns("silent", "A", &[]), SHORT).await, Health::Down, CauseKind::Timeout);
-    let nobody = probe(json!({ "dns": { "name": "up.example", "server": closed_port().await } }));
-    assert_saw(&attempt(&*nobody, LONG).await, Health::Down, CauseKind::ConnectionRefused);
+    assert_observed(&attempt(&*dns("silent", "A", &[]), SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
+    let unreachable_server = probe(json!({ "dns": { "name": "up.example", "server": closed_port().await } }));
+    assert_observed(&attempt(&*unreachable_server, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
 }

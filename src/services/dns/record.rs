@@ -1,4 +1,4 @@
-//! What all providers of DNS have in common.
+//! Record types common to all DNS providers.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub enum RouteRecordType {
 }
 
 impl RouteRecordType {
-    /// As the DNS has it.
+    /// Returns the type's name in DNS.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::A => "A",

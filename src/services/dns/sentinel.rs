@@ -1,12 +1,12 @@
-//! The text that marks a record with the epoch that last wrote it: `epoch=7 run=RUN-20261101-001`,
-//! the same as Route 53's sentinel holds between its quotes.
+//! The sentinel value that records which epoch last wrote a record: `epoch=7 run=RUN-20261101-001`. Route 53's sentinel
+//! holds the same value in quotes.
 
 use crate::ports::ActionContext;
 use kernel::model::RunId;
 
-/// The mark of a context.
-pub(crate) fn text(context: &ActionContext) -> String {
-    // The name of a run is ours and has no quotes; a foreign one must not break out of them.
+/// Formats the sentinel value for a context.
+pub(crate) fn format_sentinel(context: &ActionContext) -> String {
+    // Generated run IDs have no quotes, but any other ID must not break out of the quoting.
     let run: String = context
         .run
         .as_ref()
@@ -18,8 +18,8 @@ pub(crate) fn text(context: &ActionContext) -> String {
     format!("epoch={} run={run}", context.epoch)
 }
 
-/// The epoch in a mark; `None` where it is not one of ours.
-pub(crate) fn epoch(text: &str) -> Option<u64> {
+/// Parses the epoch from a sentinel value. Returns `None` if failoverd did not write it.
+pub(crate) fn parse_epoch(text: &str) -> Option<u64> {
     let mut words = text.trim().trim_matches('"').split_ascii_whitespace();
     let epoch = words.next()?.strip_prefix("epoch=")?.parse().ok()?;
     words.next()?.strip_prefix("run=")?;
@@ -28,14 +28,14 @@ pub(crate) fn epoch(text: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::epoch;
+    use super::parse_epoch;
 
     #[test]
-    fn only_our_own_mark_holds_an_epoch() {
-        assert_eq!(epoch("epoch=7 run=RUN-20261101-001"), Some(7));
-        assert_eq!(epoch("\"epoch=7 run=none\""), Some(7));
+    fn parses_only_failoverd_sentinels() {
+        assert_eq!(parse_epoch("epoch=7 run=RUN-20261101-001"), Some(7));
+        assert_eq!(parse_epoch("\"epoch=7 run=none\""), Some(7));
         for text in ["", "epoch=7", "epoch=x run=y", "v=spf1 -all", "run=y epoch=7"] {
-            assert_eq!(epoch(text), None, "{text}");
+            assert_eq!(parse_epoch(text), None, "{text}");
         }
     }
 }

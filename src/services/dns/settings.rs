@@ -1,4 +1,4 @@
-//! The domain name system itself, whoever runs the zone.
+//! The parameters of the provider-independent DNS actions.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::DnsRecordType;
 use crate::services::Parameters;
-use crate::services::action::needs::{Endpoint, Need, Needing};
+use crate::services::action::needs::{Endpoint, RequiredPermissions, Requirement};
 use crate::services::action::touches::record;
 use crate::services::dns::RouteRecordType;
-use crate::settings::common::not_zero;
+use crate::settings::common::validate_nonzero;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
@@ -59,8 +59,8 @@ pub struct DnsVerify {
     pub allow_silent: bool,
 }
 
-impl Needing for DnsVerify {
-    const NEEDS: &'static [Need<Self>] = &[Need::words("UDP and TCP to port 53 of the servers")];
+impl RequiredPermissions for DnsVerify {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::manual("UDP and TCP to port 53 of the servers")];
 }
 
 impl Parameters for DnsVerify {
@@ -81,26 +81,26 @@ impl Parameters for DnsVerify {
         HumanDuration::secs(5)
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>) {
-        whole_name(report, &at.key("name"), &self.name);
+    fn check(&self, path: &Path, report: &mut Report<'_>) {
+        validate_fqdn(report, &path.key("name"), &self.name);
         match (&self.target, self.values.is_empty()) {
             (Some(_), false) => {
                 let text = "`target` and `values` are both there";
-                report.error("not_exactly_one", &at.key("values"), text, "leave one of them out");
+                report.error("not_exactly_one", &path.key("values"), text, "leave one of them out");
             }
             (None, true) => {
                 let text = "it is not said what the answer has to be";
-                report.error("not_exactly_one", at, text, "add `values`, or `target`");
+                report.error("not_exactly_one", path, text, "add `values`, or `target`");
             }
             (Some(_), true) if !matches!(self.record, DnsRecordType::A | DnsRecordType::Aaaa) => {
                 let text = "with `target`, addresses are compared";
-                report.error("bad_record", &at.key("record"), text, "write `A` or `AAAA`, or `values` for `target`");
+                report.error("bad_record", &path.key("record"), text, "write `A` or `AAAA`, or `values` for `target`");
             }
             _ => {}
         }
         for (key, list) in [("servers", &self.servers), ("resolvers", &self.resolvers)] {
-            for (place, text) in list.iter().enumerate() {
-                server(report, &at.key(key).index(place), text);
+            for (index, text) in list.iter().enumerate() {
+                validate_server(report, &path.key(key).index(index), text);
             }
         }
     }
@@ -158,12 +158,12 @@ pub enum DnsKeyAlgorithm {
     HmacSha512,
 }
 
-impl Needing for DnsUpdate {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::words(
+impl RequiredPermissions for DnsUpdate {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual(
             "a key that the server lets update both names (BIND: `update-policy { grant KEY name api.example.com. A; grant KEY name _failoverd.api.example.com. TXT; };`), and a clock that is right to 5 minutes",
         ),
-        Need::call(|update| Endpoint::Dns(update.server.clone())),
+        Requirement::call(|update| Endpoint::Dns(update.server.clone())),
     ];
 }
 
@@ -184,102 +184,107 @@ impl Parameters for DnsUpdate {
         HumanDuration::secs(2)
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>) {
-        server(report, &at.key("server"), &self.server);
-        whole_name(report, &at.key("name"), &self.name);
-        let (name, zone) = (plain(&self.name), plain(&self.zone));
+    fn check(&self, path: &Path, report: &mut Report<'_>) {
+        validate_server(report, &path.key("server"), &self.server);
+        validate_fqdn(report, &path.key("name"), &self.name);
+        let (name, zone) = (normalize_name(&self.name), normalize_name(&self.zone));
         if zone.is_empty() || (name != zone && !name.ends_with(&format!(".{zone}"))) {
             let text = format!("{:?} is not in the zone {:?}", self.name, self.zone);
-            report.error("bad_zone", &at.key("zone"), text, "write the zone that holds the name: `example.com`");
+            report.error("bad_zone", &path.key("zone"), text, "write the zone that holds the name: `example.com`");
         }
-        record_values(report, &at.key("values"), self.record, &self.values);
-        not_zero(report, &at.key("ttl"), self.ttl);
-        long_ttl(report, &at.key("ttl"), self.ttl);
-        self.check_key(at, report);
-        no_sentinel(report, &at.key("sentinel"), self.sentinel.as_deref());
+        validate_record_values(report, &path.key("values"), self.record, &self.values);
+        validate_nonzero(report, &path.key("ttl"), self.ttl);
+        warn_long_ttl(report, &path.key("ttl"), self.ttl);
+        self.validate_key(path, report);
+        warn_no_sentinel(report, &path.key("sentinel"), self.sentinel.as_deref());
     }
 }
 
 impl DnsUpdate {
-    fn check_key(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::secret(report, &at.key("key"), &self.key);
-        if plain(&self.key_name).is_empty() || self.key_name.contains(['/', ' ', ':']) {
+    fn validate_key(&self, path: &Path, report: &mut Report<'_>) {
+        secrets::validate_secret(report, &path.key("key"), &self.key);
+        if normalize_name(&self.key_name).is_empty() || self.key_name.contains(['/', ' ', ':']) {
             let text = format!("{:?} is not the name of a key", self.key_name);
-            report.error("bad_key", &at.key("key_name"), text, "write it as `key \"NAME\" { … }` of the server has it");
+            report.error(
+                "bad_key",
+                &path.key("key_name"),
+                text,
+                "write it as `key \"NAME\" { … }` of the server has it",
+            );
         }
         if let SecretText::Reference(secret) = &self.key
             && report.inspects()
             && secret.read().is_ok_and(|key| base64::engine::general_purpose::STANDARD.decode(key.trim()).is_err())
         {
             let text = "what is there is not base64";
-            report.error("bad_key", &at.key("key"), text, "put only the value of `secret` of the key there");
+            report.error("bad_key", &path.key("key"), text, "put only the value of `secret` of the key there");
         }
     }
 }
 
-/// A name as it is compared.
-pub(super) fn plain(name: &str) -> String {
+/// Normalizes a name for comparison.
+pub(super) fn normalize_name(name: &str) -> String {
     name.trim().trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// A record's name, not that of its host only.
-pub(crate) fn whole_name(report: &mut Report<'_>, at: &Path, name: &str) {
+/// Validates that `name` is fully qualified and not only a host label.
+pub(crate) fn validate_fqdn(report: &mut Report<'_>, path: &Path, name: &str) {
     if !name.trim_end_matches('.').contains('.') || name.contains(['/', ':', ' ']) {
         let text = format!("{name:?} is not a record's whole name");
-        report.error("bad_name", at, text, "write it whole, for example `api.example.com`");
+        report.error("bad_name", path, text, "write it whole, for example `api.example.com`");
     }
 }
 
-fn server(report: &mut Report<'_>, at: &Path, text: &str) {
-    let well = text.parse::<SocketAddr>().is_ok()
+fn validate_server(report: &mut Report<'_>, path: &Path, text: &str) {
+    let is_valid = text.parse::<SocketAddr>().is_ok()
         || text.parse::<std::net::IpAddr>().is_ok()
         || (!text.is_empty()
             && !text.contains(['/', ' ', '@', '[', ']'])
             && text.split_once(':').is_none_or(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok()));
-    if !well {
+    if !is_valid {
         let text = format!("`{text}` is not a server");
         report.error(
             "bad_address",
-            at,
+            path,
             text,
             "write `192.0.2.1`, `192.0.2.1:53`, `[2001:db8::1]:53` or `ns1.example.com`",
         );
     }
 }
 
-/// The values of a record that traffic follows.
-pub(crate) fn record_values(report: &mut Report<'_>, at: &Path, record: RouteRecordType, values: &[String]) {
+/// Validates the values of a record that routes traffic.
+pub(crate) fn validate_record_values(report: &mut Report<'_>, path: &Path, record: RouteRecordType, values: &[String]) {
     if values.is_empty() {
-        report.error("empty", at, "this leads nowhere", "write where traffic goes, for example `[\"192.0.2.1\"]`");
+        report.error("empty", path, "this leads nowhere", "write where traffic goes, for example `[\"192.0.2.1\"]`");
     }
-    for (place, value) in values.iter().enumerate() {
-        let (well, wanted) = match record {
+    for (index, value) in values.iter().enumerate() {
+        let (is_valid, expected) = match record {
             RouteRecordType::A => (value.parse::<Ipv4Addr>().is_ok(), "an IPv4 address"),
             RouteRecordType::Aaaa => (value.parse::<Ipv6Addr>().is_ok(), "an IPv6 address"),
             RouteRecordType::Cname => (!value.is_empty() && !value.contains(['/', ':', ' ']), "a name"),
         };
-        if !well {
-            let text = format!("`{value}` is not {wanted}");
-            report.error("bad_record", &at.index(place), text, format!("write {wanted}, or another `record`"));
+        if !is_valid {
+            let text = format!("`{value}` is not {expected}");
+            report.error("bad_record", &path.index(index), text, format!("write {expected}, or another `record`"));
         }
     }
     if record == RouteRecordType::Cname && values.len() > 1 {
-        report.error("bad_record", &at.index(1), "a CNAME leads to exactly one name", "leave the others out");
+        report.error("bad_record", &path.index(1), "a CNAME leads to exactly one name", "leave the others out");
     }
 }
 
-/// For so long clients go on to the old address.
-pub(crate) fn long_ttl(report: &mut Report<'_>, at: &Path, ttl: Option<HumanDuration>) {
+/// Warns about a long TTL, during which clients keep using the old address.
+pub(crate) fn warn_long_ttl(report: &mut Report<'_>, path: &Path, ttl: Option<HumanDuration>) {
     if ttl.is_some_and(|ttl| ttl > HumanDuration::secs(300)) {
         let text = "for so long after a failover, clients go on to the old address";
-        report.warn("long_ttl", at, text, "write 60s or less");
+        report.warn("long_ttl", path, text, "write 60s or less");
     }
 }
 
-/// Who does without the sentinel is told what it is for.
-pub(super) fn no_sentinel(report: &mut Report<'_>, at: &Path, sentinel: Option<&str>) {
+/// Warns if the sentinel is disabled.
+pub(super) fn warn_no_sentinel(report: &mut Report<'_>, path: &Path, sentinel: Option<&str>) {
     if sentinel == Some("") {
         let text = "without a sentinel, a daemon of an older epoch could still move this record back";
-        report.warn("no_sentinel", at, text, "leave `sentinel` out");
+        report.warn("no_sentinel", path, text, "leave `sentinel` out");
     }
 }

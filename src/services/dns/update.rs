@@ -1,4 +1,4 @@
-//! `dns.update`.
+//! The `dns.update` action.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
@@ -15,67 +15,67 @@ use serde_json::Value;
 use super::{DnsKeyAlgorithm, DnsUpdate, sentinel};
 use crate::clients::{Failure, FailureKind, dns};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, fenced, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, fenced_message};
 use crate::services::dns::RouteRecordType;
-use crate::services::ready::{failed, targets_serve};
+use crate::services::ready::{check_targets, finding_from_failure};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
-/// The time to live where none is given, and that of the sentinel, in seconds.
-const TTL: u32 = 60;
+/// The default TTL, and the TTL of the sentinel, in seconds.
+const DEFAULT_TTL: u32 = 60;
 
-/// By how much the clocks may differ, in seconds (RFC 8945, section 10).
+/// The permitted clock skew, in seconds (RFC 8945, section 10).
 const FUDGE: u16 = 300;
 
-/// Changes a record by a signed dynamic update, unless a newer epoch has done so.
+/// Changes a record with a signed dynamic update, unless a newer epoch has written it.
 pub struct Update {
     params: DnsUpdate,
     zone: Name,
     name: Name,
     record: RecordType,
-    /// `None` where the owner does without.
+    /// `None` if the sentinel is disabled.
     sentinel: Option<Name>,
-    wanted: Standing,
+    desired: RecordSet,
 }
 
-/// A record as it stands, or should; what `compensate` brings back.
+/// The current or desired content of a record. `compensate` restores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Standing {
+struct RecordSet {
     ttl: u32,
-    /// In one spelling, sorted.
+    /// The values, normalized and sorted.
     values: Vec<String>,
 }
 
-/// What stands in the zone.
-struct Seen {
-    route: Option<Standing>,
-    /// The TXT record as it is, and its epoch.
-    mark: Option<(Record, u64)>,
+/// The current state of the record and its sentinel.
+struct ZoneState {
+    route: Option<RecordSet>,
+    /// The sentinel TXT record and its epoch.
+    sentinel: Option<(Record, u64)>,
 }
 
 impl Update {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where a name is none, or it leads nowhere (S6).
+    /// Fails if a name or value is invalid, or if there are no values (S6).
     pub fn new(params: DnsUpdate) -> Result<Self, String> {
-        let (zone, name) = (dns::name(&params.zone)?, dns::name(&params.name)?);
+        let (zone, name) = (dns::parse_name(&params.zone)?, dns::parse_name(&params.name)?);
         if !zone.zone_of(&name) {
             return Err(format!("{name} is not in the zone {zone}"));
         }
-        if dns::host_and_port(&params.server, 53).is_none() {
+        if dns::parse_host_and_port(&params.server, 53).is_none() {
             return Err(format!("`{}` is not a server", params.server));
         }
         let sentinel = match params.sentinel.as_deref() {
-            None => Some(dns::name(&format!("_failoverd.{name}"))?),
+            None => Some(dns::parse_name(&format!("_failoverd.{name}"))?),
             Some("") => None,
-            Some(text) => Some(dns::name(text)?),
+            Some(text) => Some(dns::parse_name(text)?),
         };
         let record = match params.record {
             RouteRecordType::A => RecordType::A,
             RouteRecordType::Aaaa => RecordType::AAAA,
             RouteRecordType::Cname => RecordType::CNAME,
         };
-        let mut values: Vec<String> = params.values.iter().map(|value| dns::normal_text(value)).collect();
+        let mut values: Vec<String> = params.values.iter().map(|value| dns::normalize_text(value)).collect();
         values.sort();
         values.dedup();
         if values.is_empty() {
@@ -84,143 +84,150 @@ impl Update {
         if record == RecordType::CNAME && values.len() > 1 {
             return Err("a CNAME leads to exactly one name".into());
         }
-        let ttl = params.ttl.map_or(Ok(TTL), |ttl| u32::try_from(ttl.get().as_secs()));
+        let ttl = params.ttl.map_or(Ok(DEFAULT_TTL), |ttl| u32::try_from(ttl.get().as_secs()));
         let ttl = ttl.ok().filter(|ttl| *ttl <= i32::MAX.unsigned_abs()).ok_or("`ttl` is too long")?;
-        let wanted = Standing { ttl, values };
-        let this = Self { params, zone, name, record, sentinel, wanted };
-        this.records(&this.wanted)?;
-        Ok(this)
+        let desired = RecordSet { ttl, values };
+        let action = Self { params, zone, name, record, sentinel, desired };
+        action.to_records(&action.desired)?;
+        Ok(action)
     }
 
-    /// The records of a standing.
-    fn records(&self, standing: &Standing) -> Result<Vec<Record>, String> {
-        let of = |value: &String| {
-            // A name is whole, also where it is written without its last dot.
+    /// Converts a record set to resource records.
+    fn to_records(&self, record_set: &RecordSet) -> Result<Vec<Record>, String> {
+        let to_record = |value: &String| {
+            // Names are fully qualified even if written without the trailing dot.
             let text = if self.record == RecordType::CNAME { format!("{value}.") } else { value.clone() };
             RData::try_from_str(self.record, &text)
-                .map(|data| Record::from_rdata(self.name.clone(), standing.ttl, data))
+                .map(|data| Record::from_rdata(self.name.clone(), record_set.ttl, data))
                 .map_err(|_| format!("`{value}` cannot be the value of such a record"))
         };
-        standing.values.iter().map(of).collect()
+        record_set.values.iter().map(to_record).collect()
     }
 
-    async fn server(&self, until: Instant) -> Result<SocketAddr, Failure> {
-        let (host, port) = dns::host_and_port(&self.params.server, 53)
+    async fn resolve_server(&self, deadline: Instant) -> Result<SocketAddr, Failure> {
+        let (host, port) = dns::parse_host_and_port(&self.params.server, 53)
             .ok_or_else(|| Failure::refused(format!("`{}` is not a server", self.params.server)))?;
-        let found = dns::addresses(&host, port, until).await?;
-        found.first().copied().ok_or_else(|| Failure::again(format!("{host} has no address")))
+        let addresses = dns::resolve_host(&host, port, deadline).await?;
+        addresses.first().copied().ok_or_else(|| Failure::retryable(format!("{host} has no address")))
     }
 
-    /// The records of a name and type. The server must know the zone itself: a copy or a cache
-    /// would tell what was.
-    async fn ask(
+    /// Fetches the records of a name and type. The server must be authoritative, since a cache could be stale.
+    async fn fetch_records(
         &self,
         server: SocketAddr,
         name: &Name,
         record: RecordType,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<Vec<Record>, Failure> {
-        let answer = dns::ask(server, name, record, false, until).await?;
-        match answer.metadata.response_code {
-            ResponseCode::NoError | ResponseCode::NXDomain if !answer.metadata.authoritative => {
+        let response = dns::query_server(server, name, record, false, deadline).await?;
+        match response.metadata.response_code {
+            ResponseCode::NoError | ResponseCode::NXDomain if !response.metadata.authoritative => {
                 Err(Failure::refused(format!("{server} is not authoritative for the zone {}", self.zone)))
             }
             ResponseCode::NoError | ResponseCode::NXDomain => {
-                Ok(answer.answers.into_iter().filter(|found| found.name == *name).collect())
+                Ok(response.answers.into_iter().filter(|rr| rr.name == *name).collect())
             }
             ResponseCode::Refused => Err(Failure::refused(format!("{server} refuses to answer for {name} (REFUSED)"))),
             code => Err(Failure::unknown(format!("{server} answers {code} for {name}"))),
         }
     }
 
-    async fn look(&self, until: Instant) -> Result<Seen, Failure> {
-        let server = self.server(until).await?;
-        let here = self.ask(server, &self.name, self.record, until).await?;
-        let others: &[RecordType] =
+    async fn fetch_state(&self, deadline: Instant) -> Result<ZoneState, Failure> {
+        let server = self.resolve_server(deadline).await?;
+        let current = self.fetch_records(server, &self.name, self.record, deadline).await?;
+        let conflicting_types: &[RecordType] =
             if self.record == RecordType::CNAME { &[RecordType::A, RecordType::AAAA] } else { &[] };
-        let mut beside = here.iter().any(|found| found.record_type() != self.record);
-        for other in others {
-            let found = self.ask(server, &self.name, *other, until).await?;
-            beside |= found.iter().any(|found| found.record_type() == *other);
+        let mut has_conflict = current.iter().any(|rr| rr.record_type() != self.record);
+        for other in conflicting_types {
+            let rr = self.fetch_records(server, &self.name, *other, deadline).await?;
+            has_conflict |= rr.iter().any(|rr| rr.record_type() == *other);
         }
-        if beside {
+        if has_conflict {
             return Err(Failure::refused(format!(
                 "beside a CNAME no other record can stand, and {} would have both; delete the one that is there",
                 self.name
             )));
         }
-        let mut values: Vec<String> = here.iter().map(|found| dns::normal(&found.data)).collect();
+        let mut values: Vec<String> = current.iter().map(|rr| dns::normalize_rdata(&rr.data)).collect();
         values.sort();
-        let route = here.first().map(|found| Standing { ttl: found.ttl, values });
-        let mark = match &self.sentinel {
+        let route = current.first().map(|rr| RecordSet { ttl: rr.ttl, values });
+        let sentinel_record = match &self.sentinel {
             None => None,
             Some(name) => {
-                let found = self.ask(server, name, RecordType::TXT, until).await?;
-                match found.as_slice() {
+                let sentinel_records = self.fetch_records(server, name, RecordType::TXT, deadline).await?;
+                match sentinel_records.as_slice() {
                     [] => None,
-                    [one] => match sentinel::epoch(&dns::normal(&one.data)) {
-                        Some(epoch) => Some((one.clone(), epoch)),
-                        None => return Err(foreign(name)),
+                    [txt] => match sentinel::parse_epoch(&dns::normalize_rdata(&txt.data)) {
+                        Some(epoch) => Some((txt.clone(), epoch)),
+                        None => return Err(foreign_sentinel_error(name)),
                     },
-                    _ => return Err(foreign(name)),
+                    _ => return Err(foreign_sentinel_error(name)),
                 }
             }
         };
-        Ok(Seen { route, mark })
+        Ok(ZoneState { route, sentinel: sentinel_record })
     }
 
-    /// What stands in the zone, unless it was written under a higher epoch than ours.
-    async fn seen(&self, context: &ActionContext, until: Instant) -> Result<Seen, Halt> {
-        let seen = self.look(until).await?;
-        match &seen.mark {
-            // A dry run has no epoch of its own yet.
+    /// Fetches the zone's state. Fails if a higher epoch wrote it.
+    async fn fetch_fenced_state(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<ZoneState, FencedReadError> {
+        let state = self.fetch_state(deadline).await?;
+        match &state.sentinel {
+            // A dry run has no epoch of its own.
             Some((_, epoch)) if *epoch > context.epoch.0 && context.run.is_some() => {
-                Err(Halt::Overtaken(fenced(&self.params.name, *epoch, context.epoch.0)))
+                Err(FencedReadError::Overtaken(fenced_message(&self.params.name, *epoch, context.epoch.0)))
             }
-            _ => Ok(seen),
+            _ => Ok(state),
         }
     }
 
-    /// Does the sentinel keep older epochs away already? It has nothing to say in a dry run, or
-    /// where the owner does without.
-    fn marked(&self, context: &ActionContext, seen: &Seen) -> bool {
-        let is_ours = seen.mark.as_ref().is_some_and(|(_, epoch)| *epoch >= context.epoch.0);
-        is_ours || self.sentinel.is_none() || context.run.is_none()
+    /// Returns true if the sentinel already fences off older epochs. Also true in a dry run or without a sentinel.
+    fn is_epoch_recorded(&self, context: &ActionContext, state: &ZoneState) -> bool {
+        let is_current = state.sentinel.as_ref().is_some_and(|(_, epoch)| *epoch >= context.epoch.0);
+        is_current || self.sentinel.is_none() || context.run.is_none()
     }
 
-    fn stands(&self, seen: &Seen) -> bool {
-        seen.route.as_ref().is_some_and(|route| route.values == self.wanted.values)
+    fn has_desired_values(&self, state: &ZoneState) -> bool {
+        state.route.as_ref().is_some_and(|route| route.values == self.desired.values)
     }
 
-    fn told(&self, route: Option<&Standing>) -> String {
+    fn describe(&self, route: Option<&RecordSet>) -> String {
         match route {
             Some(route) => format!("{} {} -> {}", self.params.name, self.record, route.values.join(", ")),
             None => format!("there is no {} {}", self.params.name, self.record),
         }
     }
 
-    /// The update: all or nothing, and nothing where anybody has written since we looked.
-    fn message(&self, context: &ActionContext, seen: &Seen, to: Option<&Standing>) -> Result<Message, String> {
+    /// Builds the atomic update. Its prerequisites make it fail if anything changed since `state` was read.
+    fn build_update(
+        &self,
+        context: &ActionContext,
+        state: &ZoneState,
+        to: Option<&RecordSet>,
+    ) -> Result<Message, String> {
         let mut message = Message::new(rand_id(), MessageType::Query, OpCode::Update);
         let mut zone = Query::query(self.zone.clone(), RecordType::SOA);
         zone.set_query_class(DNSClass::IN);
         message.add_zone(zone);
-        match &seen.route {
-            Some(route) => as_they_stand(&mut message, self.records(route)?),
-            None => message.add_pre_requisite(absent(&self.name, self.record, DNSClass::NONE)),
+        match &state.route {
+            Some(route) => require_unchanged(&mut message, self.to_records(route)?),
+            None => message.add_pre_requisite(empty_record(&self.name, self.record, DNSClass::NONE)),
         }
-        message.add_update(absent(&self.name, self.record, DNSClass::ANY));
-        for record in to.map(|to| self.records(to)).transpose()?.unwrap_or_default() {
+        message.add_update(empty_record(&self.name, self.record, DNSClass::ANY));
+        for record in to.map(|to| self.to_records(to)).transpose()?.unwrap_or_default() {
             message.add_update(record);
         }
         if let Some(name) = &self.sentinel {
-            match &seen.mark {
-                Some((record, _)) => as_they_stand(&mut message, vec![record.clone()]),
-                None => message.add_pre_requisite(absent(name, RecordType::TXT, DNSClass::NONE)),
+            match &state.sentinel {
+                Some((record, _)) => require_unchanged(&mut message, vec![record.clone()]),
+                None => message.add_pre_requisite(empty_record(name, RecordType::TXT, DNSClass::NONE)),
             }
-            let text = RData::TXT(TXT::new(vec![sentinel::text(context)]));
-            message.add_update(absent(name, RecordType::TXT, DNSClass::ANY));
-            message.add_update(Record::from_rdata(name.clone(), TTL, text));
+            let text = RData::TXT(TXT::new(vec![sentinel::format_sentinel(context)]));
+            message.add_update(empty_record(name, RecordType::TXT, DNSClass::ANY));
+            message.add_update(Record::from_rdata(name.clone(), DEFAULT_TTL, text));
         }
         Ok(message)
     }
@@ -235,46 +242,46 @@ impl Update {
             DnsKeyAlgorithm::HmacSha384 => TsigAlgorithm::HmacSha384,
             DnsKeyAlgorithm::HmacSha512 => TsigAlgorithm::HmacSha512,
         };
-        let name = dns::name(&self.params.key_name).map_err(Failure::refused)?;
+        let name = dns::parse_name(&self.params.key_name).map_err(Failure::refused)?;
         TSigner::new(key, algorithm, name, FUDGE)
             .map_err(|_| Failure::refused(format!("the key {} cannot be used", self.params.key_name)))
     }
 
-    async fn change(
+    async fn send_update(
         &self,
         context: &ActionContext,
-        seen: &Seen,
-        to: Option<&Standing>,
-        until: Instant,
+        state: &ZoneState,
+        to: Option<&RecordSet>,
+        deadline: Instant,
     ) -> Result<Applied, Denied> {
         let prepared = async {
-            let server = self.server(until).await?;
-            let mut message = self.message(context, seen, to).map_err(Failure::refused)?;
+            let server = self.resolve_server(deadline).await?;
+            let mut message = self.build_update(context, state, to).map_err(Failure::refused)?;
             let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-            let failed = |_| Failure::refused("the update could not be signed");
-            let verifier = message.finalize(&self.signer()?, now).map_err(failed)?;
+            let sign_failed = |_| Failure::refused("the update could not be signed");
+            let verifier = message.finalize(&self.signer()?, now).map_err(sign_failed)?;
             let bytes = message.to_vec().map_err(|_| Failure::refused("the update could not be written"))?;
             Ok((server, message, verifier, bytes))
         };
         let (server, message, verifier, bytes) = match prepared.await {
             Ok(prepared) => prepared,
-            Err(failure) => return Ok(Failure::not_sent(failure)),
+            Err(failure) => return Ok(Failure::into_not_sent(failure)),
         };
         context.permit()?;
-        let answer = match dns::exchange(server, &bytes, until).await {
-            Ok(answer) => answer,
-            Err(failure) => return Ok(failure.applied()),
+        let response = match dns::exchange_tcp(server, &bytes, deadline).await {
+            Ok(response) => response,
+            Err(failure) => return Ok(failure.into_applied()),
         };
-        let parsed = Message::from_vec(&answer).ok().filter(|parsed| parsed.metadata.id == message.metadata.id);
+        let parsed = Message::from_vec(&response).ok().filter(|parsed| parsed.metadata.id == message.metadata.id);
         let Some(parsed) = parsed else {
             return Ok(Applied::Unknown { reason: format!("{server} answered something else") });
         };
         if parsed.metadata.response_code != ResponseCode::NoError {
-            return Ok(self.refusal(server, &parsed).applied());
+            return Ok(self.classify_rejection(server, &parsed).into_applied());
         }
-        let genuine = verifier.is_some_and(|mut verifier| verifier.verify(&answer).is_ok());
-        Ok(if genuine {
-            Applied::Accepted { evidence: format!("{server} took {}", self.told(to)) }
+        let is_authentic = verifier.is_some_and(|mut verifier| verifier.verify(&response).is_ok());
+        Ok(if is_authentic {
+            Applied::Accepted { evidence: format!("{server} took {}", self.describe(to)) }
         } else {
             Applied::Unknown {
                 reason: format!("{server} says that it took it, but its answer is not signed as it should be"),
@@ -282,12 +289,12 @@ impl Update {
         })
     }
 
-    /// Why the server did not take it.
-    fn refusal(&self, server: SocketAddr, answer: &Message) -> Failure {
+    /// Classifies the server's rejection of an update.
+    fn classify_rejection(&self, server: SocketAddr, response: &Message) -> Failure {
         let (key, zone) = (&self.params.key_name, &self.params.zone);
-        let error = answer.signature().and_then(|record| record.data.error);
+        let error = response.signature().and_then(|record| record.data.error);
         let refused = |text: String| Failure::refused(format!("{server}: {text}"));
-        match (answer.metadata.response_code, error) {
+        match (response.metadata.response_code, error) {
             (_, Some(TsigError::BadKey)) => refused(format!(
                 "it knows no key {key} of this algorithm (BADKEY); compare `key_name` and `algorithm` with the server's"
             )),
@@ -298,7 +305,7 @@ impl Update {
                 refused("its clock and ours differ by more than 5 minutes (BADTIME); set them right".into())
             }
             (ResponseCode::NXRRSet | ResponseCode::YXRRSet | ResponseCode::NXDomain | ResponseCode::YXDomain, _) => {
-                Failure::again(format!(
+                Failure::retryable(format!(
                     "{server}: somebody else has changed {} in between; nothing was changed",
                     self.params.name
                 ))
@@ -311,47 +318,47 @@ impl Update {
             (ResponseCode::NotZone, _) => refused(format!("a name is not in the zone {zone} (NOTZONE)")),
             (ResponseCode::NotImp, _) => refused("it takes no updates (NOTIMP)".into()),
             (ResponseCode::FormErr, _) => refused("it does not understand the update (FORMERR)".into()),
-            // It may have failed in the middle, or have handed the update on to its primary.
+            // The server may have failed midway or forwarded the update to its primary.
             (code, _) => Failure::unknown(format!("{server} answers {code}")),
         }
     }
 }
 
-fn foreign(name: &Name) -> Failure {
+fn foreign_sentinel_error(name: &Name) -> Failure {
     Failure::refused(format!("the TXT record {name} is not failoverd's; choose another name with `sentinel`"))
 }
 
-/// RFC 2136, sections 2.4.3 (does not exist: class NONE) and 2.5.2 (delete all: class ANY).
-fn absent(name: &Name, record: RecordType, class: DNSClass) -> Record {
+/// Builds the empty record of RFC 2136, sections 2.4.3 (does not exist: class NONE) and 2.5.2 (delete all: class ANY).
+fn empty_record(name: &Name, record: RecordType, class: DNSClass) -> Record {
     let mut absent = Record::update0(name.clone(), 0, record);
     absent.dns_class = class;
     absent
 }
 
-/// RFC 2136, section 2.4.2: the set stands exactly so.
-fn as_they_stand(message: &mut Message, records: Vec<Record>) {
+/// Adds the prerequisite that the record set equals `records` (RFC 2136, section 2.4.2).
+fn require_unchanged(message: &mut Message, records: Vec<Record>) {
     for mut record in records {
         record.ttl = 0;
         message.add_pre_requisite(record);
     }
 }
 
-/// A number to tell answers apart; over TCP nobody can guess it anyway.
+/// Returns a message ID. It only matches the response, since off-path spoofing is no concern over TCP.
 fn rand_id() -> u16 {
     Message::query().metadata.id
 }
 
 impl Action for Update {
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
+    async fn ready(&self, ready_context: &ReadyContext) -> Vec<Finding> {
         let record = format!("record {} {}", self.name, self.record);
-        let found = match self.look(until(&look.context, LOOK)).await {
-            Ok(Seen { route: None, .. }) => {
+        let record_finding = match self.fetch_state(call_deadline(&ready_context.context, READ_TIMEOUT)).await {
+            Ok(ZoneState { route: None, .. }) => {
                 Finding::not_ready(record, Aspect::Exists, format!("there is no such record in the zone {}", self.zone))
             }
-            Ok(Seen { route: Some(standing), .. }) => Finding::ready(record, Aspect::Exists)
-                .with("leads to", standing.values.join(", "))
-                .with("TTL", standing.ttl),
-            Err(failure) => failed(&record, failure),
+            Ok(ZoneState { route: Some(record_set), .. }) => Finding::ready(record, Aspect::Exists)
+                .with("leads to", record_set.values.join(", "))
+                .with("TTL", record_set.ttl),
+            Err(failure) => finding_from_failure(&record, failure),
         };
         let key = match self.params.key.read() {
             Ok(_) => Finding::ready(format!("key {}", self.params.key_name), Aspect::Permitted),
@@ -359,64 +366,65 @@ impl Action for Update {
                 Finding::not_ready(format!("key {}", self.params.key_name), Aspect::Permitted, error.to_string())
             }
         };
-        let mut findings = vec![found, key];
-        findings.extend(targets_serve(&self.wanted.values, &self.params.name, look).await);
+        let mut findings = vec![record_finding, key];
+        findings.extend(check_targets(&self.desired.values, &self.params.name, ready_context).await);
         findings
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let seen = match self.seen(context, until(context, LOOK)).await {
-            Ok(seen) => seen,
-            Err(halt) => return halt.observed(),
+        let state = match self.fetch_fenced_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) => state,
+            Err(error) => return error.into_observed(),
         };
-        let evidence = self.told(seen.route.as_ref());
-        match (self.stands(&seen), self.marked(context, &seen)) {
+        let evidence = self.describe(state.route.as_ref());
+        match (self.has_desired_values(&state), self.is_epoch_recorded(context, &state)) {
             (true, true) => Observed::Done { evidence },
             (true, false) => Observed::NotDone {
                 evidence: format!("{evidence} already; the mark of epoch {} is to be set", context.epoch),
-                before: serde_json::json!({ "record": seen.route }),
+                before: serde_json::json!({ "record": state.route }),
             },
-            (false, _) => Observed::NotDone { evidence, before: serde_json::json!({ "record": seen.route }) },
+            (false, _) => Observed::NotDone { evidence, before: serde_json::json!({ "record": state.route }) },
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        match self.seen(context, until).await {
-            Ok(seen) => self.change(context, &seen, Some(&self.wanted), until).await,
-            Err(halt) => Ok(halt.not_sent()),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        match self.fetch_fenced_state(context, deadline).await {
+            Ok(state) => self.send_update(context, &state, Some(&self.desired), deadline).await,
+            Err(error) => Ok(error.into_not_sent()),
         }
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.seen(context, until(context, LOOK)).await {
-            Ok(seen) if self.stands(&seen) => {
-                Verified::yes(format!("{}, as {} answers", self.told(seen.route.as_ref()), self.params.server))
+        match self.fetch_fenced_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) if self.has_desired_values(&state) => {
+                Verified::yes(format!("{}, as {} answers", self.describe(state.route.as_ref()), self.params.server))
             }
-            Ok(seen) => Verified::NotYet { evidence: self.told(seen.route.as_ref()) },
-            Err(halt) => halt.verified(),
+            Ok(state) => Verified::NotYet { evidence: self.describe(state.route.as_ref()) },
+            Err(error) => error.into_verified(),
         }
     }
 
     async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let seen = match self.seen(context, until).await {
-            Ok(seen) => seen,
-            Err(halt) => return Ok(halt.not_sent()),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = match self.fetch_fenced_state(context, deadline).await {
+            Ok(state) => state,
+            Err(error) => return Ok(error.into_not_sent()),
         };
-        let known =
-            before.get("record").and_then(|record| serde_json::from_value::<Option<Standing>>(record.clone()).ok());
-        let Some(before) = known else {
-            return Ok(Failure::refused("it is not known what stood before").not_sent());
+        let previous =
+            before.get("record").and_then(|record| serde_json::from_value::<Option<RecordSet>>(record.clone()).ok());
+        let Some(before) = previous else {
+            return Ok(Failure::refused("it is not known what stood before").into_not_sent());
         };
-        if seen.route == before {
+        if state.route == before {
             return Ok(Applied::Accepted { evidence: "it stands as before".into() });
         }
-        if !self.stands(&seen) {
-            let text = format!("somebody else has changed it: {}; it is left alone", self.told(seen.route.as_ref()));
-            return Ok(Failure::refused(text).not_sent());
+        if !self.has_desired_values(&state) {
+            let text =
+                format!("somebody else has changed it: {}; it is left alone", self.describe(state.route.as_ref()));
+            return Ok(Failure::refused(text).into_not_sent());
         }
-        self.change(context, &seen, before.as_ref(), until).await
+        self.send_update(context, &state, before.as_ref(), deadline).await
     }
 
     fn verify_interval(&self) -> Duration {
@@ -430,21 +438,21 @@ mod tests {
 
     use super::*;
 
-    /// What no server could be brought to here without setting the host's clock.
+    /// A real server cannot produce this error without changing the host's clock.
     #[test]
-    fn a_clock_that_is_wrong_is_named() {
+    fn reports_clock_skew() {
         let params = serde_json::json!({
             "server": "192.0.2.1", "zone": "example.com", "name": "api.example.com", "values": ["10.0.0.1"],
             "key_name": "k", "key": { "file": "/x" },
         });
         let update = Update::new(serde_json::from_value(params).expect("parameters")).expect("an update");
-        let mut answer = Message::response(1, OpCode::Update);
-        answer.metadata.response_code = ResponseCode::NotAuth;
+        let mut response = Message::response(1, OpCode::Update);
+        response.metadata.response_code = ResponseCode::NotAuth;
         let tsig = TSIG::new(TsigAlgorithm::HmacSha256, 0, FUDGE, Vec::new(), 1, Some(TsigError::BadTime), Vec::new());
-        let unsigned = update.refusal(([192, 0, 2, 1], 53).into(), &answer);
+        let unsigned = update.classify_rejection(([192, 0, 2, 1], 53).into(), &response);
         assert!(unsigned.reason.contains("NOTAUTH"), "{unsigned}");
-        answer.set_signature(Box::new(make_tsig_record(update.name.clone(), tsig)));
-        let failure = update.refusal(([192, 0, 2, 1], 53).into(), &answer);
+        response.set_signature(Box::new(make_tsig_record(update.name.clone(), tsig)));
+        let failure = update.classify_rejection(([192, 0, 2, 1], 53).into(), &response);
         assert_eq!(failure.kind, FailureKind::Refused);
         assert!(failure.reason.contains("BADTIME"), "{failure}");
     }

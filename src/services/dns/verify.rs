@@ -1,4 +1,4 @@
-//! `dns.verify`, and the builder of its family.
+//! The `dns.verify` action.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -11,115 +11,115 @@ use serde_json::Value;
 use super::{DnsRecordType, DnsVerify};
 use crate::clients::{Failure, dns};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{LOOK, until};
+use crate::services::action::phases::{READ_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
-/// At most so many servers are asked; a zone has hardly more than eight names with two addresses.
-const MOST_SERVERS: usize = 32;
+/// Maximum number of servers queried. Zones rarely have more than eight name servers with two addresses each.
+const MAX_SERVERS: usize = 32;
 
-/// So many of those that answer something else are named.
-const NAMED: usize = 4;
+/// Maximum number of servers or records listed in a message.
+const MAX_LISTED: usize = 4;
 
-/// How long one server is waited for.
-const ONE_SERVER: Duration = Duration::from_secs(3);
+/// The timeout for each server.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Looks whether every server answers as it should.
+/// Checks that every server returns the expected answer.
 pub struct Verify {
     params: DnsVerify,
     name: Name,
     record: RecordType,
 }
 
-/// What has to be answered.
-enum Wanted {
-    /// These, and no others.
+/// The expected answer.
+enum ExpectedAnswer {
+    /// Exactly these values.
     Values(BTreeSet<String>),
-    /// Some of these, or a CNAME to this name.
+    /// A subset of these addresses, or a CNAME to this name.
     Target(BTreeSet<String>, String),
 }
 
-/// What one server said.
-enum Said {
-    Right,
-    Wrong(String),
-    Silent(String),
+/// The result of querying one server.
+enum ServerResult {
+    Match,
+    Mismatch(String),
+    NoResponse(String),
 }
 
 impl Verify {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where a name is none, or it is not said what has to be answered.
+    /// Fails if a name or server is invalid, or unless exactly one of `values` and `target` is set.
     pub fn new(params: DnsVerify) -> Result<Self, String> {
         if params.target.is_some() != params.values.is_empty() {
             return Err("give either `values` or `target`".into());
         }
-        let name = dns::name(&params.name)?;
+        let name = dns::parse_name(&params.name)?;
         if let Some(target) = &params.target {
-            dns::name(target)?;
+            dns::parse_name(target)?;
         }
         let listed = params.servers.iter().chain(&params.resolvers);
-        if let Some(wrong) = listed.into_iter().find(|text| dns::host_and_port(text, 53).is_none()) {
-            return Err(format!("`{wrong}` is not a server"));
+        if let Some(invalid) = listed.into_iter().find(|text| dns::parse_host_and_port(text, 53).is_none()) {
+            return Err(format!("`{invalid}` is not a server"));
         }
         let record = record_type(params.record);
         Ok(Self { params, name, record })
     }
 
-    fn via(&self) -> Result<Vec<SocketAddr>, Failure> {
+    fn lookup_resolvers(&self) -> Result<Vec<SocketAddr>, Failure> {
         match self.params.via {
             Some(via) => Ok(vec![via]),
-            None => dns::resolvers().map_err(Failure::again),
+            None => dns::system_resolvers().map_err(Failure::retryable),
         }
     }
 
-    async fn wanted(&self, until: Instant) -> Result<Wanted, Failure> {
+    async fn expected_answer(&self, deadline: Instant) -> Result<ExpectedAnswer, Failure> {
         let Some(target) = &self.params.target else {
-            let plain = self.record == RecordType::TXT;
+            let is_txt = self.record == RecordType::TXT;
             let values = self.params.values.iter();
-            return Ok(Wanted::Values(
-                values.map(|text| if plain { text.clone() } else { dns::normal_text(text) }).collect(),
+            return Ok(ExpectedAnswer::Values(
+                values.map(|text| if is_txt { text.clone() } else { dns::normalize_text(text) }).collect(),
             ));
         };
-        let name = dns::name(target).map_err(Failure::refused)?;
-        let answer = dns::ask_any(&self.via()?, &name, self.record, until).await?;
-        let addresses = of_type(&answer, self.record);
+        let name = dns::parse_name(target).map_err(Failure::refused)?;
+        let response = dns::query_any(&self.lookup_resolvers()?, &name, self.record, deadline).await?;
+        let addresses = answers_of_type(&response, self.record);
         if addresses.is_empty() {
             return Err(Failure::unknown(format!("the target {target} has no {} record at the moment", self.record)));
         }
-        Ok(Wanted::Target(addresses, dns::normal_text(target)))
+        Ok(ExpectedAnswer::Target(addresses, dns::normalize_text(target)))
     }
 
-    /// Every server that has to answer, with its name for people, and whether it recurses.
-    async fn servers(&self, until: Instant) -> Result<Vec<(String, SocketAddr, bool)>, Failure> {
-        let mut found = Vec::new();
+    /// Returns each server to query, with its display name and a flag that is true for a recursive resolver.
+    async fn servers(&self, deadline: Instant) -> Result<Vec<(String, SocketAddr, bool)>, Failure> {
+        let mut servers = Vec::new();
         for (list, recursive) in [(&self.params.servers, false), (&self.params.resolvers, true)] {
             for text in list {
-                let (host, port) =
-                    dns::host_and_port(text, 53).ok_or_else(|| Failure::refused(format!("`{text}` is no server")))?;
-                for address in dns::addresses(&host, port, until).await? {
-                    found.push((text.clone(), address, recursive));
+                let (host, port) = dns::parse_host_and_port(text, 53)
+                    .ok_or_else(|| Failure::refused(format!("`{text}` is no server")))?;
+                for address in dns::resolve_host(&host, port, deadline).await? {
+                    servers.push((text.clone(), address, recursive));
                 }
             }
         }
         if self.params.servers.is_empty() {
-            for (name, address) in self.authoritative(until).await? {
-                found.push((name, (address, 53).into(), false));
+            for (name, address) in self.authoritative_servers(deadline).await? {
+                servers.push((name, (address, 53).into(), false));
             }
         }
-        found.truncate(MOST_SERVERS);
-        Ok(found)
+        servers.truncate(MAX_SERVERS);
+        Ok(servers)
     }
 
-    /// The servers of the zone: the NS records of `zone`, or of the nearest name above that has some.
-    async fn authoritative(&self, until: Instant) -> Result<Vec<(String, IpAddr)>, Failure> {
-        let via = self.via()?;
+    /// Returns the authoritative servers, from the NS records of `zone` or of the nearest ancestor that has any.
+    async fn authoritative_servers(&self, deadline: Instant) -> Result<Vec<(String, IpAddr)>, Failure> {
+        let via = self.lookup_resolvers()?;
         let mut zone = match &self.params.zone {
-            Some(zone) => dns::name(zone).map_err(Failure::refused)?,
+            Some(zone) => dns::parse_name(zone).map_err(Failure::refused)?,
             None => self.name.clone(),
         };
         let names = loop {
-            let names = of_type(&dns::ask_any(&via, &zone, RecordType::NS, until).await?, RecordType::NS);
+            let names = answers_of_type(&dns::query_any(&via, &zone, RecordType::NS, deadline).await?, RecordType::NS);
             if !names.is_empty() {
                 break names;
             }
@@ -130,88 +130,106 @@ impl Verify {
         };
         let mut servers = Vec::new();
         for name in names {
-            let host = dns::name(&name).map_err(Failure::refused)?;
+            let host = dns::parse_name(&name).map_err(Failure::refused)?;
             for record in [RecordType::A, RecordType::AAAA] {
-                let answer = dns::ask_any(&via, &host, record, until).await?;
+                let response = dns::query_any(&via, &host, record, deadline).await?;
                 servers.extend(
-                    of_type(&answer, record).iter().filter_map(|text| Some((name.clone(), text.parse().ok()?))),
+                    answers_of_type(&response, record)
+                        .iter()
+                        .filter_map(|text| Some((name.clone(), text.parse().ok()?))),
                 );
             }
         }
         Ok(servers)
     }
 
-    async fn ask(&self, server: SocketAddr, recursive: bool, wanted: &Wanted, until: Instant) -> Said {
-        match dns::ask(server, &self.name, self.record, recursive, until).await {
-            Ok(answer) => judge(&answer, self.record, wanted),
-            Err(failure) => Said::Silent(failure.reason),
+    async fn query(
+        &self,
+        server: SocketAddr,
+        recursive: bool,
+        expected: &ExpectedAnswer,
+        deadline: Instant,
+    ) -> ServerResult {
+        match dns::query_server(server, &self.name, self.record, recursive, deadline).await {
+            Ok(response) => evaluate(&response, self.record, expected),
+            Err(failure) => ServerResult::NoResponse(failure.reason),
         }
     }
 
-    /// Is it everywhere as it should be? With what was seen.
-    async fn look(&self, until: Instant) -> Result<(bool, String), Failure> {
-        let wanted = self.wanted(until).await?;
-        let servers = self.servers(until).await?;
-        let until = until.min(Instant::now() + ONE_SERVER);
-        let asked = servers.iter().map(|(_, address, recursive)| self.ask(*address, *recursive, &wanted, until));
-        let said = futures::future::join_all(asked).await;
-        let right = said.iter().filter(|said| matches!(said, Said::Right)).count();
-        let mut wrong = Vec::new();
+    /// Queries all servers. Returns true if all agree with the expectation, together with the evidence.
+    async fn query_all(&self, deadline: Instant) -> Result<(bool, String), Failure> {
+        let expected = self.expected_answer(deadline).await?;
+        let servers = self.servers(deadline).await?;
+        let deadline = deadline.min(Instant::now() + SERVER_TIMEOUT);
+        let queries =
+            servers.iter().map(|(_, address, recursive)| self.query(*address, *recursive, &expected, deadline));
+        let results = futures::future::join_all(queries).await;
+        let matching = results.iter().filter(|results| matches!(results, ServerResult::Match)).count();
+        let mut mismatches = Vec::new();
         let mut silent = Vec::new();
-        for ((name, address, _), said) in servers.iter().zip(said) {
-            let who = if name.contains(&address.ip().to_string()) {
+        for ((name, address, _), results) in servers.iter().zip(results) {
+            let label = if name.contains(&address.ip().to_string()) {
                 name.clone()
             } else {
                 format!("{name} ({})", address.ip())
             };
-            match said {
-                Said::Right => {}
-                Said::Wrong(text) => wrong.push(format!("{who} {text}")),
-                Said::Silent(text) => silent.push(format!("{who}: {text}")),
+            match results {
+                ServerResult::Match => {}
+                ServerResult::Mismatch(text) => mismatches.push(format!("{label} {text}")),
+                ServerResult::NoResponse(text) => silent.push(format!("{label}: {text}")),
             }
         }
-        let passed_over = if self.params.allow_silent && right > 0 { std::mem::take(&mut silent) } else { Vec::new() };
-        wrong.extend(silent);
+        let ignored = if self.params.allow_silent && matching > 0 { std::mem::take(&mut silent) } else { Vec::new() };
+        mismatches.extend(silent);
         let total = servers.len();
-        if wrong.is_empty() && right > 0 {
-            let aside =
-                if passed_over.is_empty() { String::new() } else { format!("; silent: {}", first(&passed_over)) };
-            return Ok((true, format!("{right} of {total} servers answer as expected for {}{aside}", self.name)));
+        if mismatches.is_empty() && matching > 0 {
+            let suffix = if ignored.is_empty() { String::new() } else { format!("; silent: {}", summarize(&ignored)) };
+            return Ok((true, format!("{matching} of {total} servers answer as expected for {}{suffix}", self.name)));
         }
-        Ok((false, format!("{right} of {total} servers answer as expected for {}: {}", self.name, first(&wrong))))
+        Ok((
+            false,
+            format!("{matching} of {total} servers answer as expected for {}: {}", self.name, summarize(&mismatches)),
+        ))
     }
 }
 
-/// The first few, and how many more.
-fn first(list: &[String]) -> String {
-    let more = if list.len() > NAMED { format!("; and {} more", list.len() - NAMED) } else { String::new() };
-    format!("{}{more}", list[..list.len().min(NAMED)].join("; "))
+/// Joins the first few entries and counts the rest.
+fn summarize(list: &[String]) -> String {
+    let suffix =
+        if list.len() > MAX_LISTED { format!("; and {} more", list.len() - MAX_LISTED) } else { String::new() };
+    format!("{}{suffix}", list[..list.len().min(MAX_LISTED)].join("; "))
 }
 
-fn judge(answer: &Message, record: RecordType, wanted: &Wanted) -> Said {
-    match answer.metadata.response_code {
+fn evaluate(response: &Message, record: RecordType, expected: &ExpectedAnswer) -> ServerResult {
+    match response.metadata.response_code {
         ResponseCode::NoError => {}
-        ResponseCode::NXDomain => return Said::Wrong("knows no such name".into()),
-        code => return Said::Wrong(format!("answers {code}")),
+        ResponseCode::NXDomain => return ServerResult::Mismatch("knows no such name".into()),
+        code => return ServerResult::Mismatch(format!("answers {code}")),
     }
-    let found = of_type(answer, record);
-    let right = match wanted {
-        Wanted::Values(values) => found == *values,
-        Wanted::Target(addresses, name) => {
-            (!found.is_empty() && found.is_subset(addresses)) || of_type(answer, RecordType::CNAME).contains(name)
+    let actual = answers_of_type(response, record);
+    let is_match = match expected {
+        ExpectedAnswer::Values(values) => actual == *values,
+        ExpectedAnswer::Target(addresses, name) => {
+            (!actual.is_empty() && actual.is_subset(addresses))
+                || answers_of_type(response, RecordType::CNAME).contains(name)
         }
     };
-    if right {
-        return Said::Right;
+    if is_match {
+        return ServerResult::Match;
     }
-    let all: Vec<String> = answer.answers.iter().map(|record| dns::normal(&record.data)).take(NAMED).collect();
-    Said::Wrong(if all.is_empty() { "has no such record".into() } else { format!("answers {}", all.join(", ")) })
+    let answers: Vec<String> =
+        response.answers.iter().map(|record| dns::normalize_rdata(&record.data)).take(MAX_LISTED).collect();
+    ServerResult::Mismatch(if answers.is_empty() {
+        "has no such record".into()
+    } else {
+        format!("answers {}", answers.join(", "))
+    })
 }
 
-/// The answers of a type, in one spelling.
-fn of_type(answer: &Message, record: RecordType) -> BTreeSet<String> {
-    let data = answer.answers.iter().map(|record| &record.data);
-    data.filter(|data: &&RData| data.record_type() == record).map(dns::normal).collect()
+/// Returns the normalized answers of one record type.
+fn answers_of_type(response: &Message, record: RecordType) -> BTreeSet<String> {
+    let data = response.answers.iter().map(|record| &record.data);
+    data.filter(|data: &&RData| data.record_type() == record).map(dns::normalize_rdata).collect()
 }
 
 fn record_type(record: DnsRecordType) -> RecordType {
@@ -232,10 +250,10 @@ impl Action for Verify {
         if context.run.is_some() {
             return Observed::InProgress { evidence: "it only looks, until all servers answer so".into() };
         }
-        match self.look(until(context, LOOK)).await {
+        match self.query_all(call_deadline(context, READ_TIMEOUT)).await {
             Ok((true, evidence)) => Observed::Done { evidence },
             Ok((false, evidence)) => Observed::NotDone { evidence, before: Value::Null },
-            Err(failure) => failure.observed(),
+            Err(failure) => failure.into_observed(),
         }
     }
 
@@ -244,10 +262,10 @@ impl Action for Verify {
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.look(until(context, LOOK)).await {
+        match self.query_all(call_deadline(context, READ_TIMEOUT)).await {
             Ok((true, evidence)) => Verified::yes(evidence),
             Ok((false, evidence)) => Verified::NotYet { evidence },
-            Err(failure) => failure.verified(),
+            Err(failure) => failure.into_verified(),
         }
     }
 

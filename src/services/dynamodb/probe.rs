@@ -1,4 +1,4 @@
-//! What DynamoDB says of a table.
+//! Probes the status that DynamoDB reports for a table.
 
 use std::time::Instant;
 
@@ -9,43 +9,54 @@ use crate::clients::Api;
 use crate::clients::aws_signed::Request;
 use crate::clients::failure::one_line;
 use crate::ports::Probe;
-use crate::probing::account::Account;
-use crate::probing::classify::Fault;
-use crate::probing::{ProbeContext, judged};
+use crate::probing::account::AwsProbeClient;
+use crate::probing::classify::ProbeError;
+use crate::probing::{ProbeContext, to_observation};
 use kernel::model::{Cause, CauseKind, Observation};
 
 pub(super) struct Dynamodb {
-    account: Account,
+    account: AwsProbeClient,
     config: DynamodbProbe,
 }
 
 impl Dynamodb {
     pub(super) fn new(config: &DynamodbProbe, context: &ProbeContext) -> Self {
-        Self { account: Account::new(context, &config.region, Api::Aws), config: config.clone() }
+        Self { account: AwsProbeClient::new(context, &config.region, Api::Aws), config: config.clone() }
     }
 
-    async fn look(&self) -> Result<Option<Cause>, Fault> {
+    async fn check(&self) -> Result<Option<Cause>, ProbeError> {
         let DynamodbProbe { region, table, replica } = &self.config;
         let request =
             Request::json("dynamodb", "1.0", "DynamoDB_20120810.DescribeTable", &json!({ "TableName": table }));
-        let answer = self.account.read(request).await?;
-        let found =
-            answer.get("Table").ok_or_else(|| Fault::ours(CauseKind::ControlPlane, "the answer describes no table"))?;
-        let place = replica.as_ref().unwrap_or(region);
-        let status = match found["Replicas"].as_array().into_iter().flatten().find(|one| one["RegionName"] == **place) {
-            _ if place == region => &found["TableStatus"],
+        let response = self.account.read(request).await?;
+        let description = response
+            .get("Table")
+            .ok_or_else(|| ProbeError::local(CauseKind::ControlPlane, "the answer describes no table"))?;
+        let target_region = replica.as_ref().unwrap_or(region);
+        let status = match description["Replicas"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(|entry| entry["RegionName"] == **target_region)
+        {
+            _ if target_region == region => &description["TableStatus"],
             Some(replica) => &replica["ReplicaStatus"],
-            None => return Err(Fault::theirs(CauseKind::NotFound, format!("{table} has no replica in {place}"))),
+            None => {
+                return Err(ProbeError::target(
+                    CauseKind::NotFound,
+                    format!("{table} has no replica in {target_region}"),
+                ));
+            }
         };
-        judge(&format!("{table} in {place}"), status.as_str().unwrap_or("without a status"))
+        evaluate_status(&format!("{table} in {target_region}"), status.as_str().unwrap_or("without a status"))
     }
 }
 
-fn judge(what: &str, status: &str) -> Result<Option<Cause>, Fault> {
-    let said = format!("{what} is {}", one_line(status));
+fn evaluate_status(subject: &str, status: &str) -> Result<Option<Cause>, ProbeError> {
+    let message = format!("{subject} is {}", one_line(status));
     match status {
         "ACTIVE" => Ok(None),
-        "UPDATING" => Ok(Some(Cause::new(CauseKind::Unhealthy, said))),
+        "UPDATING" => Ok(Some(Cause::new(CauseKind::Unhealthy, message))),
         "CREATING"
         | "CREATION_FAILED"
         | "DELETING"
@@ -53,15 +64,15 @@ fn judge(what: &str, status: &str) -> Result<Option<Cause>, Fault> {
         | "INACCESSIBLE_ENCRYPTION_CREDENTIALS"
         | "ARCHIVING"
         | "ARCHIVED"
-        | "REPLICATION_NOT_AUTHORIZED" => Err(Fault::theirs(CauseKind::Unhealthy, said)),
-        _ => Err(Fault::ours(CauseKind::Protocol, said)),
+        | "REPLICATION_NOT_AUTHORIZED" => Err(ProbeError::target(CauseKind::Unhealthy, message)),
+        _ => Err(ProbeError::local(CauseKind::Protocol, message)),
     }
 }
 
 impl Probe for Dynamodb {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        judged(self.look().await, started.elapsed())
+        to_observation(self.check().await, started.elapsed())
     }
 }
 
@@ -70,9 +81,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_documented_status_is_down() {
-        assert!(matches!(judge("t", "UPDATING"), Ok(Some(_))));
-        assert!(judge("t", "REGION_DISABLED").is_err_and(|fault| !fault.ours));
-        assert!(judge("t", "NEW").is_err_and(|fault| fault.ours));
+    fn undocumented_status_is_not_down() {
+        assert!(matches!(evaluate_status("t", "UPDATING"), Ok(Some(_))));
+        assert!(evaluate_status("t", "REGION_DISABLED").is_err_and(|fault| !fault.ours));
+        assert!(evaluate_status("t", "NEW").is_err_and(|fault| fault.ours));
     }
 }

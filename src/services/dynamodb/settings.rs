@@ -1,16 +1,16 @@
-//! Amazon DynamoDB.
+//! Parameters of the DynamoDB probe.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::Needs;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::probe::causes::{CONTROL_PLANE, OURS, degraded, down, unknown};
+use crate::services::Requirements;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty};
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration};
@@ -35,7 +35,7 @@ pub struct DynamodbProbe {
     pub replica: Option<String>,
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::Unhealthy, "the status means that the table or replica cannot be used"),
     degraded(CauseKind::Unhealthy, "it is being changed"),
@@ -43,26 +43,26 @@ const CAUSES: &[CauseRow] = &[
     down(CauseKind::NotFound, "the table or replica does not exist"),
 ];
 
-impl Needing for DynamodbProbe {
-    const NEEDS: &'static [Need<Self>] = &[Need::aws(&["dynamodb:DescribeTable"], |probe| {
+impl RequiredPermissions for DynamodbProbe {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws(&["dynamodb:DescribeTable"], |probe| {
         vec![Arn::new("dynamodb", &probe.region, "table/", &probe.table)]
     })];
 }
 
 impl ProbeParameters for DynamodbProbe {
     const ABOUT: &'static str = "Checks the status of a DynamoDB table, or of a replica of a global table.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
     const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("table"), &self.table);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("table"), &self.table);
         if let Some(replica) = &self.replica {
-            aws_region(report, &at.key("replica"), replica);
+            validate_aws_region(report, &at.key("replica"), replica);
         }
     }
 

@@ -1,12 +1,12 @@
-//! Follows the deployment that a step started. After a rollback the service looks as healthy as after a success.
-//! <https://docs.aws.amazon.com/AmazonECS/latest/developerguide/deployment-circuit-breaker.html>
+//! Tracks the deployment that a step started. This is needed because a service appears as healthy after a rollback as
+//! after a success. <https://docs.aws.amazon.com/AmazonECS/latest/developerguide/deployment-circuit-breaker.html>
 
 use aws_sdk_ecs::types::{Deployment, DeploymentRolloutState, Service};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// For so long after its start, a deployment that is not listed may be hidden by a stale read.
-const LISTED_WITHIN: SignedDuration = SignedDuration::from_secs(15);
+/// For this long after a deployment starts, a stale read may omit it.
+const STALE_READ_GRACE: SignedDuration = SignedDuration::from_secs(15);
 
 /// A deployment that this process started.
 #[derive(Debug, Serialize, Deserialize)]
@@ -24,29 +24,33 @@ pub(super) enum Rollout {
     Failed(String),
 }
 
-pub(super) fn primary(service: &Service) -> Option<&Deployment> {
+pub(super) fn primary_deployment(service: &Service) -> Option<&Deployment> {
     service.deployments().iter().find(|deployment| deployment.status() == Some("PRIMARY"))
 }
 
-/// The state of the deployment that was `started`, or else of the primary one.
-pub(super) fn rollout(service: &Service, started: Option<&StartedDeployment>, now: Timestamp) -> Rollout {
+/// Returns the state of the `started` deployment, or of the primary deployment if none was started.
+pub(super) fn rollout_status(service: &Service, started: Option<&StartedDeployment>, now: Timestamp) -> Rollout {
     let Some(StartedDeployment { id, at, .. }) = started else {
-        return primary(service).map_or(Rollout::Completed, state);
+        return primary_deployment(service).map_or(Rollout::Completed, deployment_state);
     };
     match service.deployments().iter().find(|deployment| deployment.id() == Some(id)) {
-        Some(ours) if ours.status() == Some("PRIMARY") || matches!(state(ours), Rollout::Failed(_)) => state(ours),
-        None if now.duration_since(*at) < LISTED_WITHIN => Rollout::InProgress,
+        Some(tracked)
+            if tracked.status() == Some("PRIMARY") || matches!(deployment_state(tracked), Rollout::Failed(_)) =>
+        {
+            deployment_state(tracked)
+        }
+        None if now.duration_since(*at) < STALE_READ_GRACE => Rollout::InProgress,
         _ => Rollout::Failed(format!("the deployment {id} was rolled back or replaced: see the events of the service")),
     }
 }
 
-fn state(deployment: &Deployment) -> Rollout {
+fn deployment_state(deployment: &Deployment) -> Rollout {
     match deployment.rollout_state() {
         // Services behind a Classic Load Balancer, or of another deployment controller, have no rollout state.
         None | Some(DeploymentRolloutState::Completed) => Rollout::Completed,
         Some(DeploymentRolloutState::Failed) => {
-            let why = deployment.rollout_state_reason().unwrap_or("ECS does not say why");
-            Rollout::Failed(format!("the deployment {} failed: {why}", deployment.id().unwrap_or_default()))
+            let reason = deployment.rollout_state_reason().unwrap_or("ECS does not say why");
+            Rollout::Failed(format!("the deployment {} failed: {reason}", deployment.id().unwrap_or_default()))
         }
         Some(_) => Rollout::InProgress,
     }
@@ -67,12 +71,12 @@ mod tests {
             (&[["old", "PRIMARY", "COMPLETED"]], 1, "InProgress"),
             (&[["old", "PRIMARY", "COMPLETED"]], 99, "rolled back"),
         ] {
-            let all = deployments.iter().map(|&[id, status, state]| {
+            let built = deployments.iter().map(|&[id, status, state]| {
                 Deployment::builder().id(id).status(status).rollout_state(state.into()).build()
             });
-            let service = Service::builder().set_deployments(Some(all.collect())).build();
-            let found = rollout(&service, Some(&started), Timestamp::from_second(seconds).unwrap());
-            assert!(format!("{found:?}").contains(expected), "{deployments:?}: {found:?}");
+            let service = Service::builder().set_deployments(Some(built.collect())).build();
+            let actual = rollout_status(&service, Some(&started), Timestamp::from_second(seconds).unwrap());
+            assert!(format!("{actual:?}").contains(expected), "{deployments:?}: {actual:?}");
         }
     }
 }

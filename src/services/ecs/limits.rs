@@ -1,4 +1,4 @@
-//! The limits that Application Auto Scaling keeps a service in, and its size in another region.
+//! The Application Auto Scaling limits of a service, and the service's size in another region.
 //! <https://docs.aws.amazon.com/autoscaling/application/APIReference/API_RegisterScalableTarget.html>
 
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 
 use super::EcsUpdateService;
 use super::update_service::UpdateService;
-use crate::clients::aws_signed::{Request, Signed};
+use crate::clients::aws_signed::{Request, SignedRequest};
 use crate::clients::{Clients, Failure, FailureKind, aws};
 use crate::ports::{ActionContext, AnyAction, Denied};
-use crate::services::action::autoscaler::{Autoscaler, Bounds, Found, TAG, WithLimits};
+use crate::services::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::services::action::count::Like;
 use crate::services::action::like::Scaling;
 
@@ -24,8 +24,8 @@ impl Scaling for EcsUpdateService {
         if self.keep_limits {
             return Ok(Box::new(action));
         }
-        Ok(Box::new(WithLimits {
-            autoscaler: Target(action.clone()),
+        Ok(Box::new(WithAutoscalerLimits {
+            autoscaler: ScalableTarget(action.clone()),
             action: Box::new(action),
             count,
             exact: self.exact,
@@ -33,7 +33,7 @@ impl Scaling for EcsUpdateService {
     }
 
     fn source(&self, like: &Like) -> String {
-        let Self { region, cluster, service, .. } = self.there(like);
+        let Self { region, cluster, service, .. } = self.source_service(like);
         format!("ECS service {service} of {cluster} in {region}")
     }
 
@@ -41,57 +41,64 @@ impl Scaling for EcsUpdateService {
         &'a self,
         like: &'a Like,
         clients: &'a Arc<Clients>,
-        until: Instant,
+        deadline: Instant,
     ) -> BoxFuture<'a, Result<i32, Failure>> {
-        let there = UpdateService { params: self.there(like), desired: None, clients: Arc::clone(clients) };
-        Box::pin(async move { Ok(there.look(until).await?.desired_count()) })
+        let source = UpdateService { params: self.source_service(like), desired: None, clients: Arc::clone(clients) };
+        Box::pin(async move { Ok(source.fetch_service(deadline).await?.desired_count()) })
     }
 }
 
-struct Target(UpdateService);
+struct ScalableTarget(UpdateService);
 
-impl Target {
+impl ScalableTarget {
     fn id(&self) -> String {
         let (cluster, service) = self.0.params.names();
         format!("service/{cluster}/{service}")
     }
 
-    async fn ecs(&self, until: Instant) -> Result<Client, Failure> {
-        Ok(self.0.clients.aws_turn(&self.0.params.region, until).await?.api(Client::new))
+    async fn ecs_client(&self, deadline: Instant) -> Result<Client, Failure> {
+        Ok(self.0.clients.paced_aws(&self.0.params.region, deadline).await?.api(Client::new))
     }
 
-    async fn request(&self, operation: &str, mut input: Value, until: Instant) -> Result<Signed, Failure> {
+    async fn signed_request(
+        &self,
+        operation: &str,
+        mut input: Value,
+        deadline: Instant,
+    ) -> Result<SignedRequest, Failure> {
         input["ServiceNamespace"] = json!("ecs");
         input["ScalableDimension"] = json!("ecs:service:DesiredCount");
-        let region = self.0.clients.aws_turn(&self.0.params.region, until).await?;
+        let region = self.0.clients.paced_aws(&self.0.params.region, deadline).await?;
         let request =
             Request::json("application-autoscaling", "1.1", &format!("AnyScaleFrontendService.{operation}"), &input);
-        request.sign(&self.0.clients, &region, until).await
+        request.sign(&self.0.clients, &region, deadline).await
     }
 }
 
-/// A service with an ARN of the older form has no tags, and so no note.
-fn if_tagged<T>(answer: Result<T, Failure>) -> Result<Option<T>, Failure> {
-    match answer {
+/// Maps a refusal to `None`: a service with an old-format ARN has no tags, and so no saved limits.
+fn ignore_untaggable<T>(response: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match response {
         Err(failure) if failure.kind == FailureKind::Refused => Ok(None),
-        answer => answer.map(Some),
+        response => response.map(Some),
     }
 }
 
-impl Autoscaler for Target {
+impl Autoscaler for ScalableTarget {
     /// The ARN of the service.
     type Handle = String;
 
-    async fn find(&self, until: Instant) -> Result<Option<Found<String>>, Failure> {
-        let request = self.request("DescribeScalableTargets", json!({ "ResourceIds": [self.id()] }), until).await?;
-        let answer = request.read(until).await?.value;
-        let number = |key: &str| i32::try_from(answer["ScalableTargets"][0][key].as_i64()?).ok();
+    async fn find(&self, deadline: Instant) -> Result<Option<AutoscalerState<String>>, Failure> {
+        let request =
+            self.signed_request("DescribeScalableTargets", json!({ "ResourceIds": [self.id()] }), deadline).await?;
+        let response = request.read(deadline).await?.value;
+        let number = |key: &str| i32::try_from(response["ScalableTargets"][0][key].as_i64()?).ok();
         let (Some(min), Some(max)) = (number("MinCapacity"), number("MaxCapacity")) else { return Ok(None) };
-        let arn = self.0.look(until).await?.service_arn.unwrap_or_default();
-        let request = self.ecs(until).await?.list_tags_for_resource().resource_arn(&arn);
-        let tags = if_tagged(aws::call("ecs ListTagsForResource", until, request.send()).await)?;
-        let note = tags.and_then(|answer| answer.tags?.into_iter().find(|tag| tag.key() == Some(TAG))?.value);
-        Ok(Some(Found {
+        let arn = self.0.fetch_service(deadline).await?.service_arn.unwrap_or_default();
+        let request = self.ecs_client(deadline).await?.list_tags_for_resource().resource_arn(&arn);
+        let tags = ignore_untaggable(aws::call("ecs ListTagsForResource", deadline, request.send()).await)?;
+        let note =
+            tags.and_then(|response| response.tags?.into_iter().find(|tag| tag.key() == Some(LIMITS_TAG))?.value);
+        Ok(Some(AutoscalerState {
             name: format!("scalable target {}", self.id()),
             bounds: Bounds { min, max },
             scales_in: true,
@@ -106,20 +113,22 @@ impl Autoscaler for Target {
         arn: &String,
         to: Bounds,
         note: &str,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<Result<(), Failure>, Denied> {
         let input = json!({ "ResourceId": self.id(), "MinCapacity": to.min, "MaxCapacity": to.max });
-        let (ecs, signed) =
-            match tokio::try_join!(self.ecs(until), self.request("RegisterScalableTarget", input, until)) {
-                Ok(both) => both,
-                Err(failure) => return Ok(Err(failure)),
-            };
-        let request = ecs.tag_resource().resource_arn(arn).tags(Tag::builder().key(TAG).value(note).build());
+        let (ecs, signed) = match tokio::try_join!(
+            self.ecs_client(deadline),
+            self.signed_request("RegisterScalableTarget", input, deadline)
+        ) {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(Err(failure)),
+        };
+        let request = ecs.tag_resource().resource_arn(arn).tags(Tag::builder().key(LIMITS_TAG).value(note).build());
         context.permit()?;
-        if let Err(failure) = if_tagged(aws::call("ecs TagResource", until, request.send()).await) {
+        if let Err(failure) = ignore_untaggable(aws::call("ecs TagResource", deadline, request.send()).await) {
             return Ok(Err(failure));
         }
         context.permit()?;
-        Ok(signed.write(until).await)
+        Ok(signed.write(deadline).await)
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::clients::Clients;
 use crate::ports::AnyAction;
 use crate::services::action::family::actions;
-use crate::services::action::like::scaled;
+use crate::services::action::like::build_scaling_action;
 
 pub use settings::EcsUpdateService;
 
@@ -22,10 +22,10 @@ actions! {
     }
 }
 
-/// The actions of ECS.
+/// Builds an `ecs.*` action.
 pub fn build(EcsAction::UpdateService(params): EcsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     match params.desired_count.clone() {
-        Some(count) => scaled(count, params, clients),
+        Some(count) => build_scaling_action(count, params, clients),
         None if params.force_new_deployment => {
             Ok(Box::new(update_service::UpdateService { params, desired: None, clients }))
         }

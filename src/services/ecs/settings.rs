@@ -1,14 +1,14 @@
-//! Amazon ECS.
+//! Parameters of `ecs.update_service`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
 use crate::services::action::count::{Count, Like};
-use crate::services::action::needs::{Need, Needing};
-use crate::services::action::serving::check_percent;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::action::serving::validate_percent;
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty};
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
@@ -62,46 +62,55 @@ impl EcsUpdateService {
         (cluster, service)
     }
 
-    /// The service whose capacity it follows.
-    pub(super) fn there(&self, like: &Like) -> Self {
+    /// Returns the parameters of the service whose capacity is mirrored.
+    pub(super) fn source_service(&self, like: &Like) -> Self {
         let (cluster, service) =
             like.name.as_deref().map_or(self.names(), |name| name.split_once('/').unwrap_or((self.names().0, name)));
         Self { region: like.like.clone(), cluster: cluster.to_owned(), service: service.to_owned(), ..self.clone() }
     }
 
-    /// The service, where its limits may be changed.
-    fn limited(&self) -> Vec<Arn> {
-        if self.keep_limits || self.desired_count.is_none() { Vec::new() } else { self.on() }
+    /// Returns the service's ARN if the step may change its limits.
+    fn arns_with_managed_limits(&self) -> Vec<Arn> {
+        if self.keep_limits || self.desired_count.is_none() { Vec::new() } else { self.arns() }
     }
 
-    /// The whole name of a service holds its cluster's; the older form of it does not.
+    /// Returns the service's ARN. The current format includes the cluster name; the old format does not.
     /// <https://docs.aws.amazon.com/AmazonECS/latest/developerguide/ecs-account-settings.html#ecs-resource-ids>
-    fn on(&self) -> Vec<Arn> {
-        let last = |name: &str| name.rsplit('/').next().unwrap_or_default().to_owned();
+    fn arns(&self) -> Vec<Arn> {
+        let last_segment = |name: &str| name.rsplit('/').next().unwrap_or_default().to_owned();
         let cluster = Arn::new("ecs", &self.region, "cluster/", &self.cluster);
-        let name = format!("service/{}/{}", last(cluster.resource()), last(&self.service));
-        vec![Arn::parse(&self.service).unwrap_or(cluster).beside(name)]
+        let name = format!("service/{}/{}", last_segment(cluster.resource()), last_segment(&self.service));
+        vec![Arn::parse(&self.service).unwrap_or(cluster).with_resource(name)]
     }
 }
 
-impl Needing for EcsUpdateService {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["ecs:DescribeServices", "ecs:UpdateService"], Self::on),
-        Need::aws_everywhere(&["application-autoscaling:DescribeScalableTargets"]).dispensable("to see its limits"),
-        Need::aws(&["application-autoscaling:RegisterScalableTarget"], |it: &Self| {
-            it.limited()
+impl RequiredPermissions for EcsUpdateService {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["ecs:DescribeServices", "ecs:UpdateService"], Self::arns),
+        Requirement::aws_everywhere(&["application-autoscaling:DescribeScalableTargets"]).optional("to see its limits"),
+        Requirement::aws(&["application-autoscaling:RegisterScalableTarget"], |params: &Self| {
+            params
+                .arns_with_managed_limits()
                 .iter()
-                .map(|_| Arn::new("application-autoscaling", &it.region, "scalable-target/", "*"))
+                .map(|_| Arn::new("application-autoscaling", &params.region, "scalable-target/", "*"))
                 .collect()
         })
-        .dispensable("to change them"),
-        Need::aws(&["ecs:ListTagsForResource", "ecs:TagResource"], Self::limited).dispensable("to note what they were"),
-        Need::aws(&["ecs:DescribeServices"], |it: &Self| {
-            it.desired_count.iter().filter_map(Count::like).flat_map(|like| it.there(like).on()).collect()
+        .optional("to change them"),
+        Requirement::aws(&["ecs:ListTagsForResource", "ecs:TagResource"], Self::arns_with_managed_limits)
+            .optional("to note what they were"),
+        Requirement::aws(&["ecs:DescribeServices"], |params: &Self| {
+            params
+                .desired_count
+                .iter()
+                .filter_map(Count::like)
+                .flat_map(|like| params.source_service(like).arns())
+                .collect()
         })
-        .dispensable("in the region of `like`"),
-        Need::aws_everywhere_if(&["elasticloadbalancing:DescribeTargetHealth"], |it: &Self| it.healthy_targets)
-            .only("with `healthy_targets`"),
+        .optional("in the region of `like`"),
+        Requirement::aws_everywhere_if(&["elasticloadbalancing:DescribeTargetHealth"], |params: &Self| {
+            params.healthy_targets
+        })
+        .conditional("with `healthy_targets`"),
     ];
 }
 
@@ -120,12 +129,12 @@ impl Parameters for EcsUpdateService {
 
     fn target(&self) -> String {
         let count = self.desired_count.as_ref().map(|count| format!(" to {count} tasks")).unwrap_or_default();
-        let anew = if self.force_new_deployment { ", deployed anew" } else { "" };
-        format!("ECS service {} of {} in {}{count}{anew}", self.service, self.cluster, self.region)
+        let redeploy = if self.force_new_deployment { ", deployed anew" } else { "" };
+        format!("ECS service {} of {} in {}{count}{redeploy}", self.service, self.cluster, self.region)
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -133,19 +142,19 @@ impl Parameters for EcsUpdateService {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("cluster"), &self.cluster);
-        not_empty(report, &at.key("service"), &self.service);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("cluster"), &self.cluster);
+        validate_not_empty(report, &at.key("service"), &self.service);
         if let Some(count) = &self.desired_count {
-            count.check(&at.key("desired_count"), report);
+            count.validate(&at.key("desired_count"), report);
         }
-        check_percent(report, at, self.done_at_percent);
+        validate_percent(report, at, self.done_at_percent);
         if self.force_new_deployment && self.done_at_percent.is_some() {
-            let what = "ECS can roll a deployment back until all of its tasks run";
+            let problem = "ECS can roll a deployment back until all of its tasks run";
             report.error(
                 "bad_percent",
                 &at.key("done_at_percent"),
-                what,
+                problem,
                 "leave it out, or deploy in a step of its own",
             );
         }

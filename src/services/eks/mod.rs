@@ -19,7 +19,7 @@ actions! {
     }
 }
 
-/// The actions of EKS.
+/// Builds an `eks.*` action.
 pub fn build(EksAction::WaitCluster(params): EksAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     Ok(Box::new(wait_cluster::WaitCluster::new(params, clients)))
 }

@@ -1,12 +1,12 @@
-//! Amazon EKS.
+//! Parameters of `eks.wait_cluster`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::services::{Output, Parameters};
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty};
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -26,14 +26,15 @@ pub struct EksWaitCluster {
 }
 
 impl EksWaitCluster {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] =
         &[Output { name: "endpoint", meaning: "the URL of the API server", sample: "https://endpoint.sample.example" }];
 }
 
-impl Needing for EksWaitCluster {
-    const NEEDS: &'static [Need<Self>] =
-        &[Need::aws(&["eks:DescribeCluster"], |it| vec![Arn::new("eks", &it.region, "cluster/", &it.cluster)])];
+impl RequiredPermissions for EksWaitCluster {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws(&["eks:DescribeCluster"], |params| {
+        vec![Arn::new("eks", &params.region, "cluster/", &params.cluster)]
+    })];
 }
 
 impl Parameters for EksWaitCluster {
@@ -62,7 +63,7 @@ impl Parameters for EksWaitCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("cluster"), &self.cluster);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("cluster"), &self.cluster);
     }
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::EksWaitCluster;
 use crate::clients::{Clients, Failure, aws};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{LOOK, until};
+use crate::services::action::phases::{READ_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// Waits until an EKS cluster is active. Changes nothing.
@@ -20,66 +20,66 @@ pub struct WaitCluster {
 }
 
 impl WaitCluster {
-    /// The action for these parameters.
+    /// Creates the action.
     pub fn new(params: EksWaitCluster, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 
-    async fn look(&self, context: &ActionContext) -> Result<Cluster, Failure> {
-        let until = until(context, LOOK);
-        let client = self.clients.aws_turn(&self.params.region, until).await?;
+    async fn fetch_cluster(&self, context: &ActionContext) -> Result<Cluster, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
         let request = client.api(aws_sdk_eks::Client::new).describe_cluster().name(&self.params.cluster);
-        let answer = aws::call("eks DescribeCluster", until, request.send()).await?;
-        answer.cluster.ok_or_else(|| Failure::unknown("eks DescribeCluster: an answer without a cluster"))
+        let response = aws::call("eks DescribeCluster", deadline, request.send()).await?;
+        response.cluster.ok_or_else(|| Failure::unknown("eks DescribeCluster: an answer without a cluster"))
     }
 
-    fn told(&self, found: &Cluster) -> String {
-        format!("{} is {}", self.params.cluster, found.status().map_or("unknown", ClusterStatus::as_str))
+    fn describe(&self, cluster: &Cluster) -> String {
+        format!("{} is {}", self.params.cluster, cluster.status().map_or("unknown", ClusterStatus::as_str))
     }
 }
 
 /// The API server stays available during an update, which can take half an hour.
 /// <https://docs.aws.amazon.com/eks/latest/userguide/update-cluster.html>
-fn serves(found: &Cluster) -> bool {
-    matches!(found.status(), Some(ClusterStatus::Active | ClusterStatus::Updating))
+fn is_serving(cluster: &Cluster) -> bool {
+    matches!(cluster.status(), Some(ClusterStatus::Active | ClusterStatus::Updating))
 }
 
-/// Will a cluster in this state never be active by waiting?
-fn is_lost(found: &Cluster) -> bool {
-    matches!(found.status(), Some(ClusterStatus::Failed | ClusterStatus::Deleting))
+/// True if a cluster in this state will never become active.
+fn is_unrecoverable(cluster: &Cluster) -> bool {
+    matches!(cluster.status(), Some(ClusterStatus::Failed | ClusterStatus::Deleting))
 }
 
 impl Action for WaitCluster {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + LOOK).await {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
             region.api(aws_sdk_eks::Client::new);
         }
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.look(context).await {
-            Ok(found) if is_lost(&found) => Observed::Impossible { reason: self.told(&found) },
-            Ok(found) if serves(&found) => Observed::Done { evidence: self.told(&found) },
-            Ok(found) => Observed::InProgress { evidence: self.told(&found) },
-            Err(failure) => failure.observed(),
+        match self.fetch_cluster(context).await {
+            Ok(cluster) if is_unrecoverable(&cluster) => Observed::Impossible { reason: self.describe(&cluster) },
+            Ok(cluster) if is_serving(&cluster) => Observed::Done { evidence: self.describe(&cluster) },
+            Ok(cluster) => Observed::InProgress { evidence: self.describe(&cluster) },
+            Err(failure) => failure.into_observed(),
         }
     }
 
-    /// Never reached: `observe` never says that something is to be done.
+    /// Unreachable: `observe` never reports pending work.
     async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
         Ok(Applied::Refused { reason: "this only looks".into(), again: false })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.look(context).await {
-            Ok(found) if is_lost(&found) => Verified::Failed { reason: self.told(&found) },
-            Ok(found) if serves(&found) => {
-                let endpoint = found.endpoint().unwrap_or_default().to_owned();
+        match self.fetch_cluster(context).await {
+            Ok(cluster) if is_unrecoverable(&cluster) => Verified::Failed { reason: self.describe(&cluster) },
+            Ok(cluster) if is_serving(&cluster) => {
+                let endpoint = cluster.endpoint().unwrap_or_default().to_owned();
                 let outputs = Outputs::from([("endpoint".to_owned(), endpoint)]);
-                Verified::Yes { evidence: self.told(&found), outputs }
+                Verified::Yes { evidence: self.describe(&cluster), outputs }
             }
-            Ok(found) => Verified::NotYet { evidence: self.told(&found) },
-            Err(failure) => failure.verified(),
+            Ok(cluster) => Verified::NotYet { evidence: self.describe(&cluster) },
+            Err(failure) => failure.into_verified(),
         }
     }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{ElasticacheFailover, ElasticacheFailoverGlobal, ElasticacheReboot};
 use crate::clients::{Clients, Failure, aws};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, LOOK, until};
+use crate::services::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Reboots nodes of a cache cluster.
@@ -20,80 +20,80 @@ pub struct Reboot {
 }
 
 impl Reboot {
-    /// The action for these parameters.
+    /// Creates the action.
     pub fn new(params: ElasticacheReboot, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 
-    async fn look(&self, until: Instant) -> Result<CacheCluster, Failure> {
-        let client = self.clients.aws_turn(&self.params.region, until).await?;
+    async fn fetch_cluster(&self, deadline: Instant) -> Result<CacheCluster, Failure> {
+        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
         let request = client
             .api(aws_sdk_elasticache::Client::new)
             .describe_cache_clusters()
             .cache_cluster_id(&self.params.cluster)
             .show_cache_node_info(true);
-        let answer = aws::call("elasticache DescribeCacheClusters", until, request.send()).await?;
-        let found = answer.cache_clusters.unwrap_or_default().into_iter().next();
-        found.ok_or_else(|| {
+        let response = aws::call("elasticache DescribeCacheClusters", deadline, request.send()).await?;
+        let cluster = response.cache_clusters.unwrap_or_default().into_iter().next();
+        cluster.ok_or_else(|| {
             Failure::unknown(format!("elasticache DescribeCacheClusters: an empty list for {}", self.params.cluster))
         })
     }
 
-    fn nodes(&self, found: &CacheCluster) -> Vec<String> {
+    fn nodes_to_reboot(&self, cluster: &CacheCluster) -> Vec<String> {
         if !self.params.nodes.is_empty() {
             return self.params.nodes.clone();
         }
-        found.cache_nodes().iter().filter_map(|node| node.cache_node_id().map(str::to_owned)).collect()
+        cluster.cache_nodes().iter().filter_map(|node| node.cache_node_id().map(str::to_owned)).collect()
     }
 }
 
-fn cluster_status(found: &CacheCluster) -> &str {
-    found.cache_cluster_status().unwrap_or("unknown")
+fn cluster_status(cluster: &CacheCluster) -> &str {
+    cluster.cache_cluster_status().unwrap_or("unknown")
 }
 
-/// A cache serves while a snapshot of it is taken.
-fn serves(status: &str) -> bool {
+/// A cache keeps serving while a snapshot is taken.
+fn is_serving(status: &str) -> bool {
     matches!(status, "available" | "snapshotting")
 }
 
-fn gone(status: &str) -> bool {
+fn is_unrecoverable(status: &str) -> bool {
     matches!(status, "deleting" | "deleted" | "incompatible-network" | "restore-failed" | "create-failed")
 }
 
 impl Action for Reboot {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + LOOK).await {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
             region.api(aws_sdk_elasticache::Client::new);
         }
     }
 
-    /// A reboot that is over cannot be told from none; one that goes on can.
+    /// A reboot in progress is observable, but a finished one is indistinguishable from none.
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let found = match self.look(until(context, LOOK)).await {
-            Ok(found) => found,
-            Err(failure) => return failure.observed(),
+        let cluster = match self.fetch_cluster(call_deadline(context, READ_TIMEOUT)).await {
+            Ok(cluster) => cluster,
+            Err(failure) => return failure.into_observed(),
         };
-        let evidence = format!("{} is {}", self.params.cluster, cluster_status(&found));
-        match cluster_status(&found) {
+        let evidence = format!("{} is {}", self.params.cluster, cluster_status(&cluster));
+        match cluster_status(&cluster) {
             "rebooting cluster nodes" => Observed::InProgress { evidence },
             "available" => Observed::Unobservable,
-            status if gone(status) => Observed::Impossible { reason: evidence },
+            status if is_unrecoverable(status) => Observed::Impossible { reason: evidence },
             _ => Observed::Unknown { reason: format!("{evidence}; it has to be available first") },
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let ready = async {
-            let nodes = self.nodes(&self.look(until).await?);
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let prepared = async {
+            let nodes = self.nodes_to_reboot(&self.fetch_cluster(deadline).await?);
             if nodes.is_empty() {
                 return Err(Failure::refused(format!("{} has no nodes", self.params.cluster)));
             }
-            Ok((nodes, self.clients.aws_turn(&self.params.region, until).await?))
+            Ok((nodes, self.clients.paced_aws(&self.params.region, deadline).await?))
         };
-        let (nodes, client) = match ready.await {
-            Ok(ready) => ready,
-            Err(failure) => return Ok(failure.not_sent()),
+        let (nodes, client) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
         let request = client
             .api(aws_sdk_elasticache::Client::new)
@@ -101,21 +101,21 @@ impl Action for Reboot {
             .cache_cluster_id(&self.params.cluster)
             .set_cache_node_ids_to_reboot(Some(nodes));
         context.permit()?;
-        Ok(match aws::call("elasticache RebootCacheCluster", until, request.send()).await {
+        Ok(match aws::call("elasticache RebootCacheCluster", deadline, request.send()).await {
             Ok(_) => Applied::Accepted { evidence: format!("ElastiCache is rebooting {}", self.params.cluster) },
-            Err(failure) => failure.applied(),
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let found = match self.look(until(context, LOOK)).await {
-            Ok(found) => found,
-            Err(failure) => return failure.verified(),
+        let cluster = match self.fetch_cluster(call_deadline(context, READ_TIMEOUT)).await {
+            Ok(cluster) => cluster,
+            Err(failure) => return failure.into_verified(),
         };
-        let evidence = format!("{} is {}", self.params.cluster, cluster_status(&found));
-        match cluster_status(&found) {
-            status if serves(status) => Verified::yes(evidence),
-            status if gone(status) => Verified::Failed { reason: evidence },
+        let evidence = format!("{} is {}", self.params.cluster, cluster_status(&cluster));
+        match cluster_status(&cluster) {
+            status if is_serving(status) => Verified::yes(evidence),
+            status if is_unrecoverable(status) => Verified::Failed { reason: evidence },
             _ => Verified::NotYet { evidence },
         }
     }
@@ -125,104 +125,103 @@ impl Action for Reboot {
     }
 }
 
-/// Makes another node of a replication group its primary.
+/// Makes another node the primary of a replication group.
 ///
-/// AWS has no one call for it. `TestFailover` is what goes over to a replica while automatic failover
-/// is enabled, and AWS chooses the replica; `ModifyReplicationGroup` with a primary is what promotes a
-/// chosen one, and is refused while automatic failover is enabled. To switch that off and on again would
-/// be two changes more, and would leave the group without failover in between.
+/// AWS has no single call for this. With automatic failover enabled, `TestFailover` fails over to a replica that AWS
+/// chooses. `ModifyReplicationGroup` promotes a chosen replica, but is refused while automatic failover is enabled.
+/// Disabling and re-enabling it would take two more changes and leave the group unprotected in between.
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_TestFailover.html>
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/dg/Replication.PromoteReplica.html>
 pub struct Failover {
     params: ElasticacheFailover,
-    way: Way,
+    direction: Direction,
     clients: Arc<Clients>,
 }
 
 #[derive(Clone)]
-enum Way {
+enum Direction {
     From(String),
     To(String),
 }
 
-/// A replication group as it is now.
-struct Group {
+/// The current state of a replication group.
+struct GroupState {
     status: String,
     primary: String,
     /// The shard's id.
-    shard: String,
-    fails_over_by_itself: bool,
+    shard_id: String,
+    automatic_failover: bool,
 }
 
 impl Failover {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where it is not said which node is primary afterwards.
+    /// Fails unless exactly one of `from` and `to` is set.
     pub fn new(params: ElasticacheFailover, clients: Arc<Clients>) -> Result<Self, String> {
-        let way = match (&params.from, &params.to) {
-            (Some(from), None) => Way::From(from.clone()),
-            (None, Some(to)) => Way::To(to.clone()),
+        let direction = match (&params.from, &params.to) {
+            (Some(from), None) => Direction::From(from.clone()),
+            (None, Some(to)) => Direction::To(to.clone()),
             _ => return Err("one of `from` and `to` says which node is primary afterwards".into()),
         };
-        Ok(Self { params, way, clients })
+        Ok(Self { params, direction, clients })
     }
 
-    async fn look(&self, until: Instant) -> Result<Group, Failure> {
+    async fn fetch_group(&self, deadline: Instant) -> Result<GroupState, Failure> {
         let name = &self.params.replication_group;
-        let client = self.clients.aws_turn(&self.params.region, until).await?;
+        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
         let request =
             client.api(aws_sdk_elasticache::Client::new).describe_replication_groups().replication_group_id(name);
-        let answer = aws::call("elasticache DescribeReplicationGroups", until, request.send()).await?;
-        let Some(found) = answer.replication_groups().first() else {
+        let response = aws::call("elasticache DescribeReplicationGroups", deadline, request.send()).await?;
+        let Some(group) = response.replication_groups().first() else {
             return Err(Failure::unknown(format!("elasticache DescribeReplicationGroups: an empty list for {name}")));
         };
-        self.group(found).map_err(Failure::refused)
+        self.group_state(group).map_err(Failure::refused)
     }
 
-    fn group(&self, found: &ReplicationGroup) -> Result<Group, String> {
+    fn group_state(&self, group: &ReplicationGroup) -> Result<GroupState, String> {
         let name = &self.params.replication_group;
-        if found.cluster_enabled() == Some(true) {
+        if group.cluster_enabled() == Some(true) {
             return Err(format!(
                 "{name} has cluster mode enabled: AWS does not tell which of its nodes are primary, so that it could \
                  not be seen whether a failover happened"
             ));
         }
-        let shard = found.node_groups().first().ok_or_else(|| format!("{name} has no nodes"))?;
+        let shard = group.node_groups().first().ok_or_else(|| format!("{name} has no nodes"))?;
         let members = shard.node_group_members();
-        let (Way::From(node) | Way::To(node)) = &self.way;
+        let (Direction::From(node) | Direction::To(node)) = &self.direction;
         if !members.iter().any(|member| member.cache_cluster_id() == Some(node)) {
             return Err(format!("{node} is not a node of {name}"));
         }
         let primary = members.iter().find(|member| member.current_role() == Some("primary"));
-        Ok(Group {
-            status: found.status().unwrap_or("unknown").to_owned(),
+        Ok(GroupState {
+            status: group.status().unwrap_or("unknown").to_owned(),
             primary: primary.and_then(|member| member.cache_cluster_id()).unwrap_or("nobody").to_owned(),
-            shard: shard.node_group_id().unwrap_or_default().to_owned(),
-            fails_over_by_itself: matches!(
-                found.automatic_failover(),
+            shard_id: shard.node_group_id().unwrap_or_default().to_owned(),
+            automatic_failover: matches!(
+                group.automatic_failover(),
                 Some(AutomaticFailoverStatus::Enabled | AutomaticFailoverStatus::Enabling)
             ),
         })
     }
 
-    fn is_over(&self, group: &Group) -> bool {
-        match &self.way {
-            Way::From(from) => group.primary != *from && group.primary != "nobody",
-            Way::To(to) => group.primary == *to,
+    fn has_failed_over(&self, group: &GroupState) -> bool {
+        match &self.direction {
+            Direction::From(from) => group.primary != *from && group.primary != "nobody",
+            Direction::To(to) => group.primary == *to,
         }
     }
 
-    /// What keeps AWS from taking it.
-    fn obstacle(&self, group: &Group) -> Option<Failure> {
+    /// Returns the reason why AWS would refuse the failover.
+    fn find_blocker(&self, group: &GroupState) -> Option<Failure> {
         let name = &self.params.replication_group;
-        match (&self.way, group.fails_over_by_itself) {
-            (Way::To(_), true) => Some(Failure::refused(format!(
+        match (&self.direction, group.automatic_failover) {
+            (Direction::To(_), true) => Some(Failure::refused(format!(
                 "automatic failover of {name} is enabled, and AWS then promotes no node of our choice: write `from = \
                  \"{}\"` instead of `to`",
                 group.primary
             ))),
-            (Way::From(_), false) => Some(Failure::refused(format!(
+            (Direction::From(_), false) => Some(Failure::refused(format!(
                 "automatic failover of {name} is disabled, and AWS then chooses no node to promote: write `to = \"…\"` \
                  instead of `from`"
             ))),
@@ -230,7 +229,7 @@ impl Failover {
                 Some(Failure::refused(format!("{name} is {}", group.status)))
             }
             _ if group.status != "available" => {
-                Some(Failure::again(format!("{name} is {}; it has to be available first", group.status)))
+                Some(Failure::retryable(format!("{name} is {}; it has to be available first", group.status)))
             }
             _ => None,
         }
@@ -239,55 +238,55 @@ impl Failover {
 
 impl Action for Failover {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + LOOK).await {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
             region.api(aws_sdk_elasticache::Client::new);
         }
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let group = match self.look(until(context, LOOK)).await {
+        let group = match self.fetch_group(call_deadline(context, READ_TIMEOUT)).await {
             Ok(group) => group,
-            Err(failure) => return failure.observed(),
+            Err(failure) => return failure.into_observed(),
         };
         let evidence =
             format!("{} is {}, and its primary is {}", self.params.replication_group, group.status, group.primary);
-        match self.obstacle(&group) {
-            _ if self.is_over(&group) && serves(&group.status) => Observed::Done { evidence },
-            _ if self.is_over(&group) => Observed::InProgress { evidence },
-            // What is under way may be ours: what came of it is seen when it is over.
-            Some(failure) => failure.observed(),
+        match self.find_blocker(&group) {
+            _ if self.has_failed_over(&group) && is_serving(&group.status) => Observed::Done { evidence },
+            _ if self.has_failed_over(&group) => Observed::InProgress { evidence },
+            // The operation in progress may be this step's. Its outcome is observed once it finishes.
+            Some(failure) => failure.into_observed(),
             None => Observed::NotDone { evidence, before: serde_json::json!({ "primary": group.primary }) },
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
         let name = &self.params.replication_group;
-        let ready = async {
-            let group = self.look(until).await?;
-            if self.is_over(&group) {
-                return Err(Failure::again(format!("the primary of {name} is {} by now", group.primary)));
+        let prepared = async {
+            let group = self.fetch_group(deadline).await?;
+            if self.has_failed_over(&group) {
+                return Err(Failure::retryable(format!("the primary of {name} is {} by now", group.primary)));
             }
-            match self.obstacle(&group) {
+            match self.find_blocker(&group) {
                 Some(failure) => Err(failure),
-                None => Ok((group, self.clients.aws_turn(&self.params.region, until).await?)),
+                None => Ok((group, self.clients.paced_aws(&self.params.region, deadline).await?)),
             }
         };
-        let (group, client) = match ready.await {
-            Ok(ready) => ready,
-            Err(failure) => return Ok(failure.not_sent()),
+        let (group, client) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
-        let sent = match &self.way {
-            Way::From(_) => {
+        let result = match &self.direction {
+            Direction::From(_) => {
                 let request = client
                     .api(aws_sdk_elasticache::Client::new)
                     .test_failover()
                     .replication_group_id(name)
-                    .node_group_id(group.shard);
+                    .node_group_id(group.shard_id);
                 context.permit()?;
-                aws::call("elasticache TestFailover", until, request.send()).await.map(drop)
+                aws::call("elasticache TestFailover", deadline, request.send()).await.map(drop)
             }
-            Way::To(to) => {
+            Direction::To(to) => {
                 let request = client
                     .api(aws_sdk_elasticache::Client::new)
                     .modify_replication_group()
@@ -295,24 +294,24 @@ impl Action for Failover {
                     .primary_cluster_id(to)
                     .apply_immediately(true);
                 context.permit()?;
-                aws::call("elasticache ModifyReplicationGroup", until, request.send()).await.map(drop)
+                aws::call("elasticache ModifyReplicationGroup", deadline, request.send()).await.map(drop)
             }
         };
-        Ok(match sent {
+        Ok(match result {
             Ok(()) => Applied::Accepted { evidence: format!("ElastiCache took the failover of {name}") },
-            Err(failure) => failure.applied(),
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.look(until(context, LOOK)).await {
-            Err(failure) => failure.verified(),
+        match self.fetch_group(call_deadline(context, READ_TIMEOUT)).await {
+            Err(failure) => failure.into_verified(),
             Ok(group) => {
                 let evidence = format!(
                     "{} is {}, and its primary is {}",
                     self.params.replication_group, group.status, group.primary
                 );
-                if self.is_over(&group) && serves(&group.status) {
+                if self.has_failed_over(&group) && is_serving(&group.status) {
                     Verified::yes(evidence)
                 } else {
                     Verified::NotYet { evidence }
@@ -333,101 +332,106 @@ pub struct FailoverGlobal {
     clients: Arc<Clients>,
 }
 
-/// A global datastore as it is now.
-struct Global {
+/// The current state of a global datastore.
+struct GlobalState {
     status: String,
     primary: String,
-    is_over: bool,
+    is_promoted: bool,
 }
 
 impl FailoverGlobal {
-    /// The action for these parameters.
+    /// Creates the action.
     pub fn new(params: ElasticacheFailoverGlobal, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 
-    async fn look(&self, until: Instant) -> Result<Global, Failure> {
+    async fn fetch_global(&self, deadline: Instant) -> Result<GlobalState, Failure> {
         let name = &self.params.global_replication_group;
-        let client = self.clients.aws_turn(&self.params.region, until).await?;
+        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
         let request = client
             .api(aws_sdk_elasticache::Client::new)
             .describe_global_replication_groups()
             .global_replication_group_id(name)
             .show_member_info(true);
-        let answer = aws::call("elasticache DescribeGlobalReplicationGroups", until, request.send()).await?;
-        let Some(found) = answer.global_replication_groups().first() else {
+        let response = aws::call("elasticache DescribeGlobalReplicationGroups", deadline, request.send()).await?;
+        let Some(datastore) = response.global_replication_groups().first() else {
             let reason = format!("elasticache DescribeGlobalReplicationGroups: an empty list for {name}");
             return Err(Failure::unknown(reason));
         };
-        self.global(found).map_err(Failure::refused)
+        self.global_state(datastore).map_err(Failure::refused)
     }
 
-    fn global(&self, found: &GlobalReplicationGroup) -> Result<Global, String> {
+    fn global_state(&self, datastore: &GlobalReplicationGroup) -> Result<GlobalState, String> {
         let ElasticacheFailoverGlobal { region, global_replication_group, replication_group, .. } = &self.params;
-        let members = found.members();
-        let ours = members.iter().find(|member| {
+        let members = datastore.members();
+        let target = members.iter().find(|member| {
             member.replication_group_id() == Some(replication_group)
                 && member.replication_group_region() == Some(region)
         });
-        let Some(ours) = ours else {
+        let Some(target) = target else {
             return Err(format!("{replication_group} in {region} is not a member of {global_replication_group}"));
         };
         let primary =
             members.iter().find(|member| member.role().is_some_and(|role| role.eq_ignore_ascii_case("primary")));
-        let named = |text: Option<&str>| text.unwrap_or("unknown").to_owned();
-        Ok(Global {
-            status: named(found.status()),
+        let or_unknown = |text: Option<&str>| text.unwrap_or("unknown").to_owned();
+        Ok(GlobalState {
+            status: or_unknown(datastore.status()),
             primary: primary.map_or_else(
                 || "nobody".to_owned(),
                 |member| {
-                    format!("{} in {}", named(member.replication_group_id()), named(member.replication_group_region()))
+                    format!(
+                        "{} in {}",
+                        or_unknown(member.replication_group_id()),
+                        or_unknown(member.replication_group_region())
+                    )
                 },
             ),
-            is_over: ours.role().is_some_and(|role| role.eq_ignore_ascii_case("primary")),
+            is_promoted: target.role().is_some_and(|role| role.eq_ignore_ascii_case("primary")),
         })
     }
 }
 
-/// A global datastore whose primary is lost is not `available` everywhere.
-fn settled(status: &str) -> bool {
+/// A global datastore that has lost its primary is not `available` everywhere.
+fn is_settled(status: &str) -> bool {
     matches!(status, "available" | "primary-only")
 }
 
 impl Action for FailoverGlobal {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + LOOK).await {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
             region.api(aws_sdk_elasticache::Client::new);
         }
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let Global { status, primary, is_over } = match self.look(until(context, LOOK)).await {
-            Ok(found) => found,
-            Err(failure) => return failure.observed(),
-        };
+        let GlobalState { status, primary, is_promoted } =
+            match self.fetch_global(call_deadline(context, READ_TIMEOUT)).await {
+                Ok(state) => state,
+                Err(failure) => return failure.into_observed(),
+            };
         let evidence = format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
         match status.as_str() {
-            _ if is_over && settled(&status) => Observed::Done { evidence },
-            _ if is_over => Observed::InProgress { evidence },
+            _ if is_promoted && is_settled(&status) => Observed::Done { evidence },
+            _ if is_promoted => Observed::InProgress { evidence },
             "deleting" | "deleted" => Observed::Impossible { reason: evidence },
-            // While it is `modifying` AWS refuses a failover: one is under way, ours or another.
+            // AWS refuses a failover while the status is `modifying`: this or another one is in progress.
             "modifying" | "creating" => Observed::Unknown { reason: format!("{evidence}; that has to end first") },
             _ => Observed::NotDone { evidence, before: serde_json::json!({ "primary": primary }) },
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
         let ElasticacheFailoverGlobal { region, global_replication_group, replication_group, .. } = &self.params;
-        let ready = async {
-            if self.look(until).await?.is_over {
-                return Err(Failure::again(format!("{replication_group} is the primary by now")));
+        let prepared = async {
+            if self.fetch_global(deadline).await?.is_promoted {
+                return Err(Failure::retryable(format!("{replication_group} is the primary by now")));
             }
-            self.clients.aws_turn(region, until).await
+            self.clients.paced_aws(region, deadline).await
         };
-        let client = match ready.await {
+        let client = match prepared.await {
             Ok(client) => client,
-            Err(failure) => return Ok(failure.not_sent()),
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
         let request = client
             .api(aws_sdk_elasticache::Client::new)
@@ -436,21 +440,21 @@ impl Action for FailoverGlobal {
             .primary_region(region)
             .primary_replication_group_id(replication_group);
         context.permit()?;
-        Ok(match aws::call("elasticache FailoverGlobalReplicationGroup", until, request.send()).await {
+        Ok(match aws::call("elasticache FailoverGlobalReplicationGroup", deadline, request.send()).await {
             Ok(_) => Applied::Accepted {
                 evidence: format!("ElastiCache took the failover of {global_replication_group} to {replication_group}"),
             },
-            Err(failure) => failure.applied(),
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.look(until(context, LOOK)).await {
-            Err(failure) => failure.verified(),
-            Ok(Global { status, primary, is_over }) => {
+        match self.fetch_global(call_deadline(context, READ_TIMEOUT)).await {
+            Err(failure) => failure.into_verified(),
+            Ok(GlobalState { status, primary, is_promoted }) => {
                 let evidence =
                     format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
-                if is_over && settled(&status) { Verified::yes(evidence) } else { Verified::NotYet { evidence } }
+                if is_promoted && is_settled(&status) { Verified::yes(evidence) } else { Verified::NotYet { evidence } }
             }
         }
     }

@@ -26,7 +26,7 @@ actions! {
     }
 }
 
-/// The actions of ElastiCache.
+/// Builds an `elasticache.*` action.
 pub fn build(action: ElasticacheAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     Ok(match action {
         ElasticacheAction::Reboot(params) => Box::new(failover::Reboot::new(params, clients)),

@@ -1,4 +1,4 @@
-//! What ElastiCache says of a replication group.
+//! Probes the status that ElastiCache reports for a replication group.
 
 use std::time::Instant;
 
@@ -8,63 +8,68 @@ use super::ElasticacheProbe;
 use crate::clients::Api;
 use crate::clients::failure::one_line;
 use crate::ports::Probe;
-use crate::probing::account::Account;
-use crate::probing::classify::Fault;
-use crate::probing::{ProbeContext, judged};
+use crate::probing::account::AwsProbeClient;
+use crate::probing::classify::ProbeError;
+use crate::probing::{ProbeContext, to_observation};
 use kernel::model::{Cause, CauseKind, Observation};
 
 /// See [`ElasticacheProbe`].
 pub struct Elasticache {
-    account: Account,
+    account: AwsProbeClient,
     group: String,
 }
 
 impl Elasticache {
-    /// Calls nothing.
+    /// Creates the probe without calling AWS.
     pub fn new(config: &ElasticacheProbe, context: &ProbeContext) -> Self {
-        Self { account: Account::new(context, &config.region, Api::Aws), group: config.replication_group.clone() }
+        Self {
+            account: AwsProbeClient::new(context, &config.region, Api::Aws),
+            group: config.replication_group.clone(),
+        }
     }
 
-    async fn look(&self) -> Result<Option<Cause>, Fault> {
-        let until = self.account.until();
-        let clients = self.account.clients(until).await?;
+    async fn check(&self) -> Result<Option<Cause>, ProbeError> {
+        let deadline = self.account.deadline();
+        let clients = self.account.clients(deadline).await?;
         let request = clients
             .api(aws_sdk_elasticache::Client::new)
             .describe_replication_groups()
             .replication_group_id(&self.group)
             .send();
-        let answer = self.account.ask("elasticache DescribeReplicationGroups", until, request).await?;
-        let found = answer.replication_groups().first().ok_or_else(|| {
-            Fault::ours(CauseKind::ControlPlane, "elasticache DescribeReplicationGroups: an empty answer")
+        let response = self.account.call("elasticache DescribeReplicationGroups", deadline, request).await?;
+        let group = response.replication_groups().first().ok_or_else(|| {
+            ProbeError::local(CauseKind::ControlPlane, "elasticache DescribeReplicationGroups: an empty answer")
         })?;
-        judge(&self.group, found)
+        evaluate(&self.group, group)
     }
 }
 
-/// After <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_ReplicationGroup.html>
-/// and <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_NodeGroup.html>.
-fn judge(name: &str, found: &ReplicationGroup) -> Result<Option<Cause>, Fault> {
-    let status = found.status().unwrap_or_default();
-    let text = format!("ElastiCache says that {name} is {}", one_line(status));
+/// Maps the group's status to a health result. See
+/// <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_ReplicationGroup.html> and
+/// <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_NodeGroup.html>.
+fn evaluate(name: &str, group: &ReplicationGroup) -> Result<Option<Cause>, ProbeError> {
+    let status = group.status().unwrap_or_default();
+    let message = format!("ElastiCache says that {name} is {}", one_line(status));
     let changing = match status {
         "available" => None,
-        "modifying" | "snapshotting" => Some(text),
-        "creating" | "create-failed" | "deleting" => return Err(Fault::theirs(CauseKind::Unhealthy, text)),
-        _ => return Err(Fault::ours(CauseKind::Protocol, format!("{text}, which it does not document"))),
+        "modifying" | "snapshotting" => Some(message),
+        "creating" | "create-failed" | "deleting" => return Err(ProbeError::target(CauseKind::Unhealthy, message)),
+        _ => return Err(ProbeError::local(CauseKind::Protocol, format!("{message}, which it does not document"))),
     };
-    if let Some(shard) = found.node_groups().iter().find(|shard| has_no_primary(shard)) {
-        let text = format!("node group {} of {name} has no primary", shard.node_group_id().unwrap_or_default());
-        return Err(Fault::theirs(CauseKind::Unhealthy, text));
+    if let Some(shard) = group.node_groups().iter().find(|shard| has_no_primary(shard)) {
+        let message = format!("node group {} of {name} has no primary", shard.node_group_id().unwrap_or_default());
+        return Err(ProbeError::target(CauseKind::Unhealthy, message));
     }
-    let unwell = found.node_groups().iter().find(|shard| shard.status().is_some_and(|status| status != "available"));
-    let unwell = unwell.map(|shard| {
+    let unavailable =
+        group.node_groups().iter().find(|shard| shard.status().is_some_and(|status| status != "available"));
+    let unavailable = unavailable.map(|shard| {
         let [id, status] = [shard.node_group_id(), shard.status()].map(Option::unwrap_or_default);
         format!("node group {id} of {name} is {}", one_line(status))
     });
-    Ok(changing.or(unwell).map(|text| Cause::new(CauseKind::Unhealthy, text)))
+    Ok(changing.or(unavailable).map(|message| Cause::new(CauseKind::Unhealthy, message)))
 }
 
-/// Roles are told only where cluster mode is disabled: without any, nothing is known of a primary.
+/// Roles are reported only when cluster mode is disabled. Without roles, the primary is unknown, not missing.
 fn has_no_primary(shard: &NodeGroup) -> bool {
     let roles: Vec<&str> = shard.node_group_members().iter().filter_map(|member| member.current_role()).collect();
     !roles.is_empty() && !roles.contains(&"primary")
@@ -73,6 +78,6 @@ fn has_no_primary(shard: &NodeGroup) -> bool {
 impl Probe for Elasticache {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        judged(self.look().await, started.elapsed())
+        to_observation(self.check().await, started.elapsed())
     }
 }

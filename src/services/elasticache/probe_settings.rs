@@ -1,16 +1,16 @@
-//! Amazon ElastiCache.
+//! Parameters of the ElastiCache probe.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::Needs;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::probe::causes::{CONTROL_PLANE, OURS, degraded, down, unknown};
+use crate::services::Requirements;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty};
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration};
@@ -34,7 +34,7 @@ pub struct ElasticacheProbe {
     pub replication_group: String,
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::Unhealthy, "the status means that the cache is not available, or a node group has no primary"),
     degraded(CauseKind::Unhealthy, "the replication group, or one of its node groups, is being changed"),
@@ -42,24 +42,25 @@ const CAUSES: &[CauseRow] = &[
     down(CauseKind::NotFound, "the replication group does not exist"),
 ];
 
-impl Needing for ElasticacheProbe {
-    const NEEDS: &'static [Need<Self>] = &[Need::aws(&["elasticache:DescribeReplicationGroups"], |probe| {
-        vec![Arn::new("elasticache", &probe.region, "replicationgroup:", &probe.replication_group)]
-    })];
+impl RequiredPermissions for ElasticacheProbe {
+    const NEEDS: &'static [Requirement<Self>] =
+        &[Requirement::aws(&["elasticache:DescribeReplicationGroups"], |probe| {
+            vec![Arn::new("elasticache", &probe.region, "replicationgroup:", &probe.replication_group)]
+        })];
 }
 
 impl ProbeParameters for ElasticacheProbe {
     const ABOUT: &'static str = "Checks the status that Amazon ElastiCache reports for a replication group.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
     const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("replication_group"), &self.replication_group);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("replication_group"), &self.replication_group);
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {

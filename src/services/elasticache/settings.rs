@@ -1,13 +1,13 @@
-//! Amazon ElastiCache.
+//! Parameters of the `elasticache.*` actions.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::action::parameters::service;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::action::parameters::validate_service;
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty};
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
@@ -33,14 +33,14 @@ pub struct ElasticacheReboot {
 }
 
 impl ElasticacheReboot {
-    fn on(&self) -> Vec<Arn> {
-        vec![cluster(&self.region, &self.cluster)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![cluster_arn(&self.region, &self.cluster)]
     }
 }
 
-impl Needing for ElasticacheReboot {
-    const NEEDS: &'static [Need<Self>] =
-        &[Need::aws(&["elasticache:DescribeCacheClusters", "elasticache:RebootCacheCluster"], Self::on)];
+impl RequiredPermissions for ElasticacheReboot {
+    const NEEDS: &'static [Requirement<Self>] =
+        &[Requirement::aws(&["elasticache:DescribeCacheClusters", "elasticache:RebootCacheCluster"], Self::arns)];
 }
 
 impl Parameters for ElasticacheReboot {
@@ -61,7 +61,7 @@ impl Parameters for ElasticacheReboot {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -69,8 +69,8 @@ impl Parameters for ElasticacheReboot {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("cluster"), &self.cluster);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("cluster"), &self.cluster);
     }
 }
 
@@ -108,20 +108,22 @@ pub struct ElasticacheFailover {
 }
 
 impl ElasticacheFailover {
-    fn on(&self) -> Vec<Arn> {
-        vec![replication_group(&self.region, &self.replication_group)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![replication_group_arn(&self.region, &self.replication_group)]
     }
 }
 
-impl Needing for ElasticacheFailover {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["elasticache:DescribeReplicationGroups"], Self::on),
-        Need::aws(&["elasticache:TestFailover"], |group: &Self| group.from.iter().flat_map(|_| group.on()).collect())
-            .only("with `from`"),
-        Need::aws(&["elasticache:ModifyReplicationGroup"], |group: &Self| {
-            group.to.iter().flat_map(|_| group.on()).collect()
+impl RequiredPermissions for ElasticacheFailover {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["elasticache:DescribeReplicationGroups"], Self::arns),
+        Requirement::aws(&["elasticache:TestFailover"], |group: &Self| {
+            group.from.iter().flat_map(|_| group.arns()).collect()
         })
-        .only("with `to`"),
+        .conditional("with `from`"),
+        Requirement::aws(&["elasticache:ModifyReplicationGroup"], |group: &Self| {
+            group.to.iter().flat_map(|_| group.arns()).collect()
+        })
+        .conditional("with `to`"),
     ];
 }
 
@@ -143,17 +145,17 @@ impl Parameters for ElasticacheFailover {
     }
 
     fn target(&self) -> String {
-        let way = match (&self.from, &self.to) {
+        let direction = match (&self.from, &self.to) {
             (_, Some(to)) => format!("over to {to}"),
             (Some(from), None) => format!("away from {from}"),
             (None, None) => "nowhere".to_owned(),
         };
-        format!("replication group {} in {}, {way}", self.replication_group, self.region)
+        format!("replication group {} in {}, {direction}", self.replication_group, self.region)
     }
 
     fn touches(&self) -> Vec<Touch> {
-        let nodes = self.from.iter().chain(&self.to).map(|node| cluster(&self.region, node));
-        self.on().into_iter().chain(nodes).map(|of| of.touch()).collect()
+        let nodes = self.from.iter().chain(&self.to).map(|node| cluster_arn(&self.region, node));
+        self.arns().into_iter().chain(nodes).map(|arn| arn.touch()).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -161,13 +163,13 @@ impl Parameters for ElasticacheFailover {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("replication_group"), &self.replication_group);
-        service(report, at, self.service.as_deref());
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("replication_group"), &self.replication_group);
+        validate_service(report, at, self.service.as_deref());
         if self.from.is_some() && self.to.is_none() {
-            let what = "this calls TestFailover, which is meant for tests: AWS may block it during large events";
+            let problem = "this calls TestFailover, which is meant for tests: AWS may block it during large events";
             let fix = "leave the failover to ElastiCache and wait with `verify.probe`, or use `to` without automatic failover";
-            report.warn("test_failover", &at.key("from"), what, fix);
+            report.warn("test_failover", &at.key("from"), problem, fix);
         }
         if self.from.is_some() == self.to.is_some() {
             report.error(
@@ -203,17 +205,17 @@ pub struct ElasticacheFailoverGlobal {
 }
 
 impl ElasticacheFailoverGlobal {
-    fn on(&self) -> Vec<Arn> {
+    fn arns(&self) -> Vec<Arn> {
         let global =
             Arn::global("elasticache", &self.region, "globalreplicationgroup:", &self.global_replication_group);
-        vec![global, replication_group(&self.region, &self.replication_group)]
+        vec![global, replication_group_arn(&self.region, &self.replication_group)]
     }
 }
 
-impl Needing for ElasticacheFailoverGlobal {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["elasticache:DescribeGlobalReplicationGroups"], |all| all.on()[..1].to_vec()),
-        Need::aws(&["elasticache:FailoverGlobalReplicationGroup"], Self::on),
+impl RequiredPermissions for ElasticacheFailoverGlobal {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["elasticache:DescribeGlobalReplicationGroups"], |params| params.arns()[..1].to_vec()),
+        Requirement::aws(&["elasticache:FailoverGlobalReplicationGroup"], Self::arns),
     ];
 }
 
@@ -238,7 +240,7 @@ impl Parameters for ElasticacheFailoverGlobal {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -247,17 +249,17 @@ impl Parameters for ElasticacheFailoverGlobal {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("global_replication_group"), &self.global_replication_group);
-        not_empty(report, &at.key("replication_group"), &self.replication_group);
-        service(report, at, self.service.as_deref());
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("global_replication_group"), &self.global_replication_group);
+        validate_not_empty(report, &at.key("replication_group"), &self.replication_group);
+        validate_service(report, at, self.service.as_deref());
     }
 }
 
-fn cluster(region: &str, name: &str) -> Arn {
+fn cluster_arn(region: &str, name: &str) -> Arn {
     Arn::new("elasticache", region, "cluster:", name)
 }
 
-fn replication_group(region: &str, name: &str) -> Arn {
+fn replication_group_arn(region: &str, name: &str) -> Arn {
     Arn::new("elasticache", region, "replicationgroup:", name)
 }

@@ -1,4 +1,4 @@
-//! Programs of this host.
+//! Actions and probes that run local programs.
 
 mod perfdata;
 pub(crate) mod probe;
@@ -16,14 +16,14 @@ pub use probe_settings::ExecProbe;
 pub use settings::{ExecEffect, ExecRun};
 
 actions! {
-    /// Programs of this host.
+    /// Actions that run local programs.
     ExecAction {
         /// Runs a program on this host.
         Run(ExecRun) = "exec.run",
     }
 }
 
-/// Builds an action of the family.
+/// Builds an `exec.*` action.
 pub fn build(action: ExecAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     match action {
         ExecAction::Run(params) => run::Run::new(params).map(|action| Box::new(action) as _),

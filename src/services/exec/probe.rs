@@ -1,4 +1,4 @@
-//! A monitoring plugin: its exit code, its first line, its performance data.
+//! Runs a monitoring plugin and interprets its exit code, first line and performance data.
 //!
 //! <https://www.monitoring-plugins.org/doc/guidelines.html>
 
@@ -9,34 +9,34 @@ use std::time::{Duration, Instant};
 use sha2::{Digest, Sha256};
 
 use super::ExecProbe;
-use super::perfdata::figures;
+use super::perfdata::parse_perfdata;
 use crate::clients::Redactor;
 use crate::clients::failure::one_line;
-use crate::clients::program::{Ended, Ending, Keep, PATH, Program, run};
+use crate::clients::program::{DEFAULT_PATH, ExecOutput, Program, Retain, Termination, run};
 use crate::outside::redact::redact;
 use crate::ports::Probe;
-use crate::probing::classify::Fault;
-use crate::probing::stage::{Stage, waiting_for};
+use crate::probing::classify::ProbeError;
+use crate::probing::stage::{Stage, in_stage};
 use crate::probing::{ProbeBuildError, ProbeContext, read_secret};
 use crate::settings::SecretText;
 use kernel::model::{Cause, CauseKind, Facts, Observation};
 
-/// So much of each stream is kept, in bytes.
-const OUTPUT: usize = 64 * 1024;
+/// Maximum number of bytes retained per output stream.
+const MAX_OUTPUT_BYTES: usize = 64 * 1024;
 
 /// See [`ExecProbe`].
 pub struct Exec {
     command: Vec<String>,
     environment: BTreeMap<String, SecretText>,
     timeout: Duration,
-    mark: String,
+    marker: String,
 }
 
 impl Exec {
-    /// Checks the command.
+    /// Creates the probe.
     ///
     /// # Errors
-    /// Where no program is named by its absolute path.
+    /// Fails unless the command starts with an absolute path.
     pub fn new(config: &ExecProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         match config.command.first() {
             None => return Err(ProbeBuildError::new("command", "names no program")),
@@ -51,13 +51,13 @@ impl Exec {
             command: config.command.clone(),
             environment: config.environment.clone(),
             timeout: context.timeout,
-            mark: format!("probe/{digest}"),
+            marker: format!("probe/{digest}"),
         })
     }
 
-    /// Readies the program. Secrets are known to the redactor before anything can come back.
-    async fn program(&self, redactor: &mut Redactor) -> Result<Program, Fault> {
-        let mut env = BTreeMap::from([("PATH".to_owned(), PATH.to_owned())]);
+    /// Prepares the program. Secrets are registered with the redactor before any output can arrive.
+    async fn prepare(&self, redactor: &mut Redactor) -> Result<Program, ProbeError> {
+        let mut env = BTreeMap::from([("PATH".to_owned(), DEFAULT_PATH.to_owned())]);
         for (name, value) in &self.environment {
             let text = read_secret(value).await?;
             if matches!(value, SecretText::Reference(_)) {
@@ -65,7 +65,7 @@ impl Exec {
             }
             if text.contains('\0') {
                 let text = format!("the variable {name} holds a NUL character");
-                return Err(Fault::ours(CauseKind::LocalCredentials, text));
+                return Err(ProbeError::local(CauseKind::LocalCredentials, text));
             }
             env.insert(name.clone(), text);
         }
@@ -75,80 +75,83 @@ impl Exec {
             directory: PathBuf::from("/"),
             ids: None,
             stdin: None,
-            output_limit: OUTPUT,
-            keep: Keep::Beginning,
+            output_limit: MAX_OUTPUT_BYTES,
+            keep: Retain::Beginning,
             grace: Duration::ZERO,
-            mark: self.mark.clone(),
+            mark: self.marker.clone(),
         })
     }
 
-    async fn look(&self) -> Result<Observation, Fault> {
+    async fn check(&self) -> Result<Observation, ProbeError> {
         let started = Instant::now();
         let mut redactor = Redactor::default();
-        let program = self.program(&mut redactor).await?;
-        // No code is spared: a plugin leaves nothing running, whatever it says.
-        let ran = waiting_for(Stage::Program, run(&program, &[], started + self.timeout)).await;
-        let ended = ran.map_err(|failure| Fault::ours(CauseKind::LocalResource, redactor.clean(&failure.reason)))?;
-        Ok(judge(&self.command[0], &ended, &redactor, started.elapsed()))
+        let program = self.prepare(&mut redactor).await?;
+        // Whatever the exit code, kill every process that the plugin left running.
+        let result = in_stage(Stage::Program, run(&program, &[], started + self.timeout)).await;
+        let process =
+            result.map_err(|failure| ProbeError::local(CauseKind::LocalResource, redactor.clean(&failure.reason)))?;
+        Ok(interpret(&self.command[0], &process, &redactor, started.elapsed()))
     }
 }
 
 impl Probe for Exec {
     async fn attempt(&self) -> Observation {
-        self.look().await.unwrap_or_else(Observation::from)
+        self.check().await.unwrap_or_else(Observation::from)
     }
 }
 
-/// What its end means.
-fn judge(path: &str, ended: &Ended, redactor: &Redactor, latency: Duration) -> Observation {
-    let said = Said::new(&ended.out.text(), &ended.err.text(), redactor);
-    let facts = || (!said.facts.figures.is_empty()).then(|| Box::new(said.facts.clone()));
-    let detail = |what: &str| {
-        if said.line.is_empty() { format!("{path} {what}") } else { said.line.clone() }
+/// Maps the plugin's exit status and output to an observation.
+fn interpret(path: &str, process: &ExecOutput, redactor: &Redactor, latency: Duration) -> Observation {
+    let output = PluginOutput::new(&process.out.text(), &process.err.text(), redactor);
+    let facts = || (!output.facts.figures.is_empty()).then(|| Box::new(output.facts.clone()));
+    let detail = |status: &str| {
+        if output.summary.is_empty() { format!("{path} {status}") } else { output.summary.clone() }
     };
-    match ended.ending {
-        Ending::Code(0) => Observation::Up { latency, facts: facts(), degraded: None },
-        Ending::Code(1) => {
+    match process.ending {
+        Termination::Code(0) => Observation::Up { latency, facts: facts(), degraded: None },
+        Termination::Code(1) => {
             let cause = Cause::new(CauseKind::PluginWarning, detail("says WARNING"));
             Observation::Up { latency, facts: facts(), degraded: Some(cause) }
         }
-        Ending::Code(2) => {
+        Termination::Code(2) => {
             let cause = Cause::new(CauseKind::PluginCritical, detail("says CRITICAL"));
             Observation::Down { cause, facts: facts() }
         }
-        Ending::Code(3) => Observation::unknown(CauseKind::PluginUnknown, detail("says UNKNOWN")),
-        Ending::Code(code) => said.odd(path, &format!("ended with exit code {code}, which no plugin has")),
-        Ending::Signal(signal) => said.odd(path, &format!("was ended by signal {signal}")),
-        Ending::Killed => said.odd(path, "did not end in time and was killed"),
+        Termination::Code(3) => Observation::unknown(CauseKind::PluginUnknown, detail("says UNKNOWN")),
+        Termination::Code(code) => {
+            output.abnormal_exit(path, &format!("ended with exit code {code}, which no plugin has"))
+        }
+        Termination::Signal(signal) => output.abnormal_exit(path, &format!("was ended by signal {signal}")),
+        Termination::Killed => output.abnormal_exit(path, "did not end in time and was killed"),
     }
 }
 
-/// What a plugin wrote, without secrets.
-struct Said {
-    /// Its first line, without performance data.
-    line: String,
+/// A plugin's output with secrets redacted.
+struct PluginOutput {
+    /// The first line, without performance data.
+    summary: String,
     facts: Facts,
 }
 
-impl Said {
-    fn new(out: &str, err: &str, redactor: &Redactor) -> Self {
+impl PluginOutput {
+    fn new(stdout: &str, stderr: &str, redactor: &Redactor) -> Self {
         let clean = |text: &str| redact(&redactor.clean(text), &[]);
-        let (out, err) = (clean(out), clean(err));
-        let from = if out.trim().is_empty() { &err } else { &out };
-        let first = from.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
+        let (stdout, stderr) = (clean(stdout), clean(stderr));
+        let stream = if stdout.trim().is_empty() { &stderr } else { &stdout };
+        let first = stream.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
         let line = one_line(first.split('|').next().unwrap_or_default());
-        Self { line, facts: Facts { figures: figures(&out), ..Facts::default() } }
+        Self { summary: line, facts: Facts { figures: parse_perfdata(&stdout), ..Facts::default() } }
     }
 
-    fn odd(&self, path: &str, how: &str) -> Observation {
-        let words = if self.line.is_empty() { String::new() } else { format!(": {}", self.line) };
-        Observation::unknown(CauseKind::PluginUnknown, format!("{path} {how}{words}"))
+    fn abnormal_exit(&self, path: &str, exit: &str) -> Observation {
+        let suffix = if self.summary.is_empty() { String::new() } else { format!(": {}", self.summary) };
+        Observation::unknown(CauseKind::PluginUnknown, format!("{path} {exit}{suffix}"))
     }
 }
 
-/// What a plugin wrote, read as a probe reads it.
+/// Fuzzing entry point: parses plugin output as the probe does.
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) fn said(text: &str) {
-    let (out, err) = text.split_once('\0').unwrap_or((text, ""));
-    let _odd = Said::new(out, err, &Redactor::default()).odd("plugin", "ended");
+pub(crate) fn fuzz_output(text: &str) {
+    let (stdout, stderr) = text.split_once('\0').unwrap_or((text, ""));
+    let _observation = PluginOutput::new(stdout, stderr, &Redactor::default()).abnormal_exit("plugin", "ended");
 }

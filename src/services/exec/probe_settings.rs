@@ -1,14 +1,14 @@
-//! A monitoring plugin.
+//! Parameters of the monitoring plugin probe.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::program;
+use super::settings::check_command;
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{OURS, degraded, down, unknown};
+use crate::services::probe::causes::{LOCAL, degraded, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
@@ -43,7 +43,7 @@ pub struct ExecProbe {
     pub environment: BTreeMap<String, SecretText>,
 }
 
-const EXEC: &[CauseRow] = &[
+const PLUGIN_CAUSES: &[CauseRow] = &[
     degraded(CauseKind::PluginWarning, "the plugin reported WARNING (exit code 1)"),
     down(CauseKind::PluginCritical, "the plugin reported CRITICAL (exit code 2)"),
     unknown(
@@ -58,12 +58,12 @@ const EXEC: &[CauseRow] = &[
 
 impl ProbeParameters for ExecProbe {
     const ABOUT: &'static str = "Runs a monitoring plugin.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[EXEC, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[PLUGIN_CAUSES, LOCAL];
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        program(report, &at.key("command"), &self.command);
+        check_command(report, &at.key("command"), &self.command);
         for (name, value) in &self.environment {
-            secrets::variable(report, &at.key("environment"), name, value);
+            secrets::validate_variable(report, &at.key("environment"), name, value);
         }
     }
 

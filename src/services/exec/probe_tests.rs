@@ -1,4 +1,4 @@
-//! Plugins that say everything that a plugin can say, and some that should not be plugins.
+//! Tests the `exec` probe with well-behaved and misbehaving plugins.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -9,61 +9,61 @@ use tempfile::TempDir;
 use crate::services::probe::tests::*;
 use kernel::model::Facts;
 
-/// A script in a directory of its own.
+/// A plugin script in its own temporary directory.
 struct Plugin {
     path: PathBuf,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Plugin {
-    fn new(text: &str) -> Self {
+    fn new(script: &str) -> Self {
         use std::os::unix::fs::PermissionsExt;
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("check_it");
-        std::fs::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("check_it");
+        std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
-        Self { path, folder }
+        Self { path, dir }
     }
 
-    /// The probe, with a timeout of its own.
-    fn probe(&self, timeout: Duration, more: serde_json::Value) -> Box<dyn AnyProbe> {
-        let mut exec = json!({ "command": [self.path, self.folder.path()] });
-        exec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    /// Builds the probe with the given timeout and extra parameters.
+    fn probe(&self, timeout: Duration, extra: serde_json::Value) -> Box<dyn AnyProbe> {
+        let mut exec = json!({ "command": [self.path, self.dir.path()] });
+        exec.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
         let kind: ProbeKind = serde_json::from_value(json!({ "exec": exec })).unwrap();
         kind.build(&ProbeContext::new(ProbeClients::system(), timeout)).unwrap()
     }
 
-    async fn look(&self) -> Observation {
-        attempt(&*self.probe(LONG, json!({})), LONG).await
+    async fn observe(&self) -> Observation {
+        attempt(&*self.probe(LONG_TIMEOUT, json!({})), LONG_TIMEOUT).await
     }
 
-    /// The process whose number the script has written into this file.
-    async fn process(&self, name: &str) -> PathBuf {
-        let file = self.folder.path().join(name);
-        let until = Instant::now() + LONG;
+    /// Returns the `/proc` path of the process whose PID the script wrote to this file.
+    async fn wait_for_process(&self, name: &str) -> PathBuf {
+        let file = self.dir.path().join(name);
+        let deadline = Instant::now() + LONG_TIMEOUT;
         loop {
             if let Ok(text) = std::fs::read_to_string(&file)
                 && text.ends_with('\n')
             {
                 return PathBuf::from(format!("/proc/{}", text.trim()));
             }
-            assert!(Instant::now() < until, "{name} was not written");
+            assert!(Instant::now() < deadline, "{name} was not written");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 }
 
-/// A zombie has ended.
-async fn assert_ends(process: &std::path::Path) {
-    let until = Instant::now() + LONG;
+/// Waits for the process to exit. A zombie counts as exited.
+async fn assert_exits(process: &std::path::Path) {
+    let deadline = Instant::now() + LONG_TIMEOUT;
     while std::fs::read_to_string(process.join("stat")).is_ok_and(|stat| !stat.contains(") Z ")) {
-        assert!(Instant::now() < until, "{} still runs", process.display());
+        assert!(Instant::now() < deadline, "{} still runs", process.display());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 #[tokio::test]
-async fn the_exit_code_decides_and_the_first_line_tells() {
+async fn exit_code_sets_health_and_first_line_sets_detail() {
     for (code, health, kind) in [
         (0, Health::Up, None),
         (1, Health::Up, Some(CauseKind::PluginWarning)),
@@ -73,129 +73,141 @@ async fn the_exit_code_decides_and_the_first_line_tells() {
         (127, Health::Unknown, Some(CauseKind::PluginUnknown)),
     ] {
         let plugin = Plugin::new(&format!("echo 'SAYS {code} | a=1'; echo 'and more'; exit {code}"));
-        let seen = plugin.look().await;
-        assert_eq!((seen.health(), seen.cause().map(|cause| cause.kind)), (health, kind), "{seen:?}");
-        let detail = seen.cause().map(|cause| cause.detail.as_str()).unwrap_or_default();
+        let observation = plugin.observe().await;
+        assert_eq!(
+            (observation.health(), observation.cause().map(|cause| cause.kind)),
+            (health, kind),
+            "{observation:?}"
+        );
+        let detail = observation.cause().map(|cause| cause.detail.as_str()).unwrap_or_default();
         assert_eq!(detail.contains(&format!("SAYS {code}")), kind.is_some(), "{detail}");
         assert!(!detail.contains("more") && !detail.contains("a=1"), "{detail}");
     }
-    let killed = Plugin::new("echo 'before'; kill -9 $$").look().await;
-    assert_saw(&killed, Health::Unknown, CauseKind::PluginUnknown);
+    let killed = Plugin::new("echo 'before'; kill -9 $$").observe().await;
+    assert_observed(&killed, Health::Unknown, CauseKind::PluginUnknown);
     assert!(killed.cause().unwrap().detail.contains("signal 9: before"), "{killed:?}");
-    let silent = Plugin::new("echo 'no route' >&2; exit 2").look().await;
-    assert_saw(&silent, Health::Down, CauseKind::PluginCritical);
+    let silent = Plugin::new("echo 'no route' >&2; exit 2").observe().await;
+    assert_observed(&silent, Health::Down, CauseKind::PluginCritical);
     assert_eq!(silent.cause().unwrap().detail, "no route");
-    assert!(Plugin::new("exit 2").look().await.cause().unwrap().detail.contains("says CRITICAL"));
+    assert!(Plugin::new("exit 2").observe().await.cause().unwrap().detail.contains("says CRITICAL"));
 }
 
 #[tokio::test]
-async fn figures_are_facts() {
-    let seen = Plugin::new(r#"echo "OK | 'used space'=93.5%;80;90 load=0.2"; exit 1"#).look().await;
-    let figures: Vec<(String, f64, String)> = seen
+async fn perfdata_becomes_facts() {
+    let observation = Plugin::new(r#"echo "OK | 'used space'=93.5%;80;90 load=0.2"; exit 1"#).observe().await;
+    let figures: Vec<(String, f64, String)> = observation
         .facts()
         .map(|Facts { figures, .. }| {
-            figures.iter().map(|one| (one.name.clone(), one.value, one.unit.clone())).collect()
+            figures
+                .iter()
+                .map(|measurement| (measurement.name.clone(), measurement.value, measurement.unit.clone()))
+                .collect()
         })
         .unwrap_or_default();
     assert_eq!(figures, [("used space".into(), 93.5, "%".into()), ("load".into(), 0.2, String::new())]);
 }
 
 #[tokio::test]
-async fn what_is_told_is_one_clean_line_without_secrets() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("secret");
+async fn detail_is_one_sanitized_redacted_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("secret");
     std::fs::write(&file, "canary-secret\n").unwrap();
     let plugin = Plugin::new(
         "printf 'login with %s\\033[31m failed\\r | canary-secret=1\\n' \"$PASSWORD\"; head -c 5000 /dev/zero | tr '\\0' x; exit 2",
     );
-    let probe = plugin.probe(LONG, json!({ "environment": { "PASSWORD": { "file": file } } }));
-    let seen = attempt(&*probe, LONG).await;
-    assert_saw(&seen, Health::Down, CauseKind::PluginCritical);
-    let detail = &seen.cause().unwrap().detail;
+    let probe = plugin.probe(LONG_TIMEOUT, json!({ "environment": { "PASSWORD": { "file": file } } }));
+    let observation = attempt(&*probe, LONG_TIMEOUT).await;
+    assert_observed(&observation, Health::Down, CauseKind::PluginCritical);
+    let detail = &observation.cause().unwrap().detail;
     assert_eq!(detail, "login with [redacted] [31m failed");
-    assert!(!format!("{seen:?}").contains("canary"), "{seen:?}");
-    let long = Plugin::new("head -c 5000 /dev/zero | tr '\\0' x; exit 2").look().await;
+    assert!(!format!("{observation:?}").contains("canary"), "{observation:?}");
+    let long = Plugin::new("head -c 5000 /dev/zero | tr '\\0' x; exit 2").observe().await;
     assert!(long.cause().unwrap().detail.chars().count() <= 301, "{long:?}");
     std::fs::remove_file(&file).unwrap();
-    assert_saw(&attempt(&*probe, LONG).await, Health::Unknown, CauseKind::LocalCredentials);
+    assert_observed(&attempt(&*probe, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
 }
 
 #[tokio::test]
-async fn its_environment_is_what_the_file_says() {
+async fn environment_has_only_configured_variables() {
     let plugin = Plugin::new("/usr/bin/env | cut -d= -f1 | sort | tr '\\n' ' '; exit 2");
-    let probe = plugin.probe(LONG, json!({ "environment": { "TARGET": "db.example" } }));
-    let seen = attempt(&*probe, LONG).await;
-    let names: Vec<&str> = seen.cause().unwrap().detail.split(' ').collect();
-    // PWD, and in some shells more, are the shell's own.
-    let ours: Vec<&str> = names.into_iter().filter(|name| !["PWD", "OLDPWD", "SHLVL", "_"].contains(name)).collect();
-    assert_eq!(ours, ["FAILOVERD_EXEC", "PATH", "TARGET"]);
+    let probe = plugin.probe(LONG_TIMEOUT, json!({ "environment": { "TARGET": "db.example" } }));
+    let observation = attempt(&*probe, LONG_TIMEOUT).await;
+    let names: Vec<&str> = observation.cause().unwrap().detail.split(' ').collect();
+    // The shell itself sets PWD and, in some shells, a few more variables.
+    let passed: Vec<&str> = names.into_iter().filter(|name| !["PWD", "OLDPWD", "SHLVL", "_"].contains(name)).collect();
+    assert_eq!(passed, ["FAILOVERD_EXEC", "PATH", "TARGET"]);
 }
 
 #[tokio::test]
-async fn what_cannot_be_started_is_unknown_whatever_the_owner_says() {
+async fn spawn_failure_is_always_unknown() {
     use std::os::unix::fs::PermissionsExt;
     let plugin = Plugin::new("exit 0");
     std::fs::set_permissions(&plugin.path, std::fs::Permissions::from_mode(0o644)).unwrap();
-    let seen = plugin.look().await;
-    assert_saw(&seen, Health::Unknown, CauseKind::LocalResource);
-    assert!(seen.cause().unwrap().detail.contains("is it executable"), "{seen:?}");
+    let observation = plugin.observe().await;
+    assert_observed(&observation, Health::Unknown, CauseKind::LocalResource);
+    assert!(observation.cause().unwrap().detail.contains("is it executable"), "{observation:?}");
     std::fs::remove_file(&plugin.path).unwrap();
-    let seen = plugin.look().await;
-    assert_saw(&seen, Health::Unknown, CauseKind::LocalResource);
-    assert!(CauseKind::LocalResource.is_ours(), "so that `causes` cannot make it Down");
-    assert!(refused(json!({ "exec": { "command": [] } })).starts_with("command:"));
-    assert!(refused(json!({ "exec": { "command": ["check_it"] } })).starts_with("command:"));
+    let observation = plugin.observe().await;
+    assert_observed(&observation, Health::Unknown, CauseKind::LocalResource);
+    assert!(CauseKind::LocalResource.is_local(), "so that `causes` cannot make it Down");
+    assert!(build_error(json!({ "exec": { "command": [] } })).starts_with("command:"));
+    assert!(build_error(json!({ "exec": { "command": ["check_it"] } })).starts_with("command:"));
 }
 
-const FORKS: &str =
+const FORKING_SCRIPT: &str =
     "sleep 600 & echo $! > \"$1/child\"; setsid sleep 600 & echo $! > \"$1/left\"; echo $$ > \"$1/self\"";
 
 #[tokio::test]
-async fn a_plugin_that_never_ends_is_unknown_and_killed_with_all_that_it_started() {
-    let plugin = Plugin::new(&format!("{FORKS}; echo waiting; sleep 600"));
+async fn hung_plugin_is_unknown_and_killed_with_descendants() {
+    let plugin = Plugin::new(&format!("{FORKING_SCRIPT}; echo waiting; sleep 600"));
     let timeout = Duration::from_secs(2);
     let started = Instant::now();
-    let seen = attempt(&*plugin.probe(timeout, json!({})), timeout).await;
-    assert_saw(&seen, Health::Unknown, CauseKind::PluginUnknown);
-    assert!(seen.cause().unwrap().detail.contains("killed"), "{seen:?}");
-    assert!(started.elapsed() < timeout + LONG / 2, "{:?}", started.elapsed());
+    let observation = attempt(&*plugin.probe(timeout, json!({})), timeout).await;
+    assert_observed(&observation, Health::Unknown, CauseKind::PluginUnknown);
+    assert!(observation.cause().unwrap().detail.contains("killed"), "{observation:?}");
+    assert!(started.elapsed() < timeout + LONG_TIMEOUT / 2, "{:?}", started.elapsed());
     for name in ["self", "child", "left"] {
-        assert_ends(&plugin.process(name).await).await;
+        assert_exits(&plugin.wait_for_process(name).await).await;
     }
 }
 
-/// The attempt is given up from outside, before its own time is over.
+/// The attempt is cancelled externally before its own timeout.
 #[tokio::test]
-async fn an_attempt_that_is_dropped_leaves_nothing() {
-    let plugin = Plugin::new(&format!("{FORKS}; sleep 600"));
-    let probe = plugin.probe(LONG, json!({}));
+async fn cancelled_attempt_leaves_no_processes() {
+    let plugin = Plugin::new(&format!("{FORKING_SCRIPT}; sleep 600"));
+    let probe = plugin.probe(LONG_TIMEOUT, json!({}));
     let task = tokio::spawn(async move { probe.attempt().await });
-    let processes = [plugin.process("child").await, plugin.process("left").await, plugin.process("self").await];
+    let processes = [
+        plugin.wait_for_process("child").await,
+        plugin.wait_for_process("left").await,
+        plugin.wait_for_process("self").await,
+    ];
     task.abort();
     for process in processes {
-        assert_ends(&process).await;
+        assert_exits(&process).await;
     }
 }
 
 #[tokio::test]
-async fn a_plugin_that_ends_leaves_nothing_either() {
-    let plugin = Plugin::new(&format!("{FORKS}; echo OK; exit 0"));
+async fn finished_plugin_leaves_no_processes() {
+    let plugin = Plugin::new(&format!("{FORKING_SCRIPT}; echo OK; exit 0"));
     let started = Instant::now();
-    let seen = plugin.look().await;
-    assert_eq!(seen.health(), Health::Up, "{seen:?}");
-    assert!(started.elapsed() < LONG / 2, "its children hold its output open");
+    let observation = plugin.observe().await;
+    assert_eq!(observation.health(), Health::Up, "{observation:?}");
+    assert!(started.elapsed() < LONG_TIMEOUT / 2, "its children hold its output open");
     for name in ["child", "left"] {
-        assert_ends(&plugin.process(name).await).await;
+        assert_exits(&plugin.wait_for_process(name).await).await;
     }
 }
 
 #[tokio::test]
-async fn a_flood_is_bounded() {
+async fn output_flood_is_bounded() {
     let plugin = Plugin::new("echo 'OK - first'; exec yes 'flood | a=1'");
     let timeout = Duration::from_secs(2);
-    let seen = attempt(&*plugin.probe(timeout, json!({})), timeout).await;
-    assert_saw(&seen, Health::Unknown, CauseKind::PluginUnknown);
-    let ends = Plugin::new("echo 'BAD - first | a=1'; head -c 3000000 /dev/zero | tr '\\0' x; exit 2").look().await;
-    assert_saw(&ends, Health::Down, CauseKind::PluginCritical);
-    assert_eq!(ends.cause().unwrap().detail, "BAD - first");
+    let observation = attempt(&*plugin.probe(timeout, json!({})), timeout).await;
+    assert_observed(&observation, Health::Unknown, CauseKind::PluginUnknown);
+    let finite =
+        Plugin::new("echo 'BAD - first | a=1'; head -c 3000000 /dev/zero | tr '\\0' x; exit 2").observe().await;
+    assert_observed(&finite, Health::Down, CauseKind::PluginCritical);
+    assert_eq!(finite.cause().unwrap().detail, "BAD - first");
 }

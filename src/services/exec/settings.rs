@@ -1,4 +1,4 @@
-//! A program of this host.
+//! Parameters of `exec.run`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::outside::redact::redact;
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
-use crate::settings::common::not_zero;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::settings::common::validate_nonzero;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
-use crate::settings::trust::Matter;
+use crate::settings::trust::FilePurpose;
 use crate::settings::{secrets, trust};
-use kernel::model::{EffectKind, HumanDuration, Repeat, Syntax, Thing, Touch};
+use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
 
 /// `exec.run` runs a program on this host, without a shell. Done when its exit code is one of `success`. With
 /// `effect = "verify"`, the program is repeated until it succeeds.
@@ -97,14 +97,15 @@ pub enum ExecEffect {
     Verify,
 }
 
-/// So much of an apply's 30 seconds is a program's at most.
-const LONGEST: HumanDuration = HumanDuration::secs(25);
+/// Maximum share of an apply's 30 seconds that a program may use.
+const MAX_APPLY_TIME: HumanDuration = HumanDuration::secs(25);
 
-/// The least that `output_limit` can be.
-const LEAST_OUTPUT: u32 = 4096;
+/// Minimum value of `output_limit`.
+const MIN_OUTPUT_BYTES: u32 = 4096;
 
-impl Needing for ExecRun {
-    const NEEDS: &'static [Need<Self>] = &[Need::words("the right to execute the program; `user` needs root")];
+impl RequiredPermissions for ExecRun {
+    const NEEDS: &'static [Requirement<Self>] =
+        &[Requirement::manual("the right to execute the program; `user` needs root")];
 }
 
 impl Parameters for ExecRun {
@@ -138,7 +139,7 @@ impl Parameters for ExecRun {
 
     fn touches(&self) -> Vec<Touch> {
         let changes = self.effect != ExecEffect::Verify;
-        changes.then(|| Touch::new(Thing::Program, [self.target()])).into_iter().collect()
+        changes.then(|| Touch::new(ResourceKind::Program, [self.target()])).into_iter().collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -150,67 +151,67 @@ impl Parameters for ExecRun {
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {
-        let (list, place) = pointer.rsplit_once('/')?;
+        let (list, index) = pointer.rsplit_once('/')?;
         let argv = if list == "/argv" { &self.argv } else { self.observe.as_ref().filter(|_| list == "/observe")? };
-        let option = argv.get(place.parse::<usize>().ok()?.checked_sub(1)?)?;
+        let option = argv.get(index.parse::<usize>().ok()?.checked_sub(1)?)?;
         let is_script = is_shell(argv.first()?) && option.starts_with('-') && option.ends_with('c');
         is_script.then_some(Syntax::Shell)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        program(report, &at.key("argv"), &self.argv);
+        check_command(report, &at.key("argv"), &self.argv);
         if let Some(observe) = &self.observe {
-            program(report, &at.key("observe"), observe);
+            check_command(report, &at.key("observe"), observe);
         }
         for (name, value) in &self.env {
-            secrets::variable(report, &at.key("env"), name, value);
+            secrets::validate_variable(report, &at.key("env"), name, value);
         }
-        self.limits(at, report);
-        self.contradictions(at, report);
+        self.check_limits(at, report);
+        self.check_contradictions(at, report);
         if let Some(directory) = self.directory.as_deref() {
             if !directory.is_absolute() {
                 let fix = "write the whole path, from `/` on";
                 report.error("not_absolute", &at.key("directory"), "this is not an absolute path", fix);
             } else if report.inspects() && !directory.is_dir() {
-                let text = format!("there is no directory {} here", directory.display());
-                report.warn("file_not_readable", &at.key("directory"), text, "create it");
+                let message = format!("there is no directory {} here", directory.display());
+                report.warn("file_not_readable", &at.key("directory"), message, "create it");
             }
         }
     }
 }
 
 impl ExecRun {
-    fn limits(&self, at: &Path, report: &mut Report<'_>) {
-        not_zero(report, &at.key("time_limit"), self.time_limit);
-        if self.effect != ExecEffect::Verify && self.time_limit.is_some_and(|limit| limit > LONGEST) {
+    fn check_limits(&self, at: &Path, report: &mut Report<'_>) {
+        validate_nonzero(report, &at.key("time_limit"), self.time_limit);
+        if self.effect != ExecEffect::Verify && self.time_limit.is_some_and(|limit| limit > MAX_APPLY_TIME) {
             report.warn(
                 "longer_than_apply",
                 &at.key("time_limit"),
-                format!("an apply is given up after 30s, and the program is killed after {LONGEST} of it"),
+                format!("an apply is given up after 30s, and the program is killed after {MAX_APPLY_TIME} of it"),
                 "let the program start a job, and look at that with `observe` or a step with `effect = \"verify\"`",
             );
         }
-        if self.output_limit.is_some_and(|limit| limit < LEAST_OUTPUT) {
-            let text = format!("this is less than {LEAST_OUTPUT} bytes");
-            report.error("too_small", &at.key("output_limit"), text, "write 4096 or more, or leave it out");
+        if self.output_limit.is_some_and(|limit| limit < MIN_OUTPUT_BYTES) {
+            let message = format!("this is less than {MIN_OUTPUT_BYTES} bytes");
+            report.error("too_small", &at.key("output_limit"), message, "write 4096 or more, or leave it out");
         }
     }
 
-    fn contradictions(&self, at: &Path, report: &mut Report<'_>) {
+    fn check_contradictions(&self, at: &Path, report: &mut Report<'_>) {
         if self.effect != ExecEffect::Verify {
             return;
         }
-        for (key, given) in [("observe", self.observe.is_some()), ("idempotent", self.idempotent)] {
-            if given {
-                let text = format!("a program that only looks needs no `{key}`");
-                report.error("contradiction", &at.key(key), text, "leave it out");
+        for (key, is_set) in [("observe", self.observe.is_some()), ("idempotent", self.idempotent)] {
+            if is_set {
+                let message = format!("a program that only looks needs no `{key}`");
+                report.error("contradiction", &at.key(key), message, "leave it out");
             }
         }
     }
 }
 
-/// A program and its arguments: named by its absolute path, without a secret among the arguments.
-pub(crate) fn program(report: &mut Report<'_>, at: &Path, argv: &[String]) {
+/// Validates a command line: the program must have an absolute path, and no argument may contain a secret.
+pub(crate) fn check_command(report: &mut Report<'_>, at: &Path, argv: &[String]) {
     let Some((path, arguments)) = argv.split_first() else {
         report.error("empty", at, "this names no program", "write the program's absolute path, then its arguments");
         return;
@@ -227,11 +228,11 @@ pub(crate) fn program(report: &mut Report<'_>, at: &Path, argv: &[String]) {
         );
         return;
     }
-    for (place, argument) in argv.iter().enumerate() {
+    for (index, argument) in argv.iter().enumerate() {
         if redact(argument, &[]) != *argument {
             report.error_in_secret(
                 "plain_secret",
-                &at.index(place),
+                &at.index(index),
                 "a secret is written plainly into the configuration, and everybody on the host could read it in the list of processes",
                 "hand it over in the environment, by reference; then change the secret: it was readable",
             );
@@ -250,14 +251,14 @@ pub(crate) fn program(report: &mut Report<'_>, at: &Path, argv: &[String]) {
         );
     }
     if report.inspects() {
-        is_executable(report, &at.index(0), path);
-        if let Some(place) = script(argv) {
-            is_script(report, &at.index(place), &argv[place]);
+        check_executable(report, &at.index(0), path);
+        if let Some(index) = script_index(argv) {
+            check_script(report, &at.index(index), &argv[index]);
         }
     }
 }
 
-/// Programs that read what they do from a file, and the options after which no such file follows.
+/// Interpreters that read a script file, each with the options that take inline code instead.
 const INTERPRETERS: [(&str, &[&str]); 7] = [
     ("python", &["-c", "-m"]),
     ("perl", &["-e", "-E"]),
@@ -268,34 +269,36 @@ const INTERPRETERS: [(&str, &[&str]); 7] = [
     ("env", &["-S"]),
 ];
 
-/// The place of the script that an interpreter is to read.
-fn script(argv: &[String]) -> Option<usize> {
+/// Returns the index of the script that an interpreter will read.
+fn script_index(argv: &[String]) -> Option<usize> {
     let name = argv.first()?.rsplit('/').next()?;
-    let known = INTERPRETERS.iter().find(|(known, _)| {
-        name.strip_prefix(known).is_some_and(|version| version.chars().all(|c| c.is_ascii_digit() || c == '.'))
+    let interpreter = INTERPRETERS.iter().find(|(interpreter, _)| {
+        name.strip_prefix(interpreter).is_some_and(|version| version.chars().all(|c| c.is_ascii_digit() || c == '.'))
     });
-    let inline = match known {
+    let inline = match interpreter {
         Some((_, inline)) => *inline,
         None if is_shell(name) => &[],
         None => return None,
     };
     let is_inline = |option: &String| {
-        let letters = is_shell(name) && !option.starts_with("--") && option.contains('c');
-        letters || inline.contains(&option.as_str())
+        let is_shell_command = is_shell(name) && !option.starts_with("--") && option.contains('c');
+        is_shell_command || inline.contains(&option.as_str())
     };
-    let place = 1 + argv[1..].iter().position(|argument| !argument.starts_with('-') || is_inline(argument))?;
-    let is_file = argv[place].starts_with('/');
-    // `env NAME=value /opt/script`, and `env python3 /opt/script`: whatever comes first by its path.
+    let index = 1 + argv[1..].iter().position(|argument| !argument.starts_with('-') || is_inline(argument))?;
+    let is_file = argv[index].starts_with('/');
+    // For `env NAME=value /opt/script` and `env python3 /opt/script`, take the first absolute path.
     if name == "env" {
-        return (place..argv.len()).find(|place| argv[*place].starts_with('/'));
+        return (index..argv.len()).find(|index| argv[*index].starts_with('/'));
     }
-    is_file.then_some(place)
+    is_file.then_some(index)
 }
 
-/// An interpreter reads a script: whoever may write that decides as much as by the program.
-fn is_script(report: &mut Report<'_>, at: &Path, path: &str) {
+/// Checks an interpreter's script. Write access to it gives as much control as write access to the program.
+fn check_script(report: &mut Report<'_>, at: &Path, path: &str) {
     match std::fs::metadata(path) {
-        Ok(metadata) if metadata.is_file() => trust::check(report, at, std::path::Path::new(path), Matter::Decision),
+        Ok(metadata) if metadata.is_file() => {
+            trust::validate(report, at, std::path::Path::new(path), FilePurpose::Decision)
+        }
         Ok(_) => report.warn("program_not_there", at, format!("{path} is not a file"), "name the script"),
         Err(error) => {
             let message = format!("the script {path} cannot be looked at here: {error}");
@@ -309,25 +312,26 @@ fn is_shell(path: &str) -> bool {
     matches!(name, "sh" | "bash" | "dash" | "ash" | "zsh" | "ksh")
 }
 
-/// That it is not there is only a warning: `check` may run on another machine.
-fn is_executable(report: &mut Report<'_>, at: &Path, path: &str) {
+/// Checks that the program is executable. A missing program is only a warning, because `check` may run on another
+/// machine.
+fn check_executable(report: &mut Report<'_>, at: &Path, path: &str) {
     use std::os::unix::fs::PermissionsExt;
-    let wrong = match std::fs::metadata(path) {
+    let problem = match std::fs::metadata(path) {
         Err(error) => format!("{path} cannot be looked at here: {error}"),
         Ok(metadata) if !metadata.is_file() => format!("{path} is not a file"),
         Ok(metadata) if metadata.permissions().mode() & 0o111 == 0 => format!("{path} is not executable"),
         Ok(_) => {
-            trust::check(report, at, std::path::Path::new(path), Matter::Decision);
+            trust::validate(report, at, std::path::Path::new(path), FilePurpose::Decision);
             return;
         }
     };
-    report.warn("program_not_there", at, wrong, "install it, or `chmod +x` it, for the user that failoverd runs as");
+    report.warn("program_not_there", at, problem, "install it, or `chmod +x` it, for the user that failoverd runs as");
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_script_that_an_interpreter_reads_is_found() {
+    fn finds_interpreter_script() {
         for (line, script) in [
             ("/usr/bin/python3.11 -u /opt/a.py /opt/b", Some("/opt/a.py")),
             ("/usr/bin/python3 -m json.tool /opt/a", None),
@@ -340,7 +344,7 @@ mod tests {
             ("/bin/sh", None),
         ] {
             let argv: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            assert_eq!(super::script(&argv).map(|place| argv[place].as_str()), script, "{line}");
+            assert_eq!(super::script_index(&argv).map(|index| argv[index].as_str()), script, "{line}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the services' answers are read by, reached by the fuzzer.
+//! Fuzzing entry points for the parsers of service responses.
 
 pub(crate) mod actions;
 pub(crate) mod probes;

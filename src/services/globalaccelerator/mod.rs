@@ -19,10 +19,10 @@ actions! {
     }
 }
 
-/// Builds the action of these parameters.
+/// Builds a `globalaccelerator.*` action.
 ///
 /// # Errors
-/// Where they contradict each other.
+/// Fails if the parameters are inconsistent.
 pub fn build(action: GlobalacceleratorAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     match action {
         GlobalacceleratorAction::SetDial(params) => Ok(Box::new(set_dial::SetDial::new(params, clients)?)),

@@ -1,18 +1,18 @@
-//! What the actions of Global Accelerator take.
+//! Parameters of `globalaccelerator.set_dial`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::arn::Arn;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
-/// Where the API is, whatever regions the endpoint groups are in.
+/// The region that hosts the API, regardless of the endpoint groups' regions.
 /// <https://docs.aws.amazon.com/global-accelerator/latest/api/Welcome.html>
-pub(super) const REGION: &str = "us-west-2";
+pub(super) const API_REGION: &str = "us-west-2";
 
 /// `globalaccelerator.set_dial` sets the traffic dial of an endpoint group: the share of its traffic that the group
 /// keeps. The rest goes to the other groups of the listener. Done when the group has the new dial and Global Accelerator
@@ -36,25 +36,28 @@ pub struct GlobalacceleratorSetDial {
 }
 
 impl GlobalacceleratorSetDial {
-    fn group(&self) -> Vec<Arn> {
+    fn arns(&self) -> Vec<Arn> {
         Arn::parse(&self.endpoint_group).into_iter().collect()
     }
 
     /// The ARN of the accelerator that the group belongs to.
     pub(super) fn accelerator(&self) -> Option<&str> {
         let (accelerator, rest) = self.endpoint_group.split_once("/listener/")?;
-        let named = accelerator
+        let is_accelerator = accelerator
             .split_once(":accelerator/")
             .is_some_and(|(arn, id)| arn.starts_with("arn:") && arn.contains(":globalaccelerator:") && !id.is_empty());
-        (named && rest.contains("/endpoint-group/")).then_some(accelerator)
+        (is_accelerator && rest.contains("/endpoint-group/")).then_some(accelerator)
     }
 }
 
-impl Needing for GlobalacceleratorSetDial {
+impl RequiredPermissions for GlobalacceleratorSetDial {
     const REGIONAL: bool = false;
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["globalaccelerator:DescribeEndpointGroup", "globalaccelerator:UpdateEndpointGroup"], Self::group),
-        Need::aws(&["globalaccelerator:DescribeAccelerator"], |dial| {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(
+            &["globalaccelerator:DescribeEndpointGroup", "globalaccelerator:UpdateEndpointGroup"],
+            Self::arns,
+        ),
+        Requirement::aws(&["globalaccelerator:DescribeAccelerator"], |dial| {
             dial.accelerator().and_then(Arn::parse).into_iter().collect()
         }),
     ];
@@ -66,7 +69,7 @@ impl Parameters for GlobalacceleratorSetDial {
     }
 
     fn region(&self) -> Option<String> {
-        Some(REGION.into())
+        Some(API_REGION.into())
     }
 
     fn target(&self) -> String {
@@ -74,7 +77,7 @@ impl Parameters for GlobalacceleratorSetDial {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.group().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -82,7 +85,7 @@ impl Parameters for GlobalacceleratorSetDial {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        if self.accelerator().is_none() && !self.endpoint_group.contains(OPEN) {
+        if self.accelerator().is_none() && !self.endpoint_group.contains(UNRESOLVED) {
             report.error(
                 "bad_endpoint_group",
                 &at.key("endpoint_group"),
@@ -91,8 +94,8 @@ impl Parameters for GlobalacceleratorSetDial {
             );
         }
         if self.percent > 100 {
-            let what = format!("{} is more than 100 %", self.percent);
-            report.error("bad_percent", &at.key("percent"), what, "write a number from 0 to 100");
+            let problem = format!("{} is more than 100 %", self.percent);
+            report.error("bad_percent", &at.key("percent"), problem, "write a number from 0 to 100");
         }
     }
 }

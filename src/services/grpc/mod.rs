@@ -1,4 +1,4 @@
-//! gRPC servers.
+//! The gRPC health probe.
 
 pub(crate) mod probe;
 mod settings;

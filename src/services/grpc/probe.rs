@@ -1,8 +1,8 @@
-//! A gRPC server's health, through `grpc.health.v1`.
+//! Checks a gRPC server's health through `grpc.health.v1`.
 //!
-//! One HTTP/2 connection is kept as those of the other probes are ([`crate::probing::kept`]). It goes back
-//! only after an attempt that was answered: one that failed, or was given up at its deadline, is
-//! closed with all that drives it, so that a black hole never holds the next attempt.
+//! One HTTP/2 connection is cached, as for other probes ([`crate::probing::kept`]), but only after a successful
+//! attempt. After a failure or timeout it is closed together with its tasks, so that a black-holed connection never
+//! affects the next attempt.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -29,23 +29,23 @@ use url::Url;
 
 use super::GrpcProbe;
 use crate::clients::failure::one_line;
-use crate::clients::tls::Check;
+use crate::clients::tls::VerifyMode;
 use crate::ports::Probe;
-use crate::probing::classify::{Fault, find_or};
+use crate::probing::classify::{ProbeError, classify_chain_or};
 use crate::probing::dial::dial_any;
-use crate::probing::kept::{Keeper, Kept};
-use crate::probing::names::Names;
-use crate::probing::secure::{secure, server_name};
-use crate::probing::stage::{Stage, waiting_for};
+use crate::probing::kept::{CachedConnection, ConnectionCache};
+use crate::probing::names::NameResolver;
+use crate::probing::secure::{handshake, server_name};
+use crate::probing::stage::{Stage, in_stage};
 use crate::probing::{ProbeBuildError, ProbeContext};
 use crate::services::http::wire::parse_url;
 use kernel::model::{CauseKind, Observation};
 
-/// An answer holds one number; a longer one is none.
-const ANSWER_LIMIT: usize = 4096;
+/// Maximum size of a response, which holds only one number.
+const MAX_RESPONSE_BYTES: usize = 4096;
 
-/// So much of headers and trailers is read.
-const HEADER_LIMIT: u32 = 16 * 1024;
+/// Maximum size of headers and trailers.
+const MAX_HEADER_BYTES: u32 = 16 * 1024;
 
 type Body = tonic::body::Body;
 
@@ -55,26 +55,26 @@ pub struct Grpc {
     origin: Uri,
     service: String,
     timeout: Duration,
-    names: Arc<Names>,
-    /// `None`: without TLS.
+    resolver: Arc<NameResolver>,
+    /// `None` for plaintext.
     tls: Option<Arc<ClientConfig>>,
-    keeper: Keeper<Channel>,
+    cache: ConnectionCache<Channel>,
 }
 
 impl Grpc {
-    /// Checks the parameters.
+    /// Validates the parameters and builds the probe.
     ///
     /// # Errors
-    /// Names the parameter that cannot be used.
+    /// Returns an error that names the invalid parameter.
     pub fn new(config: &GrpcProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
-        let wrong = |reason: &str| ProbeBuildError::new("url", reason);
-        let url = parse_url(&config.url).map_err(wrong)?;
+        let invalid_url = |reason: &str| ProbeBuildError::new("url", reason);
+        let url = parse_url(&config.url).map_err(invalid_url)?;
         if !matches!(url.path(), "" | "/") || url.query().is_some() || !url.username().is_empty() {
-            return Err(wrong("is more than https://host:port"));
+            return Err(invalid_url("is more than https://host:port"));
         }
-        let origin = url[..url::Position::AfterPort].parse().map_err(|_| wrong("cannot be asked"))?;
+        let origin = url[..url::Position::AfterPort].parse().map_err(|_| invalid_url("cannot be asked"))?;
         let tls = if url.scheme() == "https" {
-            let mut tls = (*context.clients.trust.config(Check::Full, config.ca_file.as_deref())?).clone();
+            let mut tls = (*context.clients.trust.config(VerifyMode::Full, config.ca_file.as_deref())?).clone();
             tls.alpn_protocols = vec![b"h2".to_vec()];
             Some(Arc::new(tls))
         } else {
@@ -85,132 +85,140 @@ impl Grpc {
             origin,
             service: config.service.clone(),
             timeout: context.timeout,
-            names: Arc::clone(&context.clients.names),
+            resolver: Arc::clone(&context.clients.names),
             tls,
-            keeper: Keeper::new(context.nudge.clone()),
+            cache: ConnectionCache::new(context.nudge.clone()),
         })
     }
 
-    async fn connect(&self, started: &mut Instant) -> Result<Kept<Channel>, Fault> {
+    async fn connect(&self, started: &mut Instant) -> Result<CachedConnection<Channel>, ProbeError> {
         let (host, port) = (self.url.host_str().unwrap_or_default(), self.url.port_or_known_default().unwrap_or(443));
-        let addresses = self.names.lookup_port(host, port).await?;
-        // What our own resolver took is not the target's slowness.
+        let addresses = self.resolver.lookup_port(host, port).await?;
+        // Name resolution does not count towards the target's latency.
         *started = Instant::now();
-        let stream = waiting_for(Stage::Connect, dial_any(&addresses)).await?;
-        let Some(tls) = &self.tls else { return self.adopt(stream).await };
-        let name = server_name(host).ok_or_else(|| Fault::theirs(CauseKind::Tls, "the host is not a server name"))?;
-        self.adopt(secure(tls, name, stream).await?).await
+        let stream = in_stage(Stage::Connect, dial_any(&addresses)).await?;
+        let Some(tls) = &self.tls else { return self.handshake_http2(stream).await };
+        let name =
+            server_name(host).ok_or_else(|| ProbeError::target(CauseKind::Tls, "the host is not a server name"))?;
+        self.handshake_http2(handshake(tls, name, stream).await?).await
     }
 
-    async fn adopt<S>(&self, stream: S) -> Result<Kept<Channel>, Fault>
+    async fn handshake_http2<S>(&self, stream: S) -> Result<CachedConnection<Channel>, ProbeError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let (tasks, spawned) = unbounded_channel();
-        let mut builder = Builder::new(Inside(tasks));
-        builder.max_header_list_size(HEADER_LIMIT);
-        let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(|error| fault_of(&error))?;
-        Ok(self.keeper.adopt(Channel(sender), drive(connection, spawned)))
+        let mut builder = Builder::new(DriverExecutor(tasks));
+        builder.max_header_list_size(MAX_HEADER_BYTES);
+        let (sender, connection) =
+            builder.handshake(TokioIo::new(stream)).await.map_err(|error| classify_transport(&error))?;
+        Ok(self.cache.adopt(Channel(sender), drive(connection, spawned)))
     }
 
-    async fn ask(&self, kept: &mut Kept<Channel>) -> Result<(), Fault> {
-        kept.client.0.ready().await.map_err(|error| fault_of(&error))?;
-        let mut client =
-            HealthClient::with_origin(kept.client.clone(), self.origin.clone()).max_decoding_message_size(ANSWER_LIMIT);
+    async fn check_health(&self, connection: &mut CachedConnection<Channel>) -> Result<(), ProbeError> {
+        connection.client.0.ready().await.map_err(|error| classify_transport(&error))?;
+        let mut client = HealthClient::with_origin(connection.client.clone(), self.origin.clone())
+            .max_decoding_message_size(MAX_RESPONSE_BYTES);
         let mut request = tonic::Request::new(HealthCheckRequest { service: self.service.clone() });
-        // The server need not go on for longer than we listen.
+        // Let the server stop when the probe stops waiting.
         request.set_timeout(self.timeout);
         match client.check(request).await {
-            Ok(answer) => judge(answer.get_ref().status),
-            Err(status) => Err(fault_of_status(&status)),
+            Ok(response) => evaluate(response.get_ref().status),
+            Err(status) => Err(classify_status(&status)),
         }
     }
 
-    async fn latency(&self) -> Result<Duration, Fault> {
+    async fn measure_latency(&self) -> Result<Duration, ProbeError> {
         let mut started = Instant::now();
-        if let Some(mut kept) = self.keeper.take() {
-            match self.ask(&mut kept).await {
-                // Cut since the last attempt: the server may stand again, so we look afresh.
-                Err(fault) if fault.is_cut() => started = Instant::now(),
-                looked => return self.keep(kept, looked, started),
+        if let Some(mut connection) = self.cache.take() {
+            match self.check_health(&mut connection).await {
+                // The connection was closed since the last attempt. The server may be back, so retry on a fresh one.
+                Err(probe_error) if probe_error.is_connection_reset() => started = Instant::now(),
+                result => return self.finish(connection, result, started),
             }
         }
-        let mut kept = self.connect(&mut started).await?;
-        let looked = self.ask(&mut kept).await;
-        self.keep(kept, looked, started)
+        let mut connection = self.connect(&mut started).await?;
+        let result = self.check_health(&mut connection).await;
+        self.finish(connection, result, started)
     }
 
-    /// Only after a good look; whatever went wrong may be the connection's.
-    fn keep(&self, kept: Kept<Channel>, looked: Result<(), Fault>, started: Instant) -> Result<Duration, Fault> {
-        looked?;
+    /// Returns the latency and caches the connection, but only on success, since the connection may have caused a
+    /// failure.
+    fn finish(
+        &self,
+        connection: CachedConnection<Channel>,
+        result: Result<(), ProbeError>,
+        started: Instant,
+    ) -> Result<Duration, ProbeError> {
+        result?;
         let latency = started.elapsed();
-        self.keeper.give_back(kept);
+        self.cache.put_back(connection);
         Ok(latency)
     }
 }
 
 impl Probe for Grpc {
     async fn attempt(&self) -> Observation {
-        match self.latency().await {
+        match self.measure_latency().await {
             Ok(latency) => Observation::up(latency),
-            Err(fault) => fault.into(),
+            Err(probe_error) => probe_error.into(),
         }
     }
 }
 
-/// What the server says of the service.
-fn judge(status: i32) -> Result<(), Fault> {
-    let said = |kind, text: &str| Err(Fault::theirs(kind, format!("the server says {text} of the service")));
+/// Maps the reported serving status to a result.
+fn evaluate(status: i32) -> Result<(), ProbeError> {
+    let failure = |kind, text: &str| Err(ProbeError::target(kind, format!("the server says {text} of the service")));
     match ServingStatus::try_from(status) {
         Ok(ServingStatus::Serving) => Ok(()),
-        Ok(ServingStatus::NotServing) => said(CauseKind::NotServing, "NOT_SERVING"),
-        Ok(ServingStatus::Unknown) => said(CauseKind::NotServing, "UNKNOWN"),
-        Ok(ServingStatus::ServiceUnknown) => said(CauseKind::NotFound, "SERVICE_UNKNOWN"),
-        Err(_) => Err(Fault::theirs(CauseKind::Protocol, format!("the server says {status}, which is no status"))),
+        Ok(ServingStatus::NotServing) => failure(CauseKind::NotServing, "NOT_SERVING"),
+        Ok(ServingStatus::Unknown) => failure(CauseKind::NotServing, "UNKNOWN"),
+        Ok(ServingStatus::ServiceUnknown) => failure(CauseKind::NotFound, "SERVICE_UNKNOWN"),
+        Err(_) => Err(ProbeError::target(CauseKind::Protocol, format!("the server says {status}, which is no status"))),
     }
 }
 
-/// Why there is no answer: the connection, a proxy, or the server's own word.
-fn fault_of_status(status: &Status) -> Fault {
+/// Classifies a failed call as a connection error, a proxy's response or the server's own status.
+fn classify_status(status: &Status) -> ProbeError {
     if let Some(source) = status.source() {
         return match source.downcast_ref::<NotGrpc>() {
-            Some(NotGrpc(status)) => fault_of_http(*status),
-            None => fault_of(source),
+            Some(NotGrpc(status)) => classify_http_status(*status),
+            None => classify_transport(source),
         };
     }
     let detail = format!("the server says {:?}: {}", status.code(), one_line(status.message()));
     match status.code() {
-        Code::NotFound => Fault::theirs(CauseKind::NotFound, detail),
-        Code::Unavailable => Fault::theirs(CauseKind::NotServing, detail),
-        Code::DeadlineExceeded => Fault::theirs(CauseKind::Timeout, detail),
+        Code::NotFound => ProbeError::target(CauseKind::NotFound, detail),
+        Code::Unavailable => ProbeError::target(CauseKind::NotServing, detail),
+        Code::DeadlineExceeded => ProbeError::target(CauseKind::Timeout, detail),
         Code::Unimplemented => {
-            Fault::theirs(CauseKind::Protocol, format!("there is no health service (grpc.health.v1): {detail}"))
+            ProbeError::target(CauseKind::Protocol, format!("there is no health service (grpc.health.v1): {detail}"))
         }
-        Code::Unauthenticated | Code::PermissionDenied => Fault::ours(CauseKind::AuthenticationFailed, detail),
-        Code::ResourceExhausted => Fault::ours(CauseKind::LocalThrottled, detail),
-        _ => Fault::theirs(CauseKind::QueryFailed, detail),
+        Code::Unauthenticated | Code::PermissionDenied => ProbeError::local(CauseKind::AuthenticationFailed, detail),
+        Code::ResourceExhausted => ProbeError::local(CauseKind::LocalThrottled, detail),
+        _ => ProbeError::target(CauseKind::QueryFailed, detail),
     }
 }
 
-/// gRPC has 200 whatever happens; another status is a proxy's.
-fn fault_of_http(status: StatusCode) -> Fault {
+/// Classifies an HTTP status other than 200, which must come from a proxy: gRPC always uses 200.
+fn classify_http_status(status: StatusCode) -> ProbeError {
     let detail = format!("the HTTP status is {}: something else answers in its place", status.as_u16());
     match status.as_u16() {
-        401 | 403 | 407 => Fault::ours(CauseKind::AuthenticationFailed, detail),
-        429 => Fault::ours(CauseKind::LocalThrottled, detail),
-        _ => Fault::theirs(CauseKind::HttpStatus, detail),
+        401 | 403 | 407 => ProbeError::local(CauseKind::AuthenticationFailed, detail),
+        429 => ProbeError::local(CauseKind::LocalThrottled, detail),
+        _ => ProbeError::target(CauseKind::HttpStatus, detail),
     }
 }
 
-fn fault_of(error: &(dyn Error + 'static)) -> Fault {
-    find_or(error, "the request failed")
+fn classify_transport(error: &(dyn Error + 'static)) -> ProbeError {
+    classify_chain_or(error, "the request failed")
 }
 
-/// The client's half of an HTTP/2 connection, as tonic wants it.
+/// Adapts the client half of an HTTP/2 connection to tonic.
 #[derive(Clone)]
 struct Channel(SendRequest<Body>);
 
-/// An answer that is none of gRPC's.
+/// A response that is not gRPC.
 #[derive(Debug, thiserror::Error)]
 #[error("the HTTP status is {0}")]
 struct NotGrpc(StatusCode);
@@ -221,16 +229,17 @@ impl Service<Request<Body>> for Channel {
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        // Asked before: tonic would make words of the error, and whose fault it was would be lost.
+        // Readiness is checked before the call, because tonic would turn the error into a string and lose its
+        // attribution.
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let answer = self.0.send_request(request);
+        let response = self.0.send_request(request);
         Box::pin(async move {
-            let answer = answer.await?;
-            match answer.status() {
-                StatusCode::OK => Ok(answer),
+            let response = response.await?;
+            match response.status() {
+                StatusCode::OK => Ok(response),
                 status => Err(NotGrpc(status).into()),
             }
         })
@@ -239,13 +248,13 @@ impl Service<Request<Body>> for Channel {
 
 type Task = BoxFuture<'static, ()>;
 
-/// Hands what hyper would spawn to the one task that drives the connection, and that ends with it.
+/// Passes the tasks that hyper would spawn to the connection's driver, so that they end with it.
 #[derive(Clone)]
-struct Inside(UnboundedSender<Task>);
+struct DriverExecutor(UnboundedSender<Task>);
 
-impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Inside {
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for DriverExecutor {
     fn execute(&self, task: F) {
-        // Without a driver there is no connection any more.
+        // If the driver is gone, so is the connection.
         let _ended = self.0.send(Box::pin(task));
     }
 }
@@ -255,13 +264,13 @@ async fn drive(connection: impl Future, mut spawned: UnboundedReceiver<Task>) {
     let mut connection = std::pin::pin!(connection);
     loop {
         tokio::select! {
-            // How it ended is seen by the request that it ended.
+            // The affected request reports the connection's error.
             _ended = &mut connection => break,
             Some(task) = spawned.recv() => tasks.push(task),
             Some(()) = tasks.next(), if !tasks.is_empty() => {}
         }
     }
-    // They end with the connection, and tell the request why it did.
+    // Drain the remaining tasks, which end with the connection and pass its error to the request.
     while let Ok(task) = spawned.try_recv() {
         tasks.push(task);
     }
@@ -273,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_word_of_the_server_has_its_cause() {
+    fn maps_statuses_to_causes() {
         for (status, expected) in [
             (0, Some(CauseKind::NotServing)),
             (1, None),
@@ -281,9 +290,12 @@ mod tests {
             (3, Some(CauseKind::NotFound)),
             (9, Some(CauseKind::Protocol)),
         ] {
-            assert_eq!(judge(status).err().map(|fault| (fault.kind, fault.ours)), expected.map(|kind| (kind, false)));
+            assert_eq!(
+                evaluate(status).err().map(|probe_error| (probe_error.kind, probe_error.ours)),
+                expected.map(|kind| (kind, false))
+            );
         }
-        for (code, ours, kind) in [
+        for (code, is_local, kind) in [
             (Code::NotFound, false, CauseKind::NotFound),
             (Code::Unavailable, false, CauseKind::NotServing),
             (Code::DeadlineExceeded, false, CauseKind::Timeout),
@@ -294,9 +306,9 @@ mod tests {
             (Code::PermissionDenied, true, CauseKind::AuthenticationFailed),
             (Code::ResourceExhausted, true, CauseKind::LocalThrottled),
         ] {
-            let fault = fault_of_status(&Status::new(code, "why\nnot"));
-            assert_eq!((fault.ours, fault.kind), (ours, kind), "{fault}");
-            assert!(fault.detail.contains("why not"), "{fault}");
+            let probe_error = classify_status(&Status::new(code, "why\nnot"));
+            assert_eq!((probe_error.ours, probe_error.kind), (is_local, kind), "{probe_error}");
+            assert!(probe_error.detail.contains("why not"), "{probe_error}");
         }
     }
 }

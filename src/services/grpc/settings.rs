@@ -1,4 +1,4 @@
-//! A gRPC server's own word on its health.
+//! The parameters of the gRPC probe.
 
 use std::path::PathBuf;
 
@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{CONNECTION, OURS, down, unknown};
+use crate::services::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::file_is_there;
+use crate::settings::common::validate_file;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
@@ -40,7 +40,7 @@ pub struct GrpcProbe {
     pub ca_file: Option<PathBuf>,
 }
 
-const GRPC: &[CauseRow] = &[
+const GRPC_CAUSES: &[CauseRow] = &[
     down(CauseKind::NotServing, "the health service answered NOT_SERVING or UNKNOWN, or the status is UNAVAILABLE"),
     down(CauseKind::NotFound, "the server does not know the service (SERVICE_UNKNOWN, NOT_FOUND)"),
     down(CauseKind::QueryFailed, "the call failed with another gRPC status, such as INTERNAL or CANCELLED"),
@@ -54,18 +54,18 @@ const GRPC: &[CauseRow] = &[
 
 impl ProbeParameters for GrpcProbe {
     const ABOUT: &'static str = "Checks a gRPC server through the standard health service.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[GRPC, CONNECTION, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[GRPC_CAUSES, CONNECTION, LOCAL];
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        secrets::address(report, &at.key("url"), &SecretText::Plain(self.url.clone()), &["https", "http"]);
-        // Without a host it is no address at all, and that is told already.
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        secrets::validate_url(report, &path.key("url"), &SecretText::Plain(self.url.clone()), &["https", "http"]);
+        // A URL without a host is invalid, which is already reported.
         if let Ok(url) = url::Url::parse(&self.url)
             && url.has_host()
             && (!matches!(url.path(), "" | "/") || url.query().is_some())
         {
             report.error(
                 "bad_url",
-                &at.key("url"),
+                &path.key("url"),
                 "the address of a gRPC server has no path",
                 "write `https://host:port`, and the service into `service`",
             );
@@ -73,7 +73,7 @@ impl ProbeParameters for GrpcProbe {
         if self.service.contains(['/', ' ']) {
             report.error(
                 "bad_name",
-                &at.key("service"),
+                &path.key("service"),
                 format!("{:?} is not the name of a gRPC service", self.service),
                 "write its full name without a method, for example `shop.Orders`",
             );
@@ -81,12 +81,12 @@ impl ProbeParameters for GrpcProbe {
         if self.ca_file.is_some() && self.url.starts_with("http://") {
             report.error(
                 "contradiction",
-                &at.key("ca_file"),
+                &path.key("ca_file"),
                 "without TLS there is no certificate to look at",
                 "write `https://…`, or leave `ca_file` out",
             );
         }
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {

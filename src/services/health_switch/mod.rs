@@ -1,4 +1,4 @@
-//! The health switches of failoverd itself.
+//! Health switches that failoverd serves to DNS health checkers.
 
 mod set;
 mod settings;
@@ -19,7 +19,7 @@ actions! {
     }
 }
 
-/// Builds an action of the family.
+/// Builds a `health_switch.*` action.
 pub fn build(action: HealthSwitchAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     match action {
         HealthSwitchAction::Set(params) => set::SetSwitch::new(params, clients).map(|action| Box::new(action) as _),

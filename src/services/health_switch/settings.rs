@@ -1,4 +1,4 @@
-//! The health endpoint of failoverd itself.
+//! Parameters of `health_switch.set`.
 
 use std::path::PathBuf;
 
@@ -6,10 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{EffectKind, HumanDuration, Thing, Touch};
+use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
 /// `health_switch.set` turns a health switch on or off. failoverd answers the health checks of a DNS provider at
 /// `/health/NAME`: with 200 while the switch is on, and with 503 while it is off. The provider then moves the traffic
@@ -43,8 +43,8 @@ pub struct HealthSwitchSet {
     pub url: Option<String>,
 }
 
-impl Needing for HealthSwitchSet {
-    const NEEDS: &'static [Need<Self>] = &[];
+impl RequiredPermissions for HealthSwitchSet {
+    const NEEDS: &'static [Requirement<Self>] = &[];
 }
 
 impl Parameters for HealthSwitchSet {
@@ -57,7 +57,7 @@ impl Parameters for HealthSwitchSet {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        vec![Touch::new(Thing::HealthSwitch, [self.name.as_str()])]
+        vec![Touch::new(ResourceKind::HealthSwitch, [self.name.as_str()])]
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -65,10 +65,10 @@ impl Parameters for HealthSwitchSet {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        crate::settings::common::plain_value(report, &at.key("name"), &self.name);
+        crate::settings::common::validate_name_value(report, &at.key("name"), &self.name);
         if let Some(url) = &self.url {
             let text = crate::settings::SecretText::Plain(url.clone());
-            crate::settings::secrets::address(report, &at.key("url"), &text, &["http", "https"]);
+            crate::settings::secrets::validate_url(report, &at.key("url"), &text, &["http", "https"]);
         }
     }
 }

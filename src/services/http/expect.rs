@@ -1,4 +1,4 @@
-//! What an HTTP answer has to be.
+//! Expectations for an HTTP response.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,28 +6,28 @@ use std::time::Duration;
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
-use super::wire::Answer;
+use super::wire::Response;
 use crate::clients::http_body;
 use crate::probing::ProbeBuildError;
-use crate::probing::classify::Fault;
+use crate::probing::classify::ProbeError;
 use kernel::model::{CauseKind, HumanDuration};
 
-/// A pattern may grow to so many bytes when compiled.
-const PATTERN_LIMIT: usize = 1 << 20;
+/// Maximum size of a compiled regular expression.
+const MAX_PATTERN_BYTES: usize = 1 << 20;
 
-/// Does a request say who we are? A server that refuses our credentials is alive.
+/// The credentials that a request carries. A server that rejects them is still alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Identity {
-    /// It does not.
-    Untold,
-    /// It carries credentials from the configuration in its address or headers.
-    Told,
-    /// It carries them in its body: a login, which servers refuse in more ways.
-    LogsIn,
+pub(crate) enum RequestAuth {
+    /// The request has no credentials.
+    Anonymous,
+    /// The request has configured credentials in its URL or headers.
+    Credentials,
+    /// The request has credentials in its body. Servers reject such logins with more status codes.
+    Login,
 }
 
-/// What the configuration asks for.
-pub(crate) struct Wanted<'a> {
+/// The expectations as configured.
+pub(crate) struct ExpectConfig<'a> {
     pub(crate) status: &'a [u16],
     pub(crate) contains: Option<&'a str>,
     pub(crate) matches: Option<&'a str>,
@@ -35,7 +35,7 @@ pub(crate) struct Wanted<'a> {
     pub(crate) max_latency: Option<HumanDuration>,
 }
 
-/// The expectations of one request, compiled.
+/// The compiled expectations of one request.
 pub(crate) struct Expect {
     status: Vec<u16>,
     contains: Option<String>,
@@ -45,16 +45,16 @@ pub(crate) struct Expect {
 }
 
 impl Expect {
-    /// Compiles them.
-    pub(crate) fn new(config: &Wanted<'_>) -> Result<Self, ProbeBuildError> {
+    /// Validates and compiles the expectations.
+    pub(crate) fn new(config: &ExpectConfig<'_>) -> Result<Self, ProbeBuildError> {
         if let Some(status) = config.status.iter().find(|status| !(100..=599).contains(*status)) {
             return Err(ProbeBuildError::new("status", format!("{status} is not a status between 100 and 599")));
         }
         let matches = match config.matches {
             Some(pattern) => Some(
                 RegexBuilder::new(pattern)
-                    .size_limit(PATTERN_LIMIT)
-                    .dfa_size_limit(PATTERN_LIMIT)
+                    .size_limit(MAX_PATTERN_BYTES)
+                    .dfa_size_limit(MAX_PATTERN_BYTES)
                     .build()
                     .map_err(|error| ProbeBuildError::new("matches", error.to_string()))?,
             ),
@@ -75,51 +75,52 @@ impl Expect {
         })
     }
 
-    /// Looks at an answer; the first thing that is wrong is named.
+    /// Checks a response and returns the first mismatch.
     ///
-    /// A server that does not take our credentials is alive, and says nothing of itself: they may
-    /// have expired here.
-    pub(crate) fn check(&self, answer: &Answer, latency: Duration, identity: Identity) -> Result<(), Fault> {
-        let status = answer.status;
-        let right = if self.status.is_empty() { (200..300).contains(&status) } else { self.status.contains(&status) };
-        let refused = match identity {
-            Identity::Untold => false,
-            Identity::Told => matches!(status, 401 | 407),
-            Identity::LogsIn => matches!(status, 400 | 401 | 403 | 407 | 422),
+    /// Rejected credentials are a local error: the server is alive, and they may have expired on this side.
+    pub(crate) fn check(&self, response: &Response, latency: Duration, auth: RequestAuth) -> Result<(), ProbeError> {
+        let status = response.status;
+        let status_ok =
+            if self.status.is_empty() { (200..300).contains(&status) } else { self.status.contains(&status) };
+        let auth_rejected = match auth {
+            RequestAuth::Anonymous => false,
+            RequestAuth::Credentials => matches!(status, 401 | 407),
+            RequestAuth::Login => matches!(status, 400 | 401 | 403 | 407 | 422),
         };
-        if !right && refused {
+        if !status_ok && auth_rejected {
             let text = format!("the status is {status}: our credentials were not taken");
-            return Err(Fault::ours(CauseKind::AuthenticationFailed, text));
+            return Err(ProbeError::local(CauseKind::AuthenticationFailed, text));
         }
-        if !right {
-            return Err(Fault::theirs(CauseKind::HttpStatus, format!("the status is {status}")));
+        if !status_ok {
+            return Err(ProbeError::target(CauseKind::HttpStatus, format!("the status is {status}")));
         }
-        self.check_body(answer)?;
+        self.check_body(response)?;
         match self.max_latency {
-            Some(HumanDuration(most)) if latency > most => Err(Fault::theirs(
+            Some(HumanDuration(max_latency)) if latency > max_latency => Err(ProbeError::target(
                 CauseKind::Slow,
-                format!("it took {}, more than {}", HumanDuration(latency), HumanDuration(most)),
+                format!("it took {}, more than {}", HumanDuration(latency), HumanDuration(max_latency)),
             )),
             _ => Ok(()),
         }
     }
 
-    fn check_body(&self, answer: &Answer) -> Result<(), Fault> {
-        let body = &answer.body[..];
-        let fault = |text: String| {
-            let cut = if answer.whole { "" } else { " (only the first 1 MiB of the body was looked at)" };
-            Fault::theirs(CauseKind::HttpBody, format!("{text}{cut}"))
+    fn check_body(&self, response: &Response) -> Result<(), ProbeError> {
+        let body = &response.body[..];
+        let body_error = |text: String| {
+            let truncation_note =
+                if response.is_complete { "" } else { " (only the first 1 MiB of the body was looked at)" };
+            ProbeError::target(CauseKind::HttpBody, format!("{text}{truncation_note}"))
         };
         if let Some(text) = &self.contains
             && !http_body::contains(body, text.as_bytes())
         {
-            return Err(fault(format!("the body does not contain `{text}`")));
+            return Err(body_error(format!("the body does not contain `{text}`")));
         }
         if let Some(pattern) = &self.matches
             && !pattern.is_match(body)
         {
-            return Err(fault(format!("the body does not match `{pattern}`")));
+            return Err(body_error(format!("the body does not match `{pattern}`")));
         }
-        http_body::json(body, &self.json).map_err(fault)
+        http_body::check_json(body, &self.json).map_err(body_error)
     }
 }

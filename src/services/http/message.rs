@@ -1,101 +1,101 @@
-//! What an HTTP/1.1 server sends, piece by piece (RFC 9112): pure, bounded, and without a connection.
+//! An incremental parser of HTTP/1.1 responses (RFC 9112), with bounded memory and no I/O.
 //!
-//! The head is taken apart by `httparse`. How a body is framed, and what is of it in the bytes that
-//! came, is decided here, so that a probe needs no task, no buffer and no channel of its own while
-//! it waits for its next attempt.
+//! `httparse` parses the head. Body framing is handled here, so that a probe needs no task, buffer or channel while it
+//! waits for its next attempt.
 
 use hyper::Method;
 
-/// A head that is longer is refused, in bytes.
-const HEAD_LIMIT: usize = 64 << 10;
-/// A head with more headers is refused.
-const MOST_HEADERS: usize = 128;
-/// The size of a chunk and its extensions are this long at most, in bytes; so is one line of trailers.
-const LINE_LIMIT: usize = 4 << 10;
-/// So much of a chunked body may be anything but the body, in bytes.
-const OVERHEAD_LIMIT: usize = 1 << 20;
+/// Maximum size of a response head.
+const MAX_HEAD_BYTES: usize = 64 << 10;
+/// Maximum number of headers.
+const MAX_HEADERS: usize = 128;
+/// Maximum length of a chunk size line with its extensions, or of a trailer line.
+const MAX_LINE_BYTES: usize = 4 << 10;
+/// Maximum total size of the framing of a chunked body.
+const MAX_FRAMING_BYTES: usize = 1 << 20;
 
-/// Why an answer is none, for people.
+/// A human-readable description of a malformed response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wrong(pub(super) String);
+pub(crate) struct ParseError(pub(super) String);
 
-fn wrong<T>(text: impl Into<String>) -> Result<T, Wrong> {
-    Err(Wrong(text.into()))
+fn parse_error<T>(text: impl Into<String>) -> Result<T, ParseError> {
+    Err(ParseError(text.into()))
 }
 
-/// How the end of a body is told (RFC 9112, section 6.3).
+/// The way in which the end of a body is determined (RFC 9112, section 6.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Framing {
-    /// So many bytes.
+    /// A fixed number of bytes.
     Length(u64),
-    /// In chunks.
+    /// Chunked transfer coding.
     Chunked,
-    /// Whatever comes until the connection is closed.
+    /// Everything until the connection is closed.
     UntilClose,
 }
 
-/// A whole head.
+/// A parsed response head.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// The status code.
     pub(crate) status: u16,
-    /// So many bytes were of the head.
+    /// The size of the head in bytes.
     pub(crate) length: usize,
-    /// How the body ends.
+    /// The framing of the body.
     pub(crate) framing: Framing,
-    /// The server keeps the connection open after it.
+    /// True if the connection can be reused after this response.
     pub(crate) persistent: bool,
     /// The values of `set-cookie`.
     pub(crate) cookies: Vec<String>,
 }
 
 impl Head {
-    /// Does another head follow, for the same request? A switch of protocols is an answer.
+    /// Returns true if another head follows for the same request. Status 101 is final.
     pub(crate) fn is_interim(&self) -> bool {
         (100..200).contains(&self.status) && self.status != 101
     }
 }
 
-/// The head in `input`, where it has come whole; `new` is where the bytes begin that were not looked at
-/// before, so that a head that drips in is not taken apart at each byte.
+/// Parses the head in `input`, or returns `None` if it is incomplete. `scanned` is the offset of the first new byte, so
+/// that a head that arrives slowly is not parsed again for each byte.
 ///
 /// # Errors
-/// Where it is no head, or one without an end.
-pub(crate) fn head(method: &Method, input: &[u8], new: usize) -> Result<Option<Head>, Wrong> {
+/// Fails if the head is malformed or too long.
+pub(crate) fn parse_head(method: &Method, input: &[u8], scanned: usize) -> Result<Option<Head>, ParseError> {
     if !may_be_http(input) {
-        return wrong("the answer is not HTTP/1.1");
+        return parse_error("the answer is not HTTP/1.1");
     }
-    if !ends(&input[new.saturating_sub(3)..]) {
-        return if input.len() > HEAD_LIMIT { wrong("the head is longer than 64 KiB") } else { Ok(None) };
+    if !has_empty_line(&input[scanned.saturating_sub(3)..]) {
+        return if input.len() > MAX_HEAD_BYTES { parse_error("the head is longer than 64 KiB") } else { Ok(None) };
     }
-    let mut headers = [const { std::mem::MaybeUninit::uninit() }; MOST_HEADERS];
+    let mut headers = [const { std::mem::MaybeUninit::uninit() }; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut []);
     let parser = httparse::ParserConfig::default();
     let length = match parser.parse_response_with_uninit_headers(&mut response, input, &mut headers) {
         Ok(httparse::Status::Complete(length)) => length,
-        Ok(httparse::Status::Partial) if input.len() > HEAD_LIMIT => return wrong("the head is longer than 64 KiB"),
+        Ok(httparse::Status::Partial) if input.len() > MAX_HEAD_BYTES => {
+            return parse_error("the head is longer than 64 KiB");
+        }
         Ok(httparse::Status::Partial) => return Ok(None),
-        Err(httparse::Error::TooManyHeaders) => return wrong(format!("more than {MOST_HEADERS} headers")),
-        Err(error) => return wrong(format!("the answer is not HTTP/1.1: {error}")),
+        Err(httparse::Error::TooManyHeaders) => return parse_error(format!("more than {MAX_HEADERS} headers")),
+        Err(error) => return parse_error(format!("the answer is not HTTP/1.1: {error}")),
     };
     let (Some(status), Some(version)) = (response.code, response.version) else { return Ok(None) };
-    let mut found = Found::default();
+    let mut summary = HeaderSummary::default();
     for header in response.headers.iter() {
-        found.take(header)?;
+        summary.add_header(header)?;
     }
     let bodiless = *method == Method::HEAD || (100..200).contains(&status) || matches!(status, 204 | 304);
-    let framing = match (found.coding, found.length) {
+    let framing = match (summary.coding, summary.length) {
         _ if bodiless => Framing::Length(0),
         (Coding::Chunked, _) if version == 1 => Framing::Chunked,
         (Coding::Chunked | Coding::Other, _) => Framing::UntilClose,
         (Coding::None, Some(length)) => Framing::Length(length),
         (Coding::None, None) => Framing::UntilClose,
     };
-    // Both at once is how requests are smuggled; the connection is not used again.
-    let doubtful = found.coding != Coding::None && found.length.is_some();
-    let kept = if version == 1 { !found.close } else { found.keep_alive && !found.close };
-    let persistent = kept && !doubtful && framing != Framing::UntilClose && status != 101;
-    Ok(Some(Head { status, length, framing, persistent, cookies: found.cookies }))
+    // Both headers together indicate request smuggling, so the connection is not reused.
+    let ambiguous = summary.coding != Coding::None && summary.length.is_some();
+    let keep_alive = if version == 1 { !summary.close } else { summary.keep_alive && !summary.close };
+    let persistent = keep_alive && !ambiguous && framing != Framing::UntilClose && status != 101;
+    Ok(Some(Head { status, length, framing, persistent, cookies: summary.cookies }))
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -103,13 +103,13 @@ enum Coding {
     #[default]
     None,
     Chunked,
-    /// Something else came last: only the end of the connection ends it.
+    /// The last coding is not chunked, so the body ends when the connection closes.
     Other,
 }
 
-/// What the headers say.
+/// The headers that matter for framing, reuse and cookies.
 #[derive(Default)]
-struct Found {
+struct HeaderSummary {
     length: Option<u64>,
     coding: Coding,
     close: bool,
@@ -117,30 +117,30 @@ struct Found {
     cookies: Vec<String>,
 }
 
-impl Found {
-    fn take(&mut self, header: &httparse::Header<'_>) -> Result<(), Wrong> {
-        let is = |name: &str| header.name.eq_ignore_ascii_case(name);
-        let words = || {
+impl HeaderSummary {
+    fn add_header(&mut self, header: &httparse::Header<'_>) -> Result<(), ParseError> {
+        let is_header = |name: &str| header.name.eq_ignore_ascii_case(name);
+        let tokens = || {
             let text = std::str::from_utf8(header.value).unwrap_or_default();
-            text.split(',').map(str::trim).filter(|word| !word.is_empty())
+            text.split(',').map(str::trim).filter(|token| !token.is_empty())
         };
-        if is("content-length") {
-            for word in words() {
-                let digits = word.bytes().all(|byte| byte.is_ascii_digit());
-                match word.parse::<u64>().ok().filter(|_| digits) {
-                    Some(length) if self.length.is_none_or(|known| known == length) => self.length = Some(length),
-                    Some(_) => return wrong("two lengths that differ"),
-                    None => return wrong("the content-length is no number"),
+        if is_header("content-length") {
+            for token in tokens() {
+                let digits = token.bytes().all(|byte| byte.is_ascii_digit());
+                match token.parse::<u64>().ok().filter(|_| digits) {
+                    Some(length) if self.length.is_none_or(|previous| previous == length) => self.length = Some(length),
+                    Some(_) => return parse_error("two lengths that differ"),
+                    None => return parse_error("the content-length is no number"),
                 }
             }
-        } else if is("transfer-encoding") {
-            let last = words().next_back().unwrap_or_default();
+        } else if is_header("transfer-encoding") {
+            let last = tokens().next_back().unwrap_or_default();
             self.coding = if last.eq_ignore_ascii_case("chunked") { Coding::Chunked } else { Coding::Other };
-        } else if is("connection") {
-            self.close |= words().any(|word| word.eq_ignore_ascii_case("close"));
-            self.keep_alive |= words().any(|word| word.eq_ignore_ascii_case("keep-alive"));
-        } else if is("set-cookie")
-            && let Some(text) = std::str::from_utf8(header.value).ok().filter(|text| is_plain(text))
+        } else if is_header("connection") {
+            self.close |= tokens().any(|token| token.eq_ignore_ascii_case("close"));
+            self.keep_alive |= tokens().any(|token| token.eq_ignore_ascii_case("keep-alive"));
+        } else if is_header("set-cookie")
+            && let Some(text) = std::str::from_utf8(header.value).ok().filter(|text| is_printable_ascii(text))
         {
             self.cookies.push(text.to_owned());
         }
@@ -148,40 +148,41 @@ impl Found {
     }
 }
 
-/// Nothing but visible ASCII: what can go back in a header.
-fn is_plain(text: &str) -> bool {
+/// Returns true if `text` is printable ASCII and so can be sent back in a header.
+fn is_printable_ascii(text: &str) -> bool {
     text.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~'))
 }
 
-/// Could this still become an answer? What is something else is said at once, and not at the deadline.
+/// Returns true if `input` can still become an HTTP response, so that other protocols fail immediately instead of
+/// timing out.
 fn may_be_http(input: &[u8]) -> bool {
     let begin = input.iter().position(|byte| !matches!(byte, b'\r' | b'\n')).unwrap_or(input.len());
     let start = &input[begin..];
-    let wanted = b"HTTP/1.";
-    let both = start.len().min(wanted.len());
-    start[..both] == wanted[..both]
+    let prefix = b"HTTP/1.";
+    let common = start.len().min(prefix.len());
+    start[..common] == prefix[..common]
 }
 
-/// Is there an empty line in it?
-fn ends(input: &[u8]) -> bool {
+/// Returns true if `input` contains an empty line.
+fn has_empty_line(input: &[u8]) -> bool {
     input.windows(2).any(|pair| pair == b"\n\n") || input.windows(3).any(|three| three == b"\n\r\n")
 }
 
-/// How far a body is.
+/// The progress of reading a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// More has to come.
-    More,
-    /// It has ended.
-    Whole,
-    /// It goes on beyond what is wanted of it.
-    Full,
+    /// More input is needed.
+    NeedMore,
+    /// The body is complete.
+    Complete,
+    /// The body exceeds the limit.
+    LimitReached,
 }
 
-/// A body as it comes.
+/// An incremental body decoder.
 #[derive(Debug)]
-pub(crate) struct Body {
-    /// What is of it, at most `limit` bytes.
+pub(crate) struct BodyDecoder {
+    /// The decoded body, at most `limit` bytes.
     pub(crate) bytes: Vec<u8>,
     limit: usize,
     state: State,
@@ -190,117 +191,118 @@ pub(crate) struct Body {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// So many bytes are still to come.
-    Rest(u64),
-    /// Until the connection is closed.
-    Endless,
-    /// The size of a chunk comes next.
-    Size,
-    /// So much of the chunk is still to come.
+    /// This many bytes of a fixed-length body remain.
+    Remaining(u64),
+    /// Reading until the connection is closed.
+    UntilClose,
+    /// Expecting the size of a chunk.
+    ChunkSize,
+    /// This many bytes of the current chunk remain.
     Chunk(u64),
-    /// The line end after a chunk.
+    /// Expecting the line ending after a chunk.
     ChunkEnd,
-    /// Trailers, up to an empty line.
+    /// Reading trailers, up to an empty line.
     Trailers,
-    /// Nothing more.
-    Ended,
+    Done,
 }
 
-impl Body {
-    /// An empty one.
+impl BodyDecoder {
     pub(crate) fn new(framing: Framing, limit: usize) -> Self {
         let state = match framing {
-            Framing::Length(0) => State::Ended,
-            Framing::Length(length) => State::Rest(length),
-            Framing::Chunked => State::Size,
-            Framing::UntilClose => State::Endless,
+            Framing::Length(0) => State::Done,
+            Framing::Length(length) => State::Remaining(length),
+            Framing::Chunked => State::ChunkSize,
+            Framing::UntilClose => State::UntilClose,
         };
         Self { bytes: Vec::new(), limit, state, overhead: 0 }
     }
 
-    /// Takes what is of it from the front of `input`; what is left there came after it, or is half a
-    /// line of its framing.
+    /// Consumes body bytes from the front of `input`. Any remainder follows the body or is an incomplete framing line.
     ///
     /// # Errors
-    /// Where the chunks are none.
-    pub(crate) fn take(&mut self, input: &mut Vec<u8>) -> Result<Progress, Wrong> {
-        let mut at = 0;
+    /// Fails if the chunked encoding is invalid.
+    pub(crate) fn decode(&mut self, input: &mut Vec<u8>) -> Result<Progress, ParseError> {
+        let mut pos = 0;
         let progress = loop {
-            let rest = &input[at..];
+            let rest = &input[pos..];
             match self.state {
-                State::Ended => break Progress::Whole,
-                State::Rest(left) | State::Chunk(left) if self.bytes.len() >= self.limit && left > 0 => {
-                    break Progress::Full;
+                State::Done => break Progress::Complete,
+                State::Remaining(remaining) | State::Chunk(remaining)
+                    if self.bytes.len() >= self.limit && remaining > 0 =>
+                {
+                    break Progress::LimitReached;
                 }
-                State::Endless if self.bytes.len() >= self.limit && !rest.is_empty() => break Progress::Full,
-                _ if rest.is_empty() => break Progress::More,
-                State::Rest(left) | State::Chunk(left) => {
-                    let (used, over) = self.keep(rest, left);
-                    at += used;
-                    let left = left - used as u64;
+                State::UntilClose if self.bytes.len() >= self.limit && !rest.is_empty() => {
+                    break Progress::LimitReached;
+                }
+                _ if rest.is_empty() => break Progress::NeedMore,
+                State::Remaining(remaining) | State::Chunk(remaining) => {
+                    let (used, exceeded) = self.append(rest, remaining);
+                    pos += used;
+                    let remaining = remaining - used as u64;
                     self.state = match self.state {
-                        State::Chunk(_) if left == 0 => State::ChunkEnd,
-                        State::Chunk(_) => State::Chunk(left),
-                        _ if left == 0 => State::Ended,
-                        _ => State::Rest(left),
+                        State::Chunk(_) if remaining == 0 => State::ChunkEnd,
+                        State::Chunk(_) => State::Chunk(remaining),
+                        _ if remaining == 0 => State::Done,
+                        _ => State::Remaining(remaining),
                     };
-                    if over {
-                        break Progress::Full;
+                    if exceeded {
+                        break Progress::LimitReached;
                     }
                 }
-                State::Endless => {
-                    let (used, over) = self.keep(rest, u64::MAX);
-                    at += used;
-                    if over {
-                        break Progress::Full;
+                State::UntilClose => {
+                    let (used, exceeded) = self.append(rest, u64::MAX);
+                    pos += used;
+                    if exceeded {
+                        break Progress::LimitReached;
                     }
                 }
-                State::Size | State::ChunkEnd | State::Trailers => match self.line(rest)? {
-                    Some(used) => at += used,
-                    None => break Progress::More,
+                State::ChunkSize | State::ChunkEnd | State::Trailers => match self.parse_framing_line(rest)? {
+                    Some(used) => pos += used,
+                    None => break Progress::NeedMore,
                 },
             }
         };
-        input.drain(..at);
+        input.drain(..pos);
         Ok(progress)
     }
 
-    /// The connection was closed: was that the end of the body?
-    pub(crate) fn may_end_here(&self) -> bool {
-        matches!(self.state, State::Endless | State::Ended)
+    /// Returns true if closing the connection is a valid end of the body.
+    pub(crate) fn allows_eof(&self) -> bool {
+        matches!(self.state, State::UntilClose | State::Done)
     }
 
-    /// Keeps what there is room for; tells how much, and whether there was more.
-    fn keep(&mut self, rest: &[u8], left: u64) -> (usize, bool) {
-        let of_body = rest.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-        let used = of_body.min(self.limit - self.bytes.len());
+    /// Appends as much as the limit allows. Returns the number of bytes consumed, and true if the limit cut off more.
+    fn append(&mut self, rest: &[u8], remaining: u64) -> (usize, bool) {
+        let available = rest.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
+        let used = available.min(self.limit - self.bytes.len());
         self.bytes.extend_from_slice(&rest[..used]);
-        (used, used < of_body)
+        (used, used < available)
     }
 
-    /// One line of the framing; how long it was, or `None` while it is not whole.
-    fn line(&mut self, rest: &[u8]) -> Result<Option<usize>, Wrong> {
-        let Some(end) = rest.iter().position(|byte| *byte == b'\n').map(|at| at + 1) else {
-            return if rest.len() > LINE_LIMIT {
-                wrong("a line between chunks is longer than 4 KiB")
+    /// Parses one framing line and returns its length, or `None` if it is incomplete.
+    fn parse_framing_line(&mut self, rest: &[u8]) -> Result<Option<usize>, ParseError> {
+        let Some(end) = rest.iter().position(|byte| *byte == b'\n').map(|pos| pos + 1) else {
+            return if rest.len() > MAX_LINE_BYTES {
+                parse_error("a line between chunks is longer than 4 KiB")
             } else {
                 Ok(None)
             };
         };
         self.overhead += end;
-        if self.overhead > OVERHEAD_LIMIT {
-            return wrong("a chunked body that is mostly chunks");
+        if self.overhead > MAX_FRAMING_BYTES {
+            return parse_error("a chunked body that is mostly chunks");
         }
         let line = rest[..end].trim_ascii();
         self.state = match self.state {
-            State::Size => match httparse::parse_chunk_size(&rest[..end]) {
+            State::ChunkSize => match httparse::parse_chunk_size(&rest[..end]) {
                 Ok(httparse::Status::Complete((_, 0))) => State::Trailers,
                 Ok(httparse::Status::Complete((_, size))) => State::Chunk(size),
-                _ => return wrong("the size of a chunk is no number"),
+                _ => return parse_error("the size of a chunk is no number"),
             },
-            State::ChunkEnd if line.is_empty() => State::Size,
-            State::ChunkEnd => return wrong("a chunk is longer than it said"),
-            _ if line.is_empty() => State::Ended,
+            State::ChunkEnd if line.is_empty() => State::ChunkSize,
+            State::ChunkEnd => return parse_error("a chunk is longer than it said"),
+            _ if line.is_empty() => State::Done,
             other => other,
         };
         Ok(Some(end))
@@ -313,102 +315,111 @@ mod tests {
 
     use super::*;
 
-    fn whole(text: &str) -> Head {
-        head(&Method::GET, text.as_bytes(), 0).unwrap().unwrap()
+    fn complete_head(text: &str) -> Head {
+        parse_head(&Method::GET, text.as_bytes(), 0).unwrap().unwrap()
     }
 
-    /// Feeds a head and its body in pieces of so many bytes: status, body, how it ended, what is left.
-    fn feed(method: &Method, bytes: &[u8], piece: usize, limit: usize) -> Result<(Vec<u8>, Progress, usize), Wrong> {
+    /// Feeds a response in pieces of `piece` bytes. Returns the body, the progress and the number of leftover bytes.
+    fn feed(
+        method: &Method,
+        bytes: &[u8],
+        piece: usize,
+        limit: usize,
+    ) -> Result<(Vec<u8>, Progress, usize), ParseError> {
         let mut input = Vec::new();
-        let mut body: Option<Body> = None;
-        let mut progress = Progress::More;
+        let mut body: Option<BodyDecoder> = None;
+        let mut progress = Progress::NeedMore;
         for piece in bytes.chunks(piece) {
-            let new = input.len();
+            let scanned = input.len();
             input.extend_from_slice(piece);
             if body.is_none()
-                && let Some(head) = head(method, &input, new)?
+                && let Some(head) = parse_head(method, &input, scanned)?
             {
                 input.drain(..head.length);
-                body = Some(Body::new(head.framing, limit));
+                body = Some(BodyDecoder::new(head.framing, limit));
             }
             if let Some(body) = &mut body {
-                progress = body.take(&mut input)?;
+                progress = body.decode(&mut input)?;
             }
         }
         Ok((body.map(|body| body.bytes).unwrap_or_default(), progress, input.len()))
     }
 
     #[test]
-    fn framing_is_as_the_rfc_has_it() {
-        let of = |headers: &str| {
-            let head = whole(&format!("HTTP/1.1 200 OK\r\n{headers}\r\n"));
+    fn framing_follows_rfc_9112() {
+        let framing_of = |headers: &str| {
+            let head = complete_head(&format!("HTTP/1.1 200 OK\r\n{headers}\r\n"));
             (head.framing, head.persistent)
         };
-        assert_eq!(of("content-length: 5\r\n"), (Framing::Length(5), true));
-        assert_eq!(of("content-length: 5, 5\r\n"), (Framing::Length(5), true));
-        assert_eq!(of("Content-Length: 5\r\nConnection: Close\r\n"), (Framing::Length(5), false));
-        assert_eq!(of("transfer-encoding: gzip, chunked\r\n"), (Framing::Chunked, true));
-        assert_eq!(of("transfer-encoding: gzip\r\n"), (Framing::UntilClose, false));
-        assert_eq!(of("transfer-encoding: chunked\r\ncontent-length: 5\r\n"), (Framing::Chunked, false));
-        assert_eq!(of(""), (Framing::UntilClose, false));
-        assert!(!whole("HTTP/1.0 200 OK\r\ncontent-length: 2\r\n\r\n").persistent);
-        assert!(whole("HTTP/1.0 200 OK\r\nconnection: keep-alive\r\ncontent-length: 2\r\n\r\n").persistent);
-        assert_eq!(whole("HTTP/1.1 204 No Content\r\n\r\n").framing, Framing::Length(0));
-        assert_eq!(whole("HTTP/1.1 304 Not Modified\r\ncontent-length: 9\r\n\r\n").framing, Framing::Length(0));
-        let asked = head(&Method::HEAD, b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n", 0).unwrap().unwrap();
-        assert_eq!((asked.framing, asked.persistent), (Framing::Length(0), true));
-        assert!(whole("HTTP/1.1 103 Early Hints\r\nlink: x\r\n\r\n").is_interim());
-        assert_eq!(whole("HTTP/1.1 200 OK\r\nset-cookie: a=1\r\nSet-Cookie: b=2\r\n\r\n").cookies, ["a=1", "b=2"]);
+        assert_eq!(framing_of("content-length: 5\r\n"), (Framing::Length(5), true));
+        assert_eq!(framing_of("content-length: 5, 5\r\n"), (Framing::Length(5), true));
+        assert_eq!(framing_of("Content-Length: 5\r\nConnection: Close\r\n"), (Framing::Length(5), false));
+        assert_eq!(framing_of("transfer-encoding: gzip, chunked\r\n"), (Framing::Chunked, true));
+        assert_eq!(framing_of("transfer-encoding: gzip\r\n"), (Framing::UntilClose, false));
+        assert_eq!(framing_of("transfer-encoding: chunked\r\ncontent-length: 5\r\n"), (Framing::Chunked, false));
+        assert_eq!(framing_of(""), (Framing::UntilClose, false));
+        assert!(!complete_head("HTTP/1.0 200 OK\r\ncontent-length: 2\r\n\r\n").persistent);
+        assert!(complete_head("HTTP/1.0 200 OK\r\nconnection: keep-alive\r\ncontent-length: 2\r\n\r\n").persistent);
+        assert_eq!(complete_head("HTTP/1.1 204 No Content\r\n\r\n").framing, Framing::Length(0));
+        assert_eq!(complete_head("HTTP/1.1 304 Not Modified\r\ncontent-length: 9\r\n\r\n").framing, Framing::Length(0));
+        let head_response =
+            parse_head(&Method::HEAD, b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n", 0).unwrap().unwrap();
+        assert_eq!((head_response.framing, head_response.persistent), (Framing::Length(0), true));
+        assert!(complete_head("HTTP/1.1 103 Early Hints\r\nlink: x\r\n\r\n").is_interim());
+        assert_eq!(
+            complete_head("HTTP/1.1 200 OK\r\nset-cookie: a=1\r\nSet-Cookie: b=2\r\n\r\n").cookies,
+            ["a=1", "b=2"]
+        );
     }
 
     #[test]
-    fn what_is_no_answer_is_said_at_once() {
+    fn invalid_head_fails_immediately() {
         for text in ["SSH-2.0-OpenSSH\r\n", "\x16\x03\x01", "<html>", "HTTP/2 200\r\n"] {
-            assert!(head(&Method::GET, text.as_bytes(), 0).is_err(), "{text:?}");
+            assert!(parse_head(&Method::GET, text.as_bytes(), 0).is_err(), "{text:?}");
         }
         for headers in ["content-length: -1", "content-length: 1, 2", "content-length: x", "no colon"] {
             let text = format!("HTTP/1.1 200 OK\r\n{headers}\r\n\r\n");
-            assert!(head(&Method::GET, text.as_bytes(), 0).is_err(), "{text:?}");
+            assert!(parse_head(&Method::GET, text.as_bytes(), 0).is_err(), "{text:?}");
         }
-        let endless = format!("HTTP/1.1 200 OK\r\nx: {}", "x".repeat(HEAD_LIMIT));
-        assert!(head(&Method::GET, endless.as_bytes(), 0).is_err());
-        let many = format!("HTTP/1.1 200 OK\r\n{}\r\n", "a: b\r\n".repeat(MOST_HEADERS + 1));
-        assert!(head(&Method::GET, many.as_bytes(), 0).unwrap_err().0.contains("more than 128"));
+        let endless = format!("HTTP/1.1 200 OK\r\nx: {}", "x".repeat(MAX_HEAD_BYTES));
+        assert!(parse_head(&Method::GET, endless.as_bytes(), 0).is_err());
+        let many = format!("HTTP/1.1 200 OK\r\n{}\r\n", "a: b\r\n".repeat(MAX_HEADERS + 1));
+        assert!(parse_head(&Method::GET, many.as_bytes(), 0).unwrap_err().0.contains("more than 128"));
     }
 
     #[test]
-    fn chunks_in_every_piece_and_what_comes_after_them_stays() {
-        let answer = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n3;x=y\r\nabc\r\nA\r\n0123456789\r\n0\r\nt: r\r\n\r\nnext";
-        for piece in 1..answer.len() {
-            let (body, progress, left) = feed(&Method::GET, answer, piece, 1 << 20).unwrap();
-            assert_eq!((&body[..], progress, left), (&b"abc0123456789"[..], Progress::Whole, 4), "in {piece}");
+    fn decodes_chunks_at_any_split_and_keeps_remainder() {
+        let response = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n3;x=y\r\nabc\r\nA\r\n0123456789\r\n0\r\nt: r\r\n\r\nnext";
+        for piece in 1..response.len() {
+            let (body, progress, remaining) = feed(&Method::GET, response, piece, 1 << 20).unwrap();
+            assert_eq!((&body[..], progress, remaining), (&b"abc0123456789"[..], Progress::Complete, 4), "in {piece}");
         }
         let bad = |chunks: &str| {
-            let answer = format!("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n{chunks}");
-            feed(&Method::GET, answer.as_bytes(), 7, 1 << 20).is_err()
+            let response = format!("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n{chunks}");
+            feed(&Method::GET, response.as_bytes(), 7, 1 << 20).is_err()
         };
         assert!(bad("xyz\r\n") && bad("3\r\nabcd\r\n") && bad("-1\r\n"));
-        assert!(bad(&"x".repeat(LINE_LIMIT + 8)));
+        assert!(bad(&"x".repeat(MAX_LINE_BYTES + 8)));
         assert!(bad(&format!("1;{}\r\na\r\n", "e".repeat(2000)).repeat(600)), "mostly chunks");
     }
 
     #[test]
-    fn a_body_beyond_the_limit_is_cut_and_one_at_the_limit_is_whole() {
-        let answer =
+    fn body_is_truncated_only_above_limit() {
+        let response =
             |length: usize| format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{}", "x".repeat(length));
-        let (body, progress, _) = feed(&Method::GET, answer(10).as_bytes(), 3, 10).unwrap();
-        assert_eq!((body.len(), progress), (10, Progress::Whole));
-        let (body, progress, _) = feed(&Method::GET, answer(11).as_bytes(), 3, 10).unwrap();
-        assert_eq!((body.len(), progress), (10, Progress::Full));
+        let (body, progress, _) = feed(&Method::GET, response(10).as_bytes(), 3, 10).unwrap();
+        assert_eq!((body.len(), progress), (10, Progress::Complete));
+        let (body, progress, _) = feed(&Method::GET, response(11).as_bytes(), 3, 10).unwrap();
+        assert_eq!((body.len(), progress), (10, Progress::LimitReached));
         let (body, progress, _) = feed(&Method::GET, b"HTTP/1.1 200 OK\r\n\r\n0123456789x", 4, 10).unwrap();
-        assert_eq!((body.len(), progress), (10, Progress::Full));
+        assert_eq!((body.len(), progress), (10, Progress::LimitReached));
     }
 
     proptest! {
-        /// No input makes it panic, take more than its limit, or end differently in other pieces.
+        /// No input causes a panic, exceeds the limit, or parses differently when split differently.
         #[test]
-        fn any_bytes_in_any_pieces(
-            begin in prop_oneof![
+        fn result_is_independent_of_splitting(
+            start in prop_oneof![
                 Just("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"),
                 Just("HTTP/1.1 200 OK\r\ncontent-length: 20\r\n\r\n"),
                 Just("HTTP/1.1 200 OK\r\n\r\n"),
@@ -417,12 +428,12 @@ mod tests {
             rest in proptest::collection::vec(prop_oneof![Just(b'\r'), Just(b'\n'), Just(b'0'), Just(b'3'), Just(b'a'), any::<u8>()], 0..60),
             piece in 1usize..20,
         ) {
-            let bytes = [begin.as_bytes(), &rest].concat();
+            let bytes = [start.as_bytes(), &rest].concat();
             let at_once = feed(&Method::GET, &bytes, bytes.len().max(1), 16);
             let piecewise = feed(&Method::GET, &bytes, piece, 16);
-            if let (Ok((one, how, _)), Ok((other, too, _))) = (&at_once, &piecewise) {
-                prop_assert!(one.len() <= 16 && other.len() <= 16);
-                prop_assert_eq!((one, how), (other, too));
+            if let (Ok((a_body, a_progress, _)), Ok((b_body, b_progress, _))) = (&at_once, &piecewise) {
+                prop_assert!(a_body.len() <= 16 && b_body.len() <= 16);
+                prop_assert_eq!((a_body, a_progress), (b_body, b_progress));
             }
         }
     }

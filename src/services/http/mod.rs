@@ -1,4 +1,4 @@
-//! Any HTTP endpoint.
+//! Actions and probes for any HTTP endpoint.
 
 pub(crate) mod cookies;
 pub(crate) mod expect;
@@ -19,7 +19,7 @@ use crate::ports::AnyAction;
 use crate::services::action::family::actions;
 
 pub use probe_settings::HttpProbe;
-pub use sequence_settings::{HttpSend, HttpSequenceProbe, HttpStep, SentText, StepText};
+pub use sequence_settings::{BodyField, HttpSend, HttpSequenceProbe, HttpStep, StepText};
 pub use settings::{HttpEffect, HttpExpect, HttpObserve, HttpRequest};
 
 actions! {
@@ -30,10 +30,10 @@ actions! {
     }
 }
 
-/// Builds the action of these parameters.
+/// Builds the action for these parameters.
 ///
 /// # Errors
-/// Where they contradict each other.
+/// Fails if they contradict each other.
 pub fn build(HttpAction::Request(params): HttpAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     request::Request::new(params, clients).map(|action| Box::new(action) as _)
 }

@@ -1,11 +1,9 @@
-//! One stream that waits between the attempts of a probe, at the cost of a stream: no task, no
-//! buffer.
+//! Holds one idle stream between the attempts of a probe, without a task or buffer.
 //!
-//! A kept connection hides a dead listener, so it serves a bounded number of attempts. While it
-//! waits its socket is watched: when the server cuts it, the runner is nudged to look at once instead
-//! of at the next interval. That is no bad look by itself (a reload closes connections too): it
-//! makes the next look come sooner, over a fresh connection. What is kept with a task of its own
-//! (a driver that moves bytes) is in [`crate::probing::kept`].
+//! A reused connection hides a dead listener, so it serves a bounded number of attempts. The idle socket is watched: if
+//! the server closes it, the runner probes immediately instead of at the next interval. A close is not a failure by
+//! itself, since reloads close connections too; it only brings the next attempt forward, on a fresh connection.
+//! Connections that need a driver task use [`crate::probing::kept`].
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,61 +12,59 @@ use std::task::{Context, Poll, Wake, Waker};
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 
-use crate::probing::runner::Nudge;
+use crate::probing::runner::RecheckTrigger;
 
-/// What lies on a socket.
-pub(super) trait OnSocket {
-    /// The socket.
+/// A stream that is backed by a TCP socket.
+pub(super) trait SocketBacked {
     fn socket(&self) -> &TcpStream;
-    /// May the server send something unasked that is no answer (a session ticket of TLS)?
-    fn may_speak_unasked(&self) -> bool;
+    /// Returns true if the server may send unsolicited data that is not a response, such as a TLS session ticket.
+    fn allows_unsolicited_data(&self) -> bool;
 }
 
-/// The place where a stream waits. Attempts that overlap open their own.
-pub(super) struct Parked<S> {
+/// Holds a probe's idle stream. Overlapping attempts open their own.
+pub(super) struct IdleSlot<S> {
     stream: Mutex<Option<S>>,
-    watch: Arc<Watch>,
+    watcher: Arc<CloseWatcher>,
 }
 
-struct Watch {
-    nudge: Option<Nudge>,
-    /// Something waits here now.
+struct CloseWatcher {
+    recheck: Option<RecheckTrigger>,
+    /// True while a stream is idle here.
     armed: AtomicBool,
 }
 
-impl Wake for Watch {
+impl Wake for CloseWatcher {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
         if self.armed.swap(false, Ordering::SeqCst)
-            && let Some(nudge) = &self.nudge
+            && let Some(recheck) = &self.recheck
         {
-            nudge.now();
+            recheck.fire();
         }
     }
 }
 
-impl<S: OnSocket> Parked<S> {
-    /// Nothing waits yet.
-    pub(super) fn new(nudge: Option<Nudge>) -> Self {
-        Self { stream: Mutex::new(None), watch: Arc::new(Watch { nudge, armed: AtomicBool::new(false) }) }
+impl<S: SocketBacked> IdleSlot<S> {
+    pub(super) fn new(recheck: Option<RecheckTrigger>) -> Self {
+        Self { stream: Mutex::new(None), watcher: Arc::new(CloseWatcher { recheck, armed: AtomicBool::new(false) }) }
     }
 
-    /// The stream that waits, where it still stands.
+    /// Takes the idle stream, if there is one and it is still usable.
     pub(super) fn take(&self) -> Option<S> {
-        self.watch.armed.store(false, Ordering::SeqCst);
+        self.watcher.armed.store(false, Ordering::SeqCst);
         let stream = self.lock().take()?;
-        stands(&stream, Waker::noop()).then_some(stream)
+        is_reusable(&stream, Waker::noop()).then_some(stream)
     }
 
-    /// Lets a stream wait that has just served an attempt well.
-    pub(super) fn park(&self, stream: S) {
-        // Armed first: it may be cut while it is looked at.
-        self.watch.armed.store(true, Ordering::SeqCst);
-        let waker = Waker::from(Arc::clone(&self.watch));
-        if stands(&stream, &waker) {
+    /// Stores a stream after a successful attempt.
+    pub(super) fn put(&self, stream: S) {
+        // Arm first, since the connection may close during the check.
+        self.watcher.armed.store(true, Ordering::SeqCst);
+        let waker = Waker::from(Arc::clone(&self.watcher));
+        if is_reusable(&stream, &waker) {
             *self.lock() = Some(stream);
         } else {
             waker.wake_by_ref();
@@ -80,13 +76,13 @@ impl<S: OnSocket> Parked<S> {
     }
 }
 
-/// Has it been neither cut nor spoken on? `waker` is woken when that changes.
-fn stands<S: OnSocket>(stream: &S, waker: &Waker) -> bool {
+/// Returns true if the stream is neither closed nor has unexpected data. `waker` is woken when that changes.
+fn is_reusable<S: SocketBacked>(stream: &S, waker: &Waker) -> bool {
     let mut byte = [0];
     let mut byte = ReadBuf::new(&mut byte);
     match stream.socket().poll_peek(&mut Context::from_waker(waker), &mut byte) {
         Poll::Pending => true,
-        Poll::Ready(Ok(length)) => length > 0 && stream.may_speak_unasked(),
+        Poll::Ready(Ok(length)) => length > 0 && stream.allows_unsolicited_data(),
         Poll::Ready(Err(_)) => false,
     }
 }

@@ -1,9 +1,8 @@
-//! An HTTP request: status, body, JSON, latency, certificate.
+//! The HTTP probe, which checks status, body, JSON, latency and certificate.
 //!
-//! The connection is dialled as by all probes ([`crate::probing::dial`]) and waits between two attempts
-//! (`parked`), but for a method that may change something: that goes over a fresh one, since a
-//! request that is lost on a stale connection could not be sent again. How a request goes over it:
-//! [`super::wire`].
+//! Connections are dialled as for all probes ([`crate::probing::dial`]) and reused between attempts (`idle`). Unsafe
+//! methods always use a fresh connection, since a request lost on a stale one could not be resent. See [`super::wire`]
+//! for the transport.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,66 +12,71 @@ use hyper::Method;
 use hyper::header::HeaderName;
 
 use super::HttpProbe;
-use super::expect::{Expect, Identity, Wanted};
-use super::parked::Parked;
-use super::wire::{Answer, Call, Connection, Keep, Request, Wire, parse_method, parse_url, sensitive};
+use super::expect::{Expect, ExpectConfig, RequestAuth};
+use super::parked::IdleSlot;
+use super::wire::{
+    Connection, Connector, EncodedRequest, KeepAlive, RequestParts, Response, parse_method, parse_url, sensitive_value,
+};
 use crate::outside::redact::is_secret_key;
 use crate::ports::Probe;
-use crate::probing::classify::Fault;
-use crate::probing::everywhere::everywhere;
+use crate::probing::classify::ProbeError;
+use crate::probing::everywhere::probe_all_addresses;
 use crate::probing::{ProbeBuildError, ProbeContext, read_secret};
 use crate::settings::SecretText;
 use kernel::model::{CauseKind, Observation};
 
 /// See [`HttpProbe`].
 pub struct Http {
-    asking: Asking,
+    source: RequestSource,
     expect: Expect,
-    wire: Wire,
-    /// Where the method is safe, and connections are to be used again.
-    parked: Option<Parked<Connection>>,
+    connector: Connector,
+    /// The idle connection. `None` if the method is unsafe or reuse is disabled.
+    idle: Option<IdleSlot<Connection>>,
     fresh_every: u32,
-    /// So many requests go over the present connection.
-    turn: AtomicU32,
-    /// The attempt's timeout, where each address is asked by itself.
+    /// The number of requests allowed on the current connection.
+    request_budget: AtomicU32,
+    /// The attempt's timeout, if each address is probed separately.
     every_address: Option<Duration>,
 }
 
-/// What is sent.
-enum Asking {
-    /// Always the same.
-    Fixed(Arc<Asked>),
-    /// With secrets, which are read again for each attempt.
-    Anew { url: SecretText, method: Method, headers: Vec<(HeaderName, SecretText)>, keep: Keep },
+/// The source of the request that an attempt sends.
+enum RequestSource {
+    /// The request is the same for every attempt.
+    Static(Arc<PreparedRequest>),
+    /// The request contains secrets, which are read again for each attempt.
+    Dynamic { url: SecretText, method: Method, headers: Vec<(HeaderName, SecretText)>, keep: KeepAlive },
 }
 
-/// What an attempt sends, and whether it says who we are.
-struct Asked {
-    request: Request,
-    identity: Identity,
+/// A request that is ready to send, and the credentials that it carries.
+struct PreparedRequest {
+    request: EncodedRequest,
+    auth: RequestAuth,
 }
 
 impl Http {
-    /// Checks the parameters.
+    /// Validates the parameters and builds the probe.
     ///
     /// # Errors
-    /// Names the parameter that cannot be used.
+    /// Returns an error that names the invalid parameter.
     pub fn new(config: &HttpProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let method = parse_method(&config.method)?;
         let mut headers = Vec::with_capacity(config.headers.len());
         for (name, value) in &config.headers {
-            headers.push((header_name(name)?, value.clone()));
+            headers.push((parse_header_name(name)?, value.clone()));
         }
-        let keep =
-            if method.is_safe() && config.fresh_every > 1 && !config.every_address { Keep::Yes } else { Keep::No };
-        let asking = match &config.url {
+        let keep = if method.is_safe() && config.fresh_every > 1 && !config.every_address {
+            KeepAlive::Yes
+        } else {
+            KeepAlive::No
+        };
+        let source = match &config.url {
             SecretText::Plain(text) => {
                 parse_url(text).map_err(|reason| ProbeBuildError::new("url", reason))?;
-                Asking::fixed(text, &method, &headers, keep)
+                RequestSource::try_static(text, &method, &headers, keep)
             }
             SecretText::Reference(_) => None,
         };
-        let wanted = Wanted {
+        let expect_config = ExpectConfig {
             status: &config.status,
             contains: config.contains.as_deref(),
             matches: config.matches.as_deref(),
@@ -80,134 +84,139 @@ impl Http {
             max_latency: config.max_latency,
         };
         Ok(Self {
-            asking: asking.unwrap_or_else(|| Asking::Anew { url: config.url.clone(), method, headers, keep }),
-            expect: Expect::new(&wanted)?,
-            wire: Wire::new(context, config.ca_file.as_deref())?,
-            parked: (keep == Keep::Yes).then(|| Parked::new(context.nudge.clone())),
+            source: source.unwrap_or_else(|| RequestSource::Dynamic { url: config.url.clone(), method, headers, keep }),
+            expect: Expect::new(&expect_config)?,
+            connector: Connector::new(context, config.ca_file.as_deref())?,
+            idle: (keep == KeepAlive::Yes).then(|| IdleSlot::new(context.nudge.clone())),
             fresh_every: config.fresh_every,
-            turn: AtomicU32::new(config.fresh_every - context.phase % config.fresh_every.max(1)),
+            request_budget: AtomicU32::new(config.fresh_every - context.phase % config.fresh_every.max(1)),
             every_address: config.every_address.then_some(context.timeout),
         })
     }
 
-    /// The answer, and when the target began to be waited for.
-    async fn answer(&self, request: &Request) -> Result<(Answer, Instant), Fault> {
+    /// Sends the request. Returns the response and the time from which latency is measured.
+    async fn exchange(&self, request: &EncodedRequest) -> Result<(Response, Instant), ProbeError> {
         let mut started = Instant::now();
-        // An old one has waited only to tell when it is cut: a gap between it and the next would be one
-        // in which nobody tells.
-        let kept = self.parked.as_ref().and_then(Parked::take);
-        match kept {
-            Some(mut kept) if kept.served() < self.turn.load(Ordering::Relaxed) => {
-                match request.over(&mut kept).await {
-                    // Cut since the last attempt: the server may stand again, so we look afresh.
-                    Err(fault) if fault.is_cut() => started = Instant::now(),
-                    Err(fault) => return Err(fault),
-                    Ok(answer) => return Ok((self.keep(kept, answer), started)),
+        // A used-up connection stays idle only to detect a close. Dropping it earlier would leave a gap without
+        // detection.
+        let idle = self.idle.as_ref().and_then(IdleSlot::take);
+        match idle {
+            Some(mut idle) if idle.served() < self.request_budget.load(Ordering::Relaxed) => {
+                match request.send(&mut idle).await {
+                    // The connection was closed since the last attempt. The server may be back, so retry on a fresh
+                    // one.
+                    Err(error) if error.is_connection_reset() => started = Instant::now(),
+                    Err(error) => return Err(error),
+                    Ok(response) => return Ok((self.release(idle, response), started)),
                 }
             }
-            Some(_old) => self.turn.store(self.fresh_every, Ordering::Relaxed),
+            Some(_old) => self.request_budget.store(self.fresh_every, Ordering::Relaxed),
             None => {}
         }
-        // In a box, as all that is rare and large: each attempt would carry its room.
-        let mut fresh = Box::pin(self.wire.connect(&request.place, &mut started)).await?;
-        let answer = request.over(&mut fresh).await?;
-        Ok((self.keep(fresh, answer), started))
+        // Boxed because it is large and rare, and would otherwise enlarge every attempt's future.
+        let mut fresh = Box::pin(self.connector.connect(&request.origin, &mut started)).await?;
+        let response = request.send(&mut fresh).await?;
+        Ok((self.release(fresh, response), started))
     }
 
-    /// How long a right answer took.
-    async fn latency(&self) -> Result<Duration, Fault> {
-        let anew;
-        let Asked { request, identity } = match &self.asking {
-            Asking::Fixed(asked) => &**asked,
-            Asking::Anew { .. } => {
-                anew = Box::pin(self.asking.asked()).await?;
-                &*anew
+    /// Runs one request and returns its latency if the response meets the expectations.
+    async fn measure_latency(&self) -> Result<Duration, ProbeError> {
+        let prepared_now;
+        let PreparedRequest { request, auth } = match &self.source {
+            RequestSource::Static(prepared) => &**prepared,
+            RequestSource::Dynamic { .. } => {
+                prepared_now = Box::pin(self.source.prepare()).await?;
+                &*prepared_now
             }
         };
-        let (answer, started) = self.answer(request).await?;
+        let (response, started) = self.exchange(request).await?;
         let latency = started.elapsed();
-        self.expect.check(&answer, latency, *identity)?;
+        self.expect.check(&response, latency, *auth)?;
         Ok(latency)
     }
 
-    /// Each address of the name, over a fresh connection.
-    async fn everywhere(&self, timeout: Duration) -> Result<Observation, Fault> {
-        let asked = self.asking.asked().await?;
-        let addresses = self.wire.addresses(&asked.request.place).await?;
-        let asked = &*asked;
-        let look = |address| async move {
+    /// Probes each address of the name over a fresh connection.
+    async fn probe_every_address(&self, timeout: Duration) -> Result<Observation, ProbeError> {
+        let prepared = self.source.prepare().await?;
+        let addresses = self.connector.resolve(&prepared.request.origin).await?;
+        let prepared = &*prepared;
+        let check = |address| async move {
             let started = Instant::now();
-            let mut connection = self.wire.connect_to(&asked.request.place, &[address]).await?;
-            let answer = asked.request.over(&mut connection).await?;
-            let answer = self.keep(connection, answer);
+            let mut connection = self.connector.connect_to(&prepared.request.origin, &[address]).await?;
+            let response = prepared.request.send(&mut connection).await?;
+            let response = self.release(connection, response);
             let latency = started.elapsed();
-            self.expect.check(&answer, latency, asked.identity).map(|()| latency)
+            self.expect.check(&response, latency, prepared.auth).map(|()| latency)
         };
-        Ok(everywhere(&addresses, timeout, look).await)
+        Ok(probe_all_addresses(&addresses, timeout, check).await)
     }
 
-    /// Lets the connection wait for the next attempt, unless the server is done with it.
-    fn keep(&self, connection: Connection, answer: Answer) -> Answer {
-        match &self.parked {
-            Some(parked) if answer.reusable => parked.park(connection),
-            None if answer.whole => connection.reset(),
+    /// Keeps the connection for the next attempt if it is reusable.
+    fn release(&self, connection: Connection, response: Response) -> Response {
+        match &self.idle {
+            Some(idle) if response.reusable => idle.put(connection),
+            None if response.is_complete => connection.reset(),
             _ => {}
         }
-        answer
+        response
     }
 }
 
-impl Asking {
-    /// Where nothing of it is a secret, and all of it can be sent.
-    fn fixed(url: &str, method: &Method, headers: &[(HeaderName, SecretText)], keep: Keep) -> Option<Self> {
-        let (mut call, mut told) = Call::new(method.clone(), url).ok()?;
+impl RequestSource {
+    /// Builds a static request. Returns `None` if any part is a secret reference or cannot be sent.
+    fn try_static(url: &str, method: &Method, headers: &[(HeaderName, SecretText)], keep: KeepAlive) -> Option<Self> {
+        let (mut call, mut has_credentials) = RequestParts::new(method.clone(), url).ok()?;
         for (name, value) in headers {
             let SecretText::Plain(value) = value else { return None };
-            told |= is_secret_key(name.as_str());
-            call.headers.insert(name.clone(), sensitive(value)?);
+            has_credentials |= is_secret_key(name.as_str());
+            call.headers.insert(name.clone(), sensitive_value(value)?);
         }
-        Some(Self::Fixed(Arc::new(Asked { request: call.request(keep), identity: identity(told) })))
+        Some(Self::Static(Arc::new(PreparedRequest {
+            request: call.encode(keep),
+            auth: request_auth(has_credentials),
+        })))
     }
 
-    /// Reads the secrets.
-    async fn asked(&self) -> Result<Arc<Asked>, Fault> {
+    /// Returns the request, reading its secrets if it has any.
+    async fn prepare(&self) -> Result<Arc<PreparedRequest>, ProbeError> {
         let (url, method, headers, keep) = match self {
-            Self::Fixed(asked) => return Ok(Arc::clone(asked)),
-            Self::Anew { url, method, headers, keep } => (url, method, headers, *keep),
+            Self::Static(prepared) => return Ok(Arc::clone(prepared)),
+            Self::Dynamic { url, method, headers, keep } => (url, method, headers, *keep),
         };
-        let (mut call, told) = Call::new(method.clone(), &read_secret(url).await?)?;
-        let mut told = told || matches!(url, SecretText::Reference(_));
+        let (mut call, has_credentials) = RequestParts::new(method.clone(), &read_secret(url).await?)?;
+        let mut has_credentials = has_credentials || matches!(url, SecretText::Reference(_));
         for (name, value) in headers {
-            told = told || matches!(value, SecretText::Reference(_)) || is_secret_key(name.as_str());
-            let value = sensitive(&read_secret(value).await?).ok_or_else(|| cannot_be_sent(name))?;
+            has_credentials =
+                has_credentials || matches!(value, SecretText::Reference(_)) || is_secret_key(name.as_str());
+            let value = sensitive_value(&read_secret(value).await?).ok_or_else(|| invalid_header_value(name))?;
             call.headers.insert(name.clone(), value);
         }
-        Ok(Arc::new(Asked { request: call.request(keep), identity: identity(told) }))
+        Ok(Arc::new(PreparedRequest { request: call.encode(keep), auth: request_auth(has_credentials) }))
     }
 }
 
-fn identity(told: bool) -> Identity {
-    if told { Identity::Told } else { Identity::Untold }
+fn request_auth(has_credentials: bool) -> RequestAuth {
+    if has_credentials { RequestAuth::Credentials } else { RequestAuth::Anonymous }
 }
 
-/// The name of a header, as in the file.
-pub(super) fn header_name(name: &str) -> Result<HeaderName, ProbeBuildError> {
+/// Parses a configured header name.
+pub(super) fn parse_header_name(name: &str) -> Result<HeaderName, ProbeBuildError> {
     HeaderName::from_bytes(name.as_bytes())
         .map_err(|_| ProbeBuildError::new(format!("headers.{name}"), "is not the name of a header"))
 }
 
-/// The value of a header holds what no header can hold.
-pub(super) fn cannot_be_sent(name: &HeaderName) -> Fault {
-    Fault::ours(CauseKind::LocalCredentials, format!("the value of the header {name} cannot be sent"))
+/// Returns the error for a header value with invalid characters.
+pub(super) fn invalid_header_value(name: &HeaderName) -> ProbeError {
+    ProbeError::local(CauseKind::LocalCredentials, format!("the value of the header {name} cannot be sent"))
 }
 
 impl Probe for Http {
     async fn attempt(&self) -> Observation {
-        let seen = match self.every_address {
-            Some(timeout) => Box::pin(self.everywhere(timeout)).await,
-            None => self.latency().await.map(Observation::up),
+        let result = match self.every_address {
+            Some(timeout) => Box::pin(self.probe_every_address(timeout)).await,
+            None => self.measure_latency().await.map(Observation::up),
         };
-        seen.unwrap_or_else(Observation::from)
+        result.unwrap_or_else(Observation::from)
     }
 
     fn is_light(&self) -> bool {

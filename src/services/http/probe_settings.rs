@@ -1,4 +1,4 @@
-//! One HTTP request.
+//! The parameters of the HTTP probe.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{CONNECTION, OURS, down, unknown};
+use crate::services::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::{at_least_one, file_is_there, json_pointer, method, pattern, statuses};
+use crate::settings::common::{
+    validate_at_least_one, validate_file, validate_json_pointer, validate_method, validate_regex, validate_statuses,
+};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::{SecretText, secrets};
@@ -69,12 +71,12 @@ fn ten() -> u32 {
     10
 }
 
-// The fingerprint of a target must not change by a default that came later.
+// The default is not serialized, so that it does not affect the fingerprint of a target.
 fn is_ten(value: &u32) -> bool {
     *value == 10
 }
 
-const HTTP: &[CauseRow] = &[
+const HTTP_CAUSES: &[CauseRow] = &[
     down(CauseKind::HttpStatus, "the status code is not one of `status`"),
     down(CauseKind::HttpBody, "the body does not meet `contains`, `matches` or `json`"),
     down(CauseKind::Slow, "the response was correct, but took longer than `max_latency`"),
@@ -85,33 +87,33 @@ const HTTP: &[CauseRow] = &[
 
 impl ProbeParameters for HttpProbe {
     const ABOUT: &'static str = "Checks the response to an HTTP request.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[HTTP, CONNECTION, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[HTTP_CAUSES, CONNECTION, LOCAL];
 
     fn url(&self) -> Option<&SecretText> {
         Some(&self.url)
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
-        secrets::address(report, &at.key("url"), &self.url, &["https", "http"]);
-        secrets::headers(report, &at.key("headers"), &self.headers);
-        method(report, &at.key("method"), &self.method);
-        statuses(report, &at.key("status"), &self.status);
-        pattern(report, &at.key("matches"), self.matches.as_deref());
+    fn check(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
+        secrets::validate_url(report, &path.key("url"), &self.url, &["https", "http"]);
+        secrets::validate_headers(report, &path.key("headers"), &self.headers);
+        validate_method(report, &path.key("method"), &self.method);
+        validate_statuses(report, &path.key("status"), &self.status);
+        validate_regex(report, &path.key("matches"), self.matches.as_deref());
         for pointer in self.json.keys() {
-            json_pointer(report, &at.key("json").key(pointer), pointer, true);
+            validate_json_pointer(report, &path.key("json").key(pointer), pointer, true);
         }
-        at_least_one(report, &at.key("fresh_every"), Some(self.fresh_every));
+        validate_at_least_one(report, &path.key("fresh_every"), Some(self.fresh_every));
         if let Some(latency) = self.max_latency
             && latency >= timeout
         {
             report.warn(
                 "never_slow",
-                &at.key("max_latency"),
+                &path.key("max_latency"),
                 format!("an answer that takes {latency} has already run into the timeout of {}", timeout),
                 "write a `max_latency` that is shorter than `timeout`",
             );
         }
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {

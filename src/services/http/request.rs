@@ -1,4 +1,4 @@
-//! `http.request`.
+//! The `http.request` action.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,22 +9,22 @@ use serde_json::Value;
 
 use super::HttpRequest;
 use crate::clients::failure::one_line;
-use crate::clients::http::{Answer, BODY_BYTES, send};
+use crate::clients::http::{HttpResponse, MAX_BODY_BYTES, send};
 use crate::clients::{Clients, Failure, FailureKind, Redactor, http_body};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
-use crate::services::action::phases::{CHANGE, LOOK, until};
+use crate::services::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::services::ready::reach;
 use crate::settings::SecretText;
 use kernel::model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
 
-/// How much of an answer's body is told, in characters.
-const TOLD_CHARS: usize = 200;
+/// Maximum length of a response body in evidence and errors.
+const MAX_BODY_EXCERPT_CHARS: usize = 200;
 
-/// The longest value that is handed on, in bytes.
-const OUTPUT_BYTES: usize = 4096;
+/// Maximum size of an output value.
+const MAX_OUTPUT_BYTES: usize = 4096;
 
-/// Makes a request. It carries `failoverd-epoch`, `failoverd-run` and `idempotency-key` (the same
-/// for each attempt of a step), so that a server can refuse an overtaken run and a repetition.
+/// Sends an HTTP request. It carries `failoverd-epoch`, `failoverd-run` and `idempotency-key` (the same for each
+/// attempt of a step), so that a server can reject an overtaken run or a duplicate.
 pub struct Request {
     params: HttpRequest,
     method: Method,
@@ -32,10 +32,10 @@ pub struct Request {
 }
 
 impl Request {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where the method or a header's name is none, or there are two bodies.
+    /// Fails if the method or a header name is invalid, or if both `body` and `json` are set.
     pub fn new(params: HttpRequest, clients: Arc<Clients>) -> Result<Self, String> {
         let method = Method::from_bytes(params.method.to_uppercase().as_bytes())
             .map_err(|_| format!("`{}` is not an HTTP method", params.method))?;
@@ -48,8 +48,7 @@ impl Request {
         Ok(Self { params, method, clients })
     }
 
-    /// Readies a request. Secrets are read now, and are known to the redactor before anything can
-    /// come back.
+    /// Builds a request. Secrets are read now and added to the redactor before any response can arrive.
     fn prepare(
         &self,
         context: &ActionContext,
@@ -63,7 +62,7 @@ impl Request {
             redactor.hide_url(&address);
         }
         let mut headers = HeaderMap::new();
-        mark(context, &mut headers);
+        add_fencing_headers(context, &mut headers);
         for (name, value) in &self.params.headers {
             let text = value.read().map_err(denied)?;
             if matches!(value, SecretText::Reference(_)) {
@@ -84,84 +83,84 @@ impl Request {
     fn with_body(&self, request: RequestBuilder) -> RequestBuilder {
         match (&self.params.body, &self.params.json) {
             (_, Some(json)) => {
-                let named = self.params.headers.keys().any(|name| name.eq_ignore_ascii_case("content-type"));
+                let has_content_type = self.params.headers.keys().any(|name| name.eq_ignore_ascii_case("content-type"));
                 let request = request.body(json.to_string());
-                if named { request } else { request.header(CONTENT_TYPE, "application/json") }
+                if has_content_type { request } else { request.header(CONTENT_TYPE, "application/json") }
             }
             (Some(body), None) => request.body(body.clone()),
             (None, None) => request,
         }
     }
 
-    /// Is the body as it should be? Else why not, without secrets.
-    fn body_fits(&self, answer: &Answer, redactor: &Redactor) -> Result<(), String> {
+    /// Checks the body against `expect`. The error is redacted.
+    fn check_body(&self, response: &HttpResponse, redactor: &Redactor) -> Result<(), String> {
         let Some(expect) = &self.params.expect else { return Ok(()) };
-        let body = answer.body.as_bytes();
+        let body = response.body.as_bytes();
         let missing = expect.contains.as_ref().filter(|text| !http_body::contains(body, text.as_bytes()));
-        let wrong = match missing {
+        let result = match missing {
             Some(text) => Err(format!("the body does not contain `{text}`")),
-            None => http_body::json(body, &expect.json),
+            None => http_body::check_json(body, &expect.json),
         };
-        let cut = if answer.whole { "" } else { " (the answer broke off, or is longer than 64 KiB)" };
-        wrong.map_err(|text| redactor.clean(&format!("{text}{cut}")))
+        let truncation_note = if response.whole { "" } else { " (the answer broke off, or is longer than 64 KiB)" };
+        result.map_err(|text| redactor.clean(&format!("{text}{truncation_note}")))
     }
 
-    /// Where `outputs` are read from: `observe`, or the request itself where it only looks.
-    fn source(&self) -> Option<&SecretText> {
+    /// Returns the URL that outputs are read from: that of `observe`, or the request's own if it is a GET.
+    fn outputs_url(&self) -> Option<&SecretText> {
         match &self.params.observe {
             Some(observe) => Some(&observe.url),
             None => (self.params.is_get() && !self.params.outputs.is_empty()).then_some(&self.params.url),
         }
     }
 
-    /// The values that later steps are handed.
-    fn outputs(&self, answer: &Answer, redactor: &Redactor) -> Result<Outputs, String> {
+    /// Extracts the outputs for later steps.
+    fn extract_outputs(&self, response: &HttpResponse, redactor: &Redactor) -> Result<Outputs, String> {
         if self.params.outputs.is_empty() {
             return Ok(Outputs::new());
         }
         let value: Value =
-            serde_json::from_str(&answer.body).map_err(|error| format!("the answer is not JSON: {error}"))?;
-        let read = |(name, pointer): (&String, &String)| {
+            serde_json::from_str(&response.body).map_err(|error| format!("the answer is not JSON: {error}"))?;
+        let extract = |(name, pointer): (&String, &String)| {
             let text = match value.pointer(pointer) {
                 Some(Value::String(text)) => text.clone(),
                 Some(scalar @ (Value::Number(_) | Value::Bool(_))) => scalar.to_string(),
                 Some(_) => return Err(format!("{pointer} is no text and no number")),
                 None => return Err(format!("there is no {pointer} in the answer")),
             };
-            if text.len() > OUTPUT_BYTES {
-                return Err(format!("{pointer} is longer than {OUTPUT_BYTES} bytes"));
+            if text.len() > MAX_OUTPUT_BYTES {
+                return Err(format!("{pointer} is longer than {MAX_OUTPUT_BYTES} bytes"));
             }
             if redactor.clean(&text) != text {
                 return Err(format!("{pointer} holds a secret, which is not handed on"));
             }
             Ok((name.clone(), text))
         };
-        self.params.outputs.iter().map(read).collect()
+        self.params.outputs.iter().map(extract).collect()
     }
 
-    fn expected(&self, status: u16) -> bool {
+    fn is_expected_status(&self, status: u16) -> bool {
         if self.params.status.is_empty() { (200..300).contains(&status) } else { self.params.status.contains(&status) }
     }
 
-    /// What the answer says about the change.
-    fn judge(&self, answer: &Answer, redactor: &Redactor) -> Applied {
-        let text = told(answer, redactor);
-        match answer.status {
-            status if self.expected(status) => match self.body_fits(answer, redactor) {
+    /// Maps the response to the outcome of the change.
+    fn classify_response(&self, response: &HttpResponse, redactor: &Redactor) -> Applied {
+        let text = describe_response(response, redactor);
+        match response.status {
+            status if self.is_expected_status(status) => match self.check_body(response, redactor) {
                 Ok(()) => Applied::Accepted { evidence: text },
-                // It says so itself, and asking again does no harm.
-                Err(why) if self.params.observe.is_none() && self.params.is_idempotent() => {
-                    Applied::Refused { reason: format!("{why}: {text}"), again: true }
+                // The server itself reports a failure, and repeating the request is harmless.
+                Err(reason) if self.params.observe.is_none() && self.params.is_idempotent() => {
+                    Applied::Refused { reason: format!("{reason}: {text}"), again: true }
                 }
-                Err(why) => Applied::Unknown { reason: format!("{why}: {text}") },
+                Err(reason) => Applied::Unknown { reason: format!("{reason}: {text}") },
             },
-            // RFC 6585: counted, and not looked at. A 503 does not say so, with `Retry-After` or
-            // without: a proxy sends it also where the server behind it was lost at work.
+            // RFC 6585: a 429 was not processed. A 503 gives no such guarantee, even with `Retry-After`: a proxy also
+            // sends it if the server behind it failed mid-request.
             429 => Applied::Refused { reason: text, again: true },
-            // 408: the server gave up waiting, maybe in the middle of the work.
+            // 408: the server timed out, possibly in the middle of the work.
             408 => Applied::Unknown { reason: text },
-            // How many servers answer a POST that they have carried out. The other redirects ask
-            // for the same request elsewhere: this one was not taken.
+            // Many servers respond with 302 or 303 after executing a POST. The other redirects ask for the same request
+            // elsewhere, so this one was not executed.
             302 | 303 => Applied::Unknown { reason: format!("redirects are not followed: {text}") },
             300..=399 => Applied::Refused { reason: format!("redirects are not followed: {text}"), again: false },
             400..=499 => Applied::Refused { reason: text, again: false },
@@ -169,42 +168,47 @@ impl Request {
         }
     }
 
-    /// Asks the `observe` address whether it was done; `None` where there is none.
-    async fn ask(&self, context: &ActionContext, until: Instant) -> Option<Result<(bool, String), Failure>> {
-        self.params.observe.as_ref()?;
-        Some(self.ask_for(context, until).await?.map(|(done, text, _)| (done, text)))
-    }
-
-    /// Asks where the outputs are read from; `None` where there is nothing to ask.
-    async fn ask_for(
+    /// Queries the `observe` URL to see whether the change was made. Returns `None` if there is no such URL.
+    async fn query_observe(
         &self,
         context: &ActionContext,
-        until: Instant,
+        deadline: Instant,
+    ) -> Option<Result<(bool, String), Failure>> {
+        self.params.observe.as_ref()?;
+        Some(self.query_outputs(context, deadline).await?.map(|(done, text, _)| (done, text)))
+    }
+
+    /// Queries the URL that outputs are read from. Returns `None` if there is none.
+    async fn query_outputs(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
     ) -> Option<Result<(bool, String, Result<Outputs, String>), Failure>> {
-        let url = self.source()?;
+        let url = self.outputs_url()?;
         let mut redactor = Redactor::default();
-        let asked = async {
+        let exchange = async {
             let request = self.prepare(context, &Method::GET, url, &mut redactor)?;
-            send("http observe", until, request).await
+            send("http observe", deadline, request).await
         };
-        Some(match asked.await {
+        Some(match exchange.await {
             Err(failure) => Err(Failure { reason: redactor.clean(&failure.reason), ..failure }),
-            Ok(answer) => {
-                let text = told(&answer, &redactor);
-                if answer.is_success() || (self.params.observe.is_none() && self.expected(answer.status)) {
-                    let found = match &self.params.observe {
-                        Some(observe) => answer.body.contains(&observe.contains),
-                        None => self.body_fits(&answer, &redactor).is_ok(),
+            Ok(response) => {
+                let text = describe_response(&response, &redactor);
+                if response.is_success() || (self.params.observe.is_none() && self.is_expected_status(response.status))
+                {
+                    let is_done = match &self.params.observe {
+                        Some(observe) => response.body.contains(&observe.contains),
+                        None => self.check_body(&response, &redactor).is_ok(),
                     };
-                    match found {
-                        // Read as "not done", a part of an answer would repeat the request (S8).
-                        false if !answer.whole => Err(Failure::unknown(format!(
+                    match is_done {
+                        // Treating a truncated response as "not done" would repeat the request (S8).
+                        false if !response.whole => Err(Failure::unknown(format!(
                             "http observe: the answer broke off or is longer than {} KiB, and what came does not tell: {text}",
-                            BODY_BYTES / 1024
+                            MAX_BODY_BYTES / 1024
                         ))),
-                        found => Ok((found, text, self.outputs(&answer, &redactor))),
+                        is_done => Ok((is_done, text, self.extract_outputs(&response, &redactor))),
                     }
-                } else if matches!(answer.status, 404 | 410) {
+                } else if matches!(response.status, 404 | 410) {
                     Ok((false, text, Ok(Outputs::new())))
                 } else {
                     Err(Failure::unknown(format!("http observe: {text}")))
@@ -214,16 +218,16 @@ impl Request {
     }
 }
 
-/// Waits as long as a busy server asks us to, and not past the time that there is.
-async fn waited_out(answer: &Answer, until: Instant) {
-    if let (429 | 503, Some(wait)) = (answer.status, answer.retry_after) {
-        let left = until.saturating_duration_since(Instant::now());
-        tokio::time::sleep(wait.min(left)).await;
+/// Sleeps for the `Retry-After` of a 429 or 503, but not past `deadline`.
+async fn honour_retry_after(response: &HttpResponse, deadline: Instant) {
+    if let (429 | 503, Some(wait)) = (response.status, response.retry_after) {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        tokio::time::sleep(wait.min(remaining)).await;
     }
 }
 
-/// What a server needs to refuse an overtaken run and a repetition; the step's own headers win.
-fn mark(context: &ActionContext, headers: &mut HeaderMap) {
+/// Adds the headers that let a server reject an overtaken run or a duplicate. The step's own headers take precedence.
+fn add_fencing_headers(context: &ActionContext, headers: &mut HeaderMap) {
     headers.insert("failoverd-epoch", HeaderValue::from(context.epoch.0));
     let Some(run) = &context.run else { return };
     if let Ok(value) = HeaderValue::from_str(run.as_str()) {
@@ -234,17 +238,21 @@ fn mark(context: &ActionContext, headers: &mut HeaderMap) {
     }
 }
 
-/// Status and the beginning of the body, without secrets: they are taken out before it is cut, so
-/// that no piece of one is left at the end.
-fn told(answer: &Answer, redactor: &Redactor) -> String {
-    let body = one_line(&redactor.clean(&answer.body));
-    let short: String = body.chars().take(TOLD_CHARS).collect();
-    if short.is_empty() { format!("status {}", answer.status) } else { format!("status {}: {short}", answer.status) }
+/// Formats the status and the start of the body. Secrets are redacted before truncation, so that no fragment of one
+/// remains.
+fn describe_response(response: &HttpResponse, redactor: &Redactor) -> String {
+    let body = one_line(&redactor.clean(&response.body));
+    let excerpt: String = body.chars().take(MAX_BODY_EXCERPT_CHARS).collect();
+    if excerpt.is_empty() {
+        format!("status {}", response.status)
+    } else {
+        format!("status {}: {excerpt}", response.status)
+    }
 }
 
 impl Action for Request {
-    /// The request is not made; only what `observe` asks is asked.
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
+    /// Does not send the request itself, only that of `observe`.
+    async fn ready(&self, ready_context: &ReadyContext) -> Vec<Finding> {
         let address = match self.params.url.read() {
             Ok(address) => address,
             Err(error) => return vec![Finding::not_ready("address", Aspect::Exists, error.to_string())],
@@ -260,54 +268,54 @@ impl Action for Request {
             tls: if url.scheme() == "https" { |_| true } else { |_| false },
             name: &host,
             ca_file: self.params.ca_file.as_deref(),
-            certificate_left: look.limits.certificate_left,
+            certificate_left: ready_context.limits.certificate_left,
         };
-        let mut findings = reach::serves(&target, until(&look.context, LOOK)).await;
+        let mut findings = reach::check_serving(&target, call_deadline(&ready_context.context, READ_TIMEOUT)).await;
         if self.params.observe.is_some() {
-            findings.push(Finding::observed(&look.subject, self.observe(&look.context).await));
+            findings.push(Finding::from_observed(&ready_context.subject, self.observe(&ready_context.context).await));
         }
         findings
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.ask(context, until(context, LOOK)).await {
+        match self.query_observe(context, call_deadline(context, READ_TIMEOUT)).await {
             None => Observed::Unobservable,
             Some(Ok((true, evidence))) => Observed::Done { evidence },
             Some(Ok((false, evidence))) => Observed::NotDone { evidence, before: Value::Null },
-            Some(Err(failure)) => failure.observed(),
+            Some(Err(failure)) => failure.into_observed(),
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
         let mut redactor = Redactor::default();
         let request = match self.prepare(context, &self.method, &self.params.url, &mut redactor) {
             Ok(request) => self.with_body(request),
-            Err(failure) => return Ok(Failure { reason: redactor.clean(&failure.reason), ..failure }.not_sent()),
+            Err(failure) => return Ok(Failure { reason: redactor.clean(&failure.reason), ..failure }.into_not_sent()),
         };
         context.permit()?;
-        Ok(match send("http", until, request).await {
-            Ok(answer) => {
-                waited_out(&answer, until).await;
-                self.judge(&answer, &redactor)
+        Ok(match send("http", deadline, request).await {
+            Ok(response) => {
+                honour_retry_after(&response, deadline).await;
+                self.classify_response(&response, &redactor)
             }
-            Err(failure) => Failure { reason: redactor.clean(&failure.reason), ..failure }.applied(),
+            Err(failure) => Failure { reason: redactor.clean(&failure.reason), ..failure }.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.ask_for(context, until(context, LOOK)).await {
-            // Called only after an answer with an expected status.
+        match self.query_outputs(context, call_deadline(context, READ_TIMEOUT)).await {
+            // `verify` is called only after a response with an expected status.
             None => Verified::yes("answered as expected; there is nothing to look at"),
             Some(Ok((true, evidence, Ok(outputs)))) => Verified::Yes { evidence, outputs },
-            Some(Ok((true, evidence, Err(why)))) => Verified::NotYet { evidence: format!("{why}: {evidence}") },
+            Some(Ok((true, evidence, Err(reason)))) => Verified::NotYet { evidence: format!("{reason}: {evidence}") },
             Some(Ok((false, evidence, _))) => Verified::NotYet { evidence },
-            Some(Err(failure)) => failure.verified(),
+            Some(Err(failure)) => failure.into_verified(),
         }
     }
 
     async fn warm(&self) {
-        let _told_when_it_counts = self.clients.http(self.params.ca_file.as_deref());
+        let _warmed = self.clients.http(self.params.ca_file.as_deref());
     }
 
     fn verify_interval(&self) -> Duration {

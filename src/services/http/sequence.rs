@@ -1,4 +1,4 @@
-//! HTTP requests one after the other, with values and cookies handed from one to the next.
+//! The probe that sends HTTP requests in sequence, passing values and cookies from each step to the next.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,88 +8,88 @@ use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, COOKIE, HeaderName, HeaderValue};
 use serde_json::Value;
 
-use super::cookies::Cookies;
-use super::expect::{Expect, Identity, Wanted};
-use super::probe::{cannot_be_sent, header_name};
-use super::wire::{Answer, Call, Keep, Wire, parse_method, parse_url, sensitive};
-use super::{HttpSend, HttpSequenceProbe, HttpStep, SentText, StepText};
+use super::cookies::CookieJar;
+use super::expect::{Expect, ExpectConfig, RequestAuth};
+use super::probe::{invalid_header_value, parse_header_name};
+use super::wire::{Connector, KeepAlive, RequestParts, Response, parse_method, parse_url, sensitive_value};
+use super::{BodyField, HttpSend, HttpSequenceProbe, HttpStep, StepText};
 use crate::clients::Redactor;
 use crate::outside::redact::is_secret_key;
 use crate::ports::Probe;
-use crate::probing::classify::Fault;
-use crate::probing::stage::{at_step, step_of};
+use crate::probing::classify::ProbeError;
+use crate::probing::stage::{set_step, step_prefix};
 use crate::probing::{ProbeBuildError, ProbeContext, read_secret};
 use crate::settings::SecretText;
 use kernel::model::{CauseKind, HumanDuration, Observation};
 
-/// A taken value is this long at most, in bytes.
-const TAKEN_LIMIT: usize = 16 * 1024;
+/// Maximum size of a captured value.
+const MAX_CAPTURED_BYTES: usize = 16 * 1024;
 
-/// A sequence has so many steps at most; `check` says so before.
-const MOST_STEPS: usize = 8;
+/// Maximum number of steps. `check` reports a violation earlier.
+const MAX_STEPS: usize = 8;
 
 /// See [`HttpSequenceProbe`].
 pub struct HttpSequence {
     steps: Vec<Step>,
     max_latency: Option<HumanDuration>,
-    wire: Wire,
+    connector: Connector,
 }
 
 struct Step {
     url: SecretText,
     method: Method,
     headers: Vec<(HeaderName, StepText)>,
-    send: Option<(HttpSend, Vec<SentText>)>,
+    send: Option<(HttpSend, Vec<BodyField>)>,
     expect: Expect,
     take: BTreeMap<String, String>,
 }
 
-/// What one attempt holds from step to step; it dies with it.
+/// The state that one attempt carries from step to step.
 #[derive(Default)]
-struct Carried {
-    taken: BTreeMap<String, String>,
-    cookies: Cookies,
+struct SequenceState {
+    captured: BTreeMap<String, String>,
+    cookies: CookieJar,
     redactor: Redactor,
 }
 
 impl HttpSequence {
-    /// Checks the parameters.
+    /// Validates the parameters and builds the probe.
     ///
     /// # Errors
-    /// Names the parameter that cannot be used.
+    /// Returns an error that names the invalid parameter.
     pub fn new(config: &HttpSequenceProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
-        if config.steps.is_empty() || config.steps.len() > MOST_STEPS {
-            return Err(ProbeBuildError::new("steps", format!("there have to be 1 to {MOST_STEPS}")));
+        if config.steps.is_empty() || config.steps.len() > MAX_STEPS {
+            return Err(ProbeBuildError::new("steps", format!("there have to be 1 to {MAX_STEPS}")));
         }
-        let steps = config.steps.iter().enumerate().map(|(place, step)| {
-            let within =
-                |error: ProbeBuildError| ProbeBuildError { field: format!("steps[{place}].{}", error.field), ..error };
-            Step::new(step).map_err(within)
+        let steps = config.steps.iter().enumerate().map(|(index, step)| {
+            let prefix_field =
+                |error: ProbeBuildError| ProbeBuildError { field: format!("steps[{index}].{}", error.field), ..error };
+            Step::new(step).map_err(prefix_field)
         });
         Ok(Self {
             steps: steps.collect::<Result<_, _>>()?,
             max_latency: config.max_latency,
-            wire: Wire::new(context, config.ca_file.as_deref())?,
+            connector: Connector::new(context, config.ca_file.as_deref())?,
         })
     }
 
-    async fn look(&self) -> Result<Duration, Fault> {
-        let mut carried = Carried::default();
+    async fn run_steps(&self) -> Result<Duration, ProbeError> {
+        let mut state = SequenceState::default();
         let mut latency = Duration::ZERO;
-        // At most eight.
-        let of = u8::try_from(self.steps.len()).unwrap_or(u8::MAX);
-        for (number, step) in (1..=of).zip(&self.steps) {
-            at_step(number, of);
-            let took = step.carry_out(&self.wire, &mut carried).await.map_err(|fault| Fault {
-                detail: format!("{}{}", step_of(number, of), carried.redactor.clean(&fault.detail)),
-                ..fault
+        // There are at most eight steps.
+        let total = u8::try_from(self.steps.len()).unwrap_or(u8::MAX);
+        for (number, step) in (1..=total).zip(&self.steps) {
+            set_step(number, total);
+            let elapsed = step.execute(&self.connector, &mut state).await.map_err(|error| ProbeError {
+                detail: format!("{}{}", step_prefix(number, total), state.redactor.clean(&error.detail)),
+                ..error
             })?;
-            latency += took;
+            latency += elapsed;
         }
         match self.max_latency {
-            Some(most) if latency > most.get() => Err(Fault::theirs(
+            Some(max_latency) if latency > max_latency.get() => Err(ProbeError::target(
                 CauseKind::Slow,
-                format!("all {of} steps took {}, more than {most}", HumanDuration(latency)),
+                format!("all {total} steps took {}, more than {max_latency}", HumanDuration(latency)),
             )),
             _ => Ok(latency),
         }
@@ -98,9 +98,9 @@ impl HttpSequence {
 
 impl Probe for HttpSequence {
     async fn attempt(&self) -> Observation {
-        match self.look().await {
+        match self.run_steps().await {
             Ok(latency) => Observation::up(latency),
-            Err(fault) => fault.into(),
+            Err(error) => error.into(),
         }
     }
 }
@@ -114,7 +114,7 @@ impl Step {
         let method = parse_method(config.method.as_deref().unwrap_or(default))?;
         let mut headers = Vec::with_capacity(config.headers.len());
         for (name, text) in &config.headers {
-            headers.push((header_name(name)?, text.clone()));
+            headers.push((parse_header_name(name)?, text.clone()));
         }
         let send = match &config.send {
             Some(send) => {
@@ -123,7 +123,7 @@ impl Step {
             }
             None => None,
         };
-        let expect = Expect::new(&Wanted {
+        let expect = Expect::new(&ExpectConfig {
             status: &config.status,
             contains: config.contains.as_deref(),
             matches: config.matches.as_deref(),
@@ -133,150 +133,153 @@ impl Step {
         Ok(Self { url: config.url.clone(), method, headers, send, expect, take: config.take.clone() })
     }
 
-    /// How long it took, from when the target began to be waited for.
-    async fn carry_out(&self, wire: &Wire, carried: &mut Carried) -> Result<Duration, Fault> {
-        let (call, identity) = self.call(carried).await?;
+    /// Runs the step and returns its latency, excluding name resolution.
+    async fn execute(&self, connector: &Connector, state: &mut SequenceState) -> Result<Duration, ProbeError> {
+        let (call, auth) = self.build_request(state).await?;
         let mut started = Instant::now();
-        let request = call.request(Keep::No);
-        let mut connection = wire.connect(&request.place, &mut started).await?;
-        let answer = request.over(&mut connection).await?;
-        let took = started.elapsed();
-        carried.cookies.take(&call.url, &answer.cookies);
-        // Before anything is said of the answer, what is secret in it has to be known.
-        let taken = self.take_from(&answer, carried);
-        self.expect.check(&answer, took, identity).map_err(|fault| throttled(fault, answer.status))?;
-        taken.map(|()| took)
+        let request = call.encode(KeepAlive::No);
+        let mut connection = connector.connect(&request.origin, &mut started).await?;
+        let response = request.send(&mut connection).await?;
+        let elapsed = started.elapsed();
+        state.cookies.store(&call.url, &response.cookies);
+        // Capture first, so that the values are redacted from any error about the response.
+        let captured = self.capture_values(&response, state);
+        self.expect.check(&response, elapsed, auth).map_err(|error| reclassify_throttling(error, response.status))?;
+        captured.map(|()| elapsed)
     }
 
-    /// What is sent, with secrets read and taken values put in.
-    async fn call(&self, carried: &mut Carried) -> Result<(Call, Identity), Fault> {
+    /// Builds the request, with secrets and captured values filled in.
+    async fn build_request(&self, state: &mut SequenceState) -> Result<(RequestParts, RequestAuth), ProbeError> {
         let address = read_secret(&self.url).await?;
-        let mut identity = Identity::Untold;
+        let mut auth = RequestAuth::Anonymous;
         if matches!(self.url, SecretText::Reference(_)) {
-            carried.redactor.hide_url(&address);
-            identity = Identity::Told;
+            state.redactor.hide_url(&address);
+            auth = RequestAuth::Credentials;
         }
-        let (mut call, told) = Call::new(self.method.clone(), &address)?;
-        if told {
-            identity = Identity::Told;
+        let (mut call, has_credentials) = RequestParts::new(self.method.clone(), &address)?;
+        if has_credentials {
+            auth = RequestAuth::Credentials;
         }
-        let jar = carried.cookies.header(&call.url);
-        call.headers.extend(jar.and_then(|text| sensitive(&text)).map(|value| (COOKIE, value)));
+        let jar = state.cookies.header(&call.url);
+        call.headers.extend(jar.and_then(|text| sensitive_value(&text)).map(|value| (COOKIE, value)));
         for (name, text) in &self.headers {
             if is_credential(name.as_str(), text) {
-                identity = identity.max(Identity::Told);
+                auth = auth.max(RequestAuth::Credentials);
             }
-            let value =
-                sensitive(&text_of(text, carried).await?).ok_or_else(|| self.unsendable(name, text, carried))?;
+            let value = sensitive_value(&resolve_text(text, state).await?)
+                .ok_or_else(|| self.header_value_error(name, text, state))?;
             call.headers.insert(name.clone(), value);
         }
         if let Some((send, texts)) = &self.send {
-            if texts.iter().any(|sent| is_credential(&sent.name, &sent.text)) {
-                identity = Identity::LogsIn;
+            if texts.iter().any(|field| is_credential(&field.name, &field.text)) {
+                auth = RequestAuth::Login;
             }
-            let (kind, body) = body_of(send, texts, carried).await?;
-            if let Some(kind) = kind {
-                call.headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(kind));
+            let (content_type, body) = build_body(send, texts, state).await?;
+            if let Some(content_type) = content_type {
+                call.headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
             }
             call.body = body;
         }
-        Ok((call, identity))
+        Ok((call, auth))
     }
 
-    /// Is it the target's own value that no header can hold, or ours?
-    fn unsendable(&self, name: &HeaderName, text: &StepText, carried: &Carried) -> Fault {
-        let bad = |taken: &&String| carried.taken.get(*taken).is_some_and(|value| sensitive(value).is_none());
+    /// Returns the error for an invalid header value, attributed to the target if a captured value caused it.
+    fn header_value_error(&self, name: &HeaderName, text: &StepText, state: &SequenceState) -> ProbeError {
+        let is_invalid =
+            |taken: &&String| state.captured.get(*taken).is_some_and(|value| sensitive_value(value).is_none());
         let names = text.parts().into_iter().filter_map(|part| match part {
             StepText::Taken { taken } => Some(taken),
             _ => None,
         });
-        match names.into_iter().find(bad) {
-            Some(taken) => Fault::theirs(
+        match names.into_iter().find(is_invalid) {
+            Some(taken) => ProbeError::target(
                 CauseKind::HttpBody,
                 format!("the value that was taken as {taken} cannot be sent in the header {name}"),
             ),
-            None => cannot_be_sent(name),
+            None => invalid_header_value(name),
         }
     }
 
-    fn take_from(&self, answer: &Answer, carried: &mut Carried) -> Result<(), Fault> {
+    fn capture_values(&self, response: &Response, state: &mut SequenceState) -> Result<(), ProbeError> {
         if self.take.is_empty() {
             return Ok(());
         }
-        let wrong = |text: String| Fault::theirs(CauseKind::HttpBody, text);
-        let body: Value = serde_json::from_slice(&answer.body).map_err(|_| {
-            wrong(if answer.whole { "the body is not JSON" } else { "the body is longer than 1 MiB" }.to_owned())
+        let body_error = |text: String| ProbeError::target(CauseKind::HttpBody, text);
+        let body: Value = serde_json::from_slice(&response.body).map_err(|_| {
+            body_error(
+                if response.is_complete { "the body is not JSON" } else { "the body is longer than 1 MiB" }.to_owned(),
+            )
         })?;
         for (name, pointer) in &self.take {
             let text = match body.pointer(pointer) {
                 Some(Value::String(text)) => text.clone(),
                 Some(Value::Number(number)) => number.to_string(),
                 Some(Value::Bool(bool)) => bool.to_string(),
-                Some(_) => return Err(wrong(format!("{pointer} in the body is no text, to be taken as {name}"))),
-                None => return Err(wrong(format!("there is no {pointer} in the body, to be taken as {name}"))),
+                Some(_) => return Err(body_error(format!("{pointer} in the body is no text, to be taken as {name}"))),
+                None => return Err(body_error(format!("there is no {pointer} in the body, to be taken as {name}"))),
             };
-            if text.len() > TAKEN_LIMIT {
-                return Err(wrong(format!("{pointer} in the body is longer than 16 KiB, too long for {name}")));
+            if text.len() > MAX_CAPTURED_BYTES {
+                return Err(body_error(format!("{pointer} in the body is longer than 16 KiB, too long for {name}")));
             }
-            carried.redactor.hide(&text);
-            carried.taken.insert(name.clone(), text);
+            state.redactor.hide(&text);
+            state.captured.insert(name.clone(), text);
         }
         Ok(())
     }
 }
 
-/// Does a text that stands under this name say who we are? A value that the target itself gave does
-/// not: a target that does not take that is broken.
+/// Returns true if `text` under `name` is a configured credential. A value captured from the target is not: a target
+/// that rejects its own value is broken.
 fn is_credential(name: &str, text: &StepText) -> bool {
-    let plain = || text.parts().iter().all(|part| matches!(part, StepText::Plain(_)));
-    text.is_ours() || (is_secret_key(name) && plain())
+    let is_literal = || text.parts().iter().all(|part| matches!(part, StepText::Plain(_)));
+    text.has_secret() || (is_secret_key(name) && is_literal())
 }
 
-/// Somebody limits how often we may ask; that says nothing of what it stands for.
-fn throttled(fault: Fault, status: u16) -> Fault {
-    if fault.kind == CauseKind::HttpStatus && status == 429 {
-        return Fault::ours(CauseKind::LocalThrottled, "the status is 429: we have asked too often");
+/// Reclassifies status 429 as local throttling, which says nothing about the target's health.
+fn reclassify_throttling(error: ProbeError, status: u16) -> ProbeError {
+    if error.kind == CauseKind::HttpStatus && status == 429 {
+        return ProbeError::local(CauseKind::LocalThrottled, "the status is 429: we have asked too often");
     }
-    fault
+    error
 }
 
-/// A text with its secrets read and its taken values put in.
-async fn text_of(text: &StepText, carried: &mut Carried) -> Result<String, Fault> {
-    let mut whole = String::new();
+/// Resolves the secrets and captured values in `text`.
+async fn resolve_text(text: &StepText, state: &mut SequenceState) -> Result<String, ProbeError> {
+    let mut resolved = String::new();
     for part in text.parts() {
         match part {
-            StepText::Plain(text) => whole.push_str(text),
+            StepText::Plain(text) => resolved.push_str(text),
             StepText::Secret(secret) => {
                 let text = read_secret(&SecretText::Reference(secret.clone())).await?;
-                carried.redactor.hide(&text);
-                whole.push_str(&text);
+                state.redactor.hide(&text);
+                resolved.push_str(&text);
             }
             StepText::Taken { taken } => {
-                let value = carried.taken.get(taken).ok_or_else(|| {
+                let value = state.captured.get(taken).ok_or_else(|| {
                     let text = format!("no earlier step took `{taken}`");
-                    Fault::ours(CauseKind::LocalCredentials, text)
+                    ProbeError::local(CauseKind::LocalCredentials, text)
                 })?;
-                whole.push_str(value);
+                resolved.push_str(value);
             }
-            // `parts` has taken it apart.
+            // `parts` has already flattened joins.
             StepText::Join { .. } => {}
         }
     }
-    Ok(whole)
+    Ok(resolved)
 }
 
-/// The body, and its type where that is fixed.
-async fn body_of(
+/// Builds the body and returns it with its content type, if that is implied.
+async fn build_body(
     send: &HttpSend,
-    texts: &[SentText],
-    carried: &mut Carried,
-) -> Result<(Option<&'static str>, Bytes), Fault> {
+    texts: &[BodyField],
+    state: &mut SequenceState,
+) -> Result<(Option<&'static str>, Bytes), ProbeError> {
     match send {
-        HttpSend::Body(text) => Ok((None, text_of(text, carried).await?.into())),
+        HttpSend::Body(text) => Ok((None, resolve_text(text, state).await?.into())),
         HttpSend::Form(_) => {
             let mut pairs = Vec::with_capacity(texts.len());
-            for sent in texts {
-                pairs.push((&sent.name, text_of(&sent.text, carried).await?));
+            for field in texts {
+                pairs.push((&field.name, resolve_text(&field.text, state).await?));
             }
             let mut form = url::form_urlencoded::Serializer::new(String::new());
             form.extend_pairs(pairs);
@@ -284,10 +287,10 @@ async fn body_of(
         }
         HttpSend::Json(value) => {
             let mut value = value.clone();
-            for sent in texts {
-                let text = text_of(&sent.text, carried).await?;
-                if let Some(place) = value.pointer_mut(&sent.pointer) {
-                    *place = Value::String(text);
+            for field in texts {
+                let text = resolve_text(&field.text, state).await?;
+                if let Some(slot) = value.pointer_mut(&field.pointer) {
+                    *slot = Value::String(text);
                 }
             }
             Ok((Some("application/json"), value.to_string().into()))

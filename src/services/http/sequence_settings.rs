@@ -1,4 +1,4 @@
-//! Several HTTP requests, one after the other.
+//! The parameters of the HTTP sequence probe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,23 +11,26 @@ use serde_json::Value;
 use crate::outside::redact::is_secret_key;
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{CONNECTION, OURS, down, unknown};
+use crate::services::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::{file_is_there, json_pointer, method, not_zero, pattern, plain_name, statuses};
+use crate::settings::common::{
+    validate_file, validate_json_pointer, validate_method, validate_name_key, validate_nonzero, validate_regex,
+    validate_statuses,
+};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::{Secret, SecretText};
 use crate::settings::secrets;
 use kernel::model::{CauseKind, HumanDuration};
 
-/// A sequence has so many steps at most.
-const MOST_STEPS: usize = 8;
+/// Maximum number of steps in a sequence.
+const MAX_STEPS: usize = 8;
 
-/// A step takes so many values at most.
-const MOST_TAKEN: usize = 8;
+/// Maximum number of values that a step captures.
+const MAX_CAPTURES: usize = 8;
 
-/// What a table is called that stands for a text within `send`.
-const REFERENCES: [&str; 5] = ["env", "file", "credential", "taken", "join"];
+/// The keys that mark a table within `send` as a string reference.
+const REFERENCE_KEYS: [&str; 5] = ["env", "file", "credential", "taken", "join"];
 
 /// Sends several HTTP requests in order, as a user would: log in, then read data. The target is up if the response
 /// to each step is as configured. The first step that fails determines the cause, and the detail names it. The
@@ -158,11 +161,13 @@ impl<'de> Deserialize<'de> for StepText {
                     Some("credential") => StepText::Secret(Secret::Credential(map.next_value()?)),
                     Some("taken") => StepText::Taken { taken: map.next_value()? },
                     Some("join") => StepText::Join { join: map.next_value()? },
-                    Some(other) => return Err(de::Error::unknown_field(other, &REFERENCES)),
+                    Some(other) => return Err(de::Error::unknown_field(other, &REFERENCE_KEYS)),
                     None => return Err(de::Error::custom("expected one of env, file, credential, taken, join")),
                 };
                 match map.next_key::<String>()? {
-                    Some(second) => Err(de::Error::custom(format!("`{second}` is one too many: a text is one thing"))),
+                    Some(extra_key) => {
+                        Err(de::Error::custom(format!("`{extra_key}` is one too many: a text is one thing")))
+                    }
                     None => Ok(text),
                 }
             }
@@ -172,16 +177,16 @@ impl<'de> Deserialize<'de> for StepText {
 }
 
 impl StepText {
-    /// Does it hold a secret of ours?
-    pub fn is_ours(&self) -> bool {
+    /// Returns true if the text contains a secret reference.
+    pub fn has_secret(&self) -> bool {
         match self {
             Self::Secret(_) => true,
-            Self::Join { join } => join.iter().any(Self::is_ours),
+            Self::Join { join } => join.iter().any(Self::has_secret),
             Self::Plain(_) | Self::Taken { .. } => false,
         }
     }
 
-    /// The parts that are no `join`, in their order.
+    /// Returns the parts in order, with joins flattened.
     pub fn parts(&self) -> Vec<&Self> {
         match self {
             Self::Join { join } => join.iter().flat_map(Self::parts).collect(),
@@ -191,64 +196,64 @@ impl StepText {
 }
 
 impl HttpSend {
-    /// The texts in it, with the JSON pointer of each (of a form: `/NAME`), and the name that it
-    /// stands under.
+    /// Returns the strings in the body, each with its JSON pointer (`/NAME` for a form) and key.
     ///
     /// # Errors
-    /// What is wrong with a table that stands for a text.
-    pub fn texts(&self) -> Result<Vec<SentText>, String> {
-        let mut found = Vec::new();
+    /// Fails if a reference table is malformed.
+    pub fn texts(&self) -> Result<Vec<BodyField>, String> {
+        let mut body_fields = Vec::new();
         match self {
             Self::Body(text) => {
-                found.push(SentText { pointer: String::new(), name: String::new(), text: text.clone() });
+                body_fields.push(BodyField { pointer: String::new(), name: String::new(), text: text.clone() });
             }
-            Self::Form(fields) => found.extend(fields.iter().map(|(name, text)| SentText {
-                pointer: format!("/{}", escaped(name)),
+            Self::Form(fields) => body_fields.extend(fields.iter().map(|(name, text)| BodyField {
+                pointer: format!("/{}", escape_pointer(name)),
                 name: name.clone(),
                 text: text.clone(),
             })),
-            Self::Json(value) => texts_of(value, String::new(), "", &mut found)?,
+            Self::Json(value) => collect_texts(value, String::new(), "", &mut body_fields)?,
         }
-        Ok(found)
+        Ok(body_fields)
     }
 }
 
-/// A text within what is sent.
+/// A string within a request body.
 #[derive(Clone, Debug)]
-pub struct SentText {
-    /// Where it stands (RFC 6901).
+pub struct BodyField {
+    /// The location, as a JSON pointer (RFC 6901).
     pub pointer: String,
-    /// The key that it stands under; empty where there is none.
+    /// The key of the string, or empty if it has none.
     pub name: String,
-    /// What it is.
+    /// The string or reference.
     pub text: StepText,
 }
 
-fn escaped(key: &str) -> String {
+fn escape_pointer(key: &str) -> String {
     key.replace('~', "~0").replace('/', "~1")
 }
 
-fn texts_of(value: &Value, pointer: String, name: &str, found: &mut Vec<SentText>) -> Result<(), String> {
-    let one = |text| SentText { pointer: pointer.clone(), name: name.to_owned(), text };
+fn collect_texts(value: &Value, pointer: String, name: &str, body_fields: &mut Vec<BodyField>) -> Result<(), String> {
+    let field = |text| BodyField { pointer: pointer.clone(), name: name.to_owned(), text };
     match value {
-        Value::String(text) => found.push(one(StepText::Plain(text.clone()))),
+        Value::String(text) => body_fields.push(field(StepText::Plain(text.clone()))),
         Value::Array(items) => {
-            for (place, item) in items.iter().enumerate() {
-                texts_of(item, format!("{pointer}/{place}"), name, found)?;
+            for (index, item) in items.iter().enumerate() {
+                collect_texts(item, format!("{pointer}/{index}"), name, body_fields)?;
             }
         }
         Value::Object(table) => {
-            let only = table.keys().next().filter(|key| table.len() == 1 && REFERENCES.contains(&key.as_str()));
-            if only.is_some() {
-                // Its own words could repeat what is in it.
+            let reference_key =
+                table.keys().next().filter(|key| table.len() == 1 && REFERENCE_KEYS.contains(&key.as_str()));
+            if reference_key.is_some() {
+                // Discard the deserializer's message, which could quote the content.
                 let text = StepText::deserialize(value).map_err(|_| {
                     format!("the table at `{pointer}` stands for a text, and is none: write for example {{ env = \"NAME\" }}")
                 })?;
-                found.push(one(text));
+                body_fields.push(field(text));
                 return Ok(());
             }
             for (key, inner) in table {
-                texts_of(inner, format!("{pointer}/{}", escaped(key)), key, found)?;
+                collect_texts(inner, format!("{pointer}/{}", escape_pointer(key)), key, body_fields)?;
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
@@ -256,7 +261,7 @@ fn texts_of(value: &Value, pointer: String, name: &str, found: &mut Vec<SentText
     Ok(())
 }
 
-const HTTP_SEQUENCE: &[CauseRow] = &[
+const HTTP_SEQUENCE_CAUSES: &[CauseRow] = &[
     down(CauseKind::HttpStatus, "the status code of a step is not one of its `status`"),
     down(
         CauseKind::HttpBody,
@@ -274,33 +279,33 @@ const HTTP_SEQUENCE: &[CauseRow] = &[
 
 impl ProbeParameters for HttpSequenceProbe {
     const ABOUT: &'static str = "Sends several HTTP requests in order, for example to log in and then read data.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[HTTP_SEQUENCE, CONNECTION, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[HTTP_SEQUENCE_CAUSES, CONNECTION, LOCAL];
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
-        let steps = at.key("steps");
-        if self.steps.is_empty() || self.steps.len() > MOST_STEPS {
+    fn check(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
+        let steps = path.key("steps");
+        if self.steps.is_empty() || self.steps.len() > MAX_STEPS {
             report.error(
                 "how_many_steps",
                 &steps,
-                format!("a sequence has 1 to {MOST_STEPS} steps, and this one has {}", self.steps.len()),
+                format!("a sequence has 1 to {MAX_STEPS} steps, and this one has {}", self.steps.len()),
                 "leave some out, or make two probes of it",
             );
         }
         let mut taken = BTreeSet::new();
-        for (place, step) in self.steps.iter().enumerate() {
-            step.check(&steps.index(place), report, &taken);
+        for (index, step) in self.steps.iter().enumerate() {
+            step.validate(&steps.index(index), report, &taken);
             taken.extend(step.take.keys().map(String::as_str));
         }
-        not_zero(report, &at.key("max_latency"), self.max_latency);
+        validate_nonzero(report, &path.key("max_latency"), self.max_latency);
         if let Some(latency) = self.max_latency.filter(|latency| *latency >= timeout) {
             report.warn(
                 "never_slow",
-                &at.key("max_latency"),
+                &path.key("max_latency"),
                 format!("a sequence that takes {latency} has already run into the timeout of {timeout}"),
                 "write a `max_latency` that is shorter than `timeout`",
             );
         }
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
@@ -309,68 +314,72 @@ impl ProbeParameters for HttpSequenceProbe {
 }
 
 impl HttpStep {
-    fn check(&self, at: &Path, report: &mut Report<'_>, taken: &BTreeSet<&str>) {
-        secrets::address(report, &at.key("url"), &self.url, &["https", "http"]);
-        if let Some(wanted) = &self.method {
-            method(report, &at.key("method"), wanted);
+    fn validate(&self, path: &Path, report: &mut Report<'_>, taken: &BTreeSet<&str>) {
+        secrets::validate_url(report, &path.key("url"), &self.url, &["https", "http"]);
+        if let Some(method_name) = &self.method {
+            validate_method(report, &path.key("method"), method_name);
         }
-        self.check_headers(&at.key("headers"), report, taken);
-        self.check_send(&at.key("send"), report, taken);
-        statuses(report, &at.key("status"), &self.status);
-        pattern(report, &at.key("matches"), self.matches.as_deref());
+        self.validate_headers(&path.key("headers"), report, taken);
+        self.validate_send(&path.key("send"), report, taken);
+        validate_statuses(report, &path.key("status"), &self.status);
+        validate_regex(report, &path.key("matches"), self.matches.as_deref());
         for pointer in self.json.keys() {
-            json_pointer(report, &at.key("json").key(pointer), pointer, true);
+            validate_json_pointer(report, &path.key("json").key(pointer), pointer, true);
         }
-        let take = at.key("take");
-        if self.take.len() > MOST_TAKEN {
+        let take = path.key("take");
+        if self.take.len() > MAX_CAPTURES {
             report.error(
                 "too_many",
                 &take,
                 format!("this step takes {} values", self.take.len()),
-                format!("take {MOST_TAKEN} at most"),
+                format!("take {MAX_CAPTURES} at most"),
             );
         }
         for (name, pointer) in &self.take {
-            plain_name(report, &take.key(name), name);
-            json_pointer(report, &take.key(name), pointer, false);
+            validate_name_key(report, &take.key(name), name);
+            validate_json_pointer(report, &take.key(name), pointer, false);
         }
     }
 
-    fn check_headers(&self, at: &Path, report: &mut Report<'_>, taken: &BTreeSet<&str>) {
+    fn validate_headers(&self, path: &Path, report: &mut Report<'_>, taken: &BTreeSet<&str>) {
         for (name, text) in &self.headers {
-            let alone = |text| BTreeMap::from([(name.clone(), text)]);
+            let single_header = |text| BTreeMap::from([(name.clone(), text)]);
             match text {
-                StepText::Plain(plain) => secrets::headers(report, at, &alone(SecretText::Plain(plain.clone()))),
-                StepText::Secret(secret) => secrets::headers(report, at, &alone(SecretText::Reference(secret.clone()))),
+                StepText::Plain(plain) => {
+                    secrets::validate_headers(report, path, &single_header(SecretText::Plain(plain.clone())))
+                }
+                StepText::Secret(secret) => {
+                    secrets::validate_headers(report, path, &single_header(SecretText::Reference(secret.clone())))
+                }
                 StepText::Taken { .. } | StepText::Join { .. } => {
-                    secrets::header_name(report, &at.key(name), name);
-                    check_text(report, &at.key(name), name, text, taken);
+                    secrets::validate_header_name(report, &path.key(name), name);
+                    validate_text(report, &path.key(name), name, text, taken);
                 }
             }
         }
     }
 
-    fn check_send(&self, at: &Path, report: &mut Report<'_>, taken: &BTreeSet<&str>) {
+    fn validate_send(&self, path: &Path, report: &mut Report<'_>, taken: &BTreeSet<&str>) {
         let Some(send) = &self.send else { return };
         let key = match send {
             HttpSend::Json(_) => "json",
             HttpSend::Form(_) => "form",
             HttpSend::Body(_) => "body",
         };
-        let at = at.key(key);
+        let path = path.key(key);
         match send.texts() {
             Ok(texts) => {
-                for SentText { name, text, .. } in &texts {
-                    let place = if matches!(send, HttpSend::Form(_)) { at.key(name) } else { at.clone() };
-                    check_text(report, &place, name, text, taken);
+                for BodyField { name, text, .. } in &texts {
+                    let field_path = if matches!(send, HttpSend::Form(_)) { path.key(name) } else { path.clone() };
+                    validate_text(report, &field_path, name, text, taken);
                 }
             }
-            Err(wrong) => report.error("wrong_value", &at, wrong, "see `failoverd probes http_sequence`"),
+            Err(error) => report.error("wrong_value", &path, error, "see `failoverd probes http_sequence`"),
         }
         if matches!(self.method.as_deref(), Some("GET" | "HEAD")) {
             report.error(
                 "contradiction",
-                &at,
+                &path,
                 "GET and HEAD send no body",
                 "leave `method` out (then it is POST), or leave `send` out",
             );
@@ -378,19 +387,19 @@ impl HttpStep {
     }
 }
 
-/// What a text refers to: what an earlier step took, and no secret in the file.
-fn check_text(report: &mut Report<'_>, at: &Path, name: &str, text: &StepText, taken: &BTreeSet<&str>) {
+/// Validates that captured values come from an earlier step and that no secret is in plaintext.
+fn validate_text(report: &mut Report<'_>, path: &Path, name: &str, text: &StepText, taken: &BTreeSet<&str>) {
     let parts = text.parts();
-    let in_parts = parts.iter().any(|part| !matches!(part, StepText::Plain(_)));
+    let has_references = parts.iter().any(|part| !matches!(part, StepText::Plain(_)));
     for part in parts {
         match part {
             StepText::Plain(plain) => {
-                // `Bearer ` before a reference is no secret, whatever the header is called.
-                let name = if in_parts && is_secret_key(name) { "" } else { name };
-                secrets::text(report, at, name, &SecretText::Plain(plain.clone()));
+                // A literal such as `Bearer ` before a reference is not a secret, whatever the header's name.
+                let name = if has_references && is_secret_key(name) { "" } else { name };
+                secrets::validate_text(report, path, name, &SecretText::Plain(plain.clone()));
             }
             StepText::Secret(secret) => {
-                secrets::text(report, at, name, &SecretText::Reference(secret.clone()));
+                secrets::validate_text(report, path, name, &SecretText::Reference(secret.clone()));
             }
             StepText::Taken { taken: wanted } if !taken.contains(wanted.as_str()) => {
                 let fix = if taken.is_empty() {
@@ -398,7 +407,7 @@ fn check_text(report: &mut Report<'_>, at: &Path, name: &str, text: &StepText, t
                 } else {
                     crate::settings::suggest::fix(wanted, "taken value", taken.iter().copied())
                 };
-                report.error("unknown_name", at, format!("no earlier step takes `{wanted}`"), fix);
+                report.error("unknown_name", path, format!("no earlier step takes `{wanted}`"), fix);
             }
             StepText::Taken { .. } | StepText::Join { .. } => {}
         }

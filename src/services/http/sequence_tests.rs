@@ -3,11 +3,13 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::services::probe::tests::*;
 
-/// A server that hands each request (with its body) to `answer`; and what it was asked.
-async fn site(answer: impl Fn(&str) -> String + Send + Sync + Clone + 'static) -> (Server, UnboundedReceiver<String>) {
-    let (seen, requests) = unbounded_channel();
+/// Starts a server that passes each request, with its body, to `respond`. Also returns the requests it receives.
+async fn start_site(
+    respond: impl Fn(&str) -> String + Send + Sync + Clone + 'static,
+) -> (Server, UnboundedReceiver<String>) {
+    let (request_sender, requests) = unbounded_channel();
     let server = Server::start(move |_, mut stream| {
-        let (answer, seen) = (answer.clone(), seen.clone());
+        let (respond, request_sender) = (respond.clone(), request_sender.clone());
         async move {
             while let Some(mut request) = read_request(&mut stream).await {
                 let length = request.to_lowercase().lines().find_map(|line| {
@@ -18,8 +20,8 @@ async fn site(answer: impl Fn(&str) -> String + Send + Sync + Clone + 'static) -
                     return;
                 }
                 request.push_str(&String::from_utf8_lossy(&body));
-                let text = answer(&request);
-                let _ = seen.send(request);
+                let text = respond(&request);
+                let _ = request_sender.send(request);
                 if stream.write_all(text.as_bytes()).await.is_err() {
                     return;
                 }
@@ -30,11 +32,11 @@ async fn site(answer: impl Fn(&str) -> String + Send + Sync + Clone + 'static) -
     (server, requests)
 }
 
-fn answer(status: &str, body: &str) -> String {
+fn response(status: &str, body: &str) -> String {
     format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
-/// A shop: logs in with a form, reads with a token and a cookie.
+/// A shop with a form login, whose reads need a token and a cookie.
 fn shop(request: &str) -> String {
     if request.starts_with("POST /login ") {
         if request.ends_with("\r\n\r\npassword=canary+pass%26word&user=probe") {
@@ -44,12 +46,16 @@ fn shop(request: &str) -> String {
                 body.len()
             );
         }
-        return answer("401 Unauthorized", "wrong: canary-pass");
+        return response("401 Unauthorized", "wrong: canary-pass");
     }
     let lower = request.to_lowercase();
-    let known =
+    let is_authenticated =
         lower.contains("authorization: bearer canary-token\r\n") && lower.contains("cookie: session=canary-cookie\r\n");
-    if known { answer("200 OK", r#"{"status":"ok"}"#) } else { answer("403 Forbidden", "no: canary-token") }
+    if is_authenticated {
+        response("200 OK", r#"{"status":"ok"}"#)
+    } else {
+        response("403 Forbidden", "no: canary-token")
+    }
 }
 
 fn steps(server: &Server, password: &std::path::Path, second: Value) -> Value {
@@ -73,30 +79,30 @@ fn sequence(steps: Value) -> Box<dyn AnyProbe> {
     probe(json!({ "http_sequence": { "steps": steps } }))
 }
 
-fn password(text: &str) -> tempfile::NamedTempFile {
+fn password_file(text: &str) -> tempfile::NamedTempFile {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text).unwrap();
     file
 }
 
 #[tokio::test]
-async fn what_the_login_gave_is_sent_by_the_next_step() {
-    let (server, mut requests) = site(shop).await;
-    let file = password("canary pass&word");
+async fn captured_values_and_cookies_reach_next_step() {
+    let (server, mut requests) = start_site(shop).await;
+    let file = password_file("canary pass&word");
     let probe = sequence(steps(&server, file.path(), json!({})));
     for _ in 0..2 {
-        let seen = attempt(&*probe, LONG).await;
-        assert_eq!((seen.health(), seen.cause()), (Health::Up, None), "{seen:?}");
+        let observation = attempt(&*probe, LONG_TIMEOUT).await;
+        assert_eq!((observation.health(), observation.cause()), (Health::Up, None), "{observation:?}");
         let login = requests.recv().await.unwrap();
         assert!(login.contains("content-type: application/x-www-form-urlencoded\r\n"), "{login}");
         assert!(!login.to_lowercase().contains("cookie:"), "cookies live for one attempt: {login}");
         assert!(requests.recv().await.unwrap().starts_with("GET /orders?canary-query HTTP/1.1\r\n"));
     }
-    // In a body as well, and in a table beside others.
+    // Captured values also work in a body, and a reference key next to other keys is literal.
     let other = json!({
         "send": { "json": { "who": { "taken": "id" }, "list": [1, { "join": ["n", { "taken": "number" }] }], "env": 1, "x": null } },
     });
-    assert_eq!(attempt(&*sequence(steps(&server, file.path(), other)), LONG).await.health(), Health::Up);
+    assert_eq!(attempt(&*sequence(steps(&server, file.path(), other)), LONG_TIMEOUT).await.health(), Health::Up);
     requests.recv().await.unwrap();
     let second = requests.recv().await.unwrap();
     assert!(second.starts_with("POST /orders") && second.contains("content-type: application/json\r\n"), "{second}");
@@ -105,10 +111,10 @@ async fn what_the_login_gave_is_sent_by_the_next_step() {
 }
 
 #[tokio::test]
-async fn the_step_that_failed_is_named_and_nothing_that_was_taken() {
-    let (server, _requests) = site(shop).await;
-    let file = password("canary pass&word");
-    for (second, kind, words) in [
+async fn error_names_step_and_redacts_captured_values() {
+    let (server, _requests) = start_site(shop).await;
+    let file = password_file("canary pass&word");
+    for (second, kind, expected) in [
         (json!({ "headers": {} }), CauseKind::HttpStatus, "step 2 of 2: the status is 403"),
         (json!({ "json": { "/status": "fine" } }), CauseKind::HttpBody, "step 2 of 2: /status is \"ok\""),
         (json!({ "status": [204] }), CauseKind::HttpStatus, "step 2 of 2: the status is 200"),
@@ -119,91 +125,91 @@ async fn the_step_that_failed_is_named_and_nothing_that_was_taken() {
             "step 2 of 2: ",
         ),
     ] {
-        let seen = attempt(&*sequence(steps(&server, file.path(), second)), LONG).await;
-        assert_saw(&seen, Health::Down, kind);
-        assert!(seen.cause().unwrap().detail.starts_with(words), "{seen:?}");
-        assert!(!format!("{seen:?}").contains("canary"), "{seen:?}");
+        let observation = attempt(&*sequence(steps(&server, file.path(), second)), LONG_TIMEOUT).await;
+        assert_observed(&observation, Health::Down, kind);
+        assert!(observation.cause().unwrap().detail.starts_with(expected), "{observation:?}");
+        assert!(!format!("{observation:?}").contains("canary"), "{observation:?}");
     }
-    // What a server echoes of it is not shown either.
-    let (echo, _requests) = site(|_| answer("200 OK", r#"{"access_token":"canary-token"}"#)).await;
+    // A captured value is redacted even if the server echoes it.
+    let (echo, _requests) = start_site(|_| response("200 OK", r#"{"access_token":"canary-token"}"#)).await;
     let step = json!([{
         "url": format!("http://{}/", echo.address),
         "take": { "token": "/access_token" },
         "json": { "/access_token": "another" },
     }]);
-    let seen = attempt(&*sequence(step), LONG).await;
-    assert_saw(&seen, Health::Down, CauseKind::HttpBody);
-    assert!(!format!("{seen:?}").contains("canary"), "{seen:?}");
+    let observation = attempt(&*sequence(step), LONG_TIMEOUT).await;
+    assert_observed(&observation, Health::Down, CauseKind::HttpBody);
+    assert!(!format!("{observation:?}").contains("canary"), "{observation:?}");
 }
 
 #[tokio::test]
-async fn a_login_that_is_refused_says_nothing_of_the_target() {
-    let file = password("canary wrong");
+async fn rejected_login_is_unknown() {
+    let file = password_file("canary wrong");
     for status in ["400 Bad Request", "401 Unauthorized", "403 Forbidden", "422 Unprocessable Content"] {
-        let (server, _requests) = site(move |_| answer(status, "canary")).await;
-        let seen = attempt(&*sequence(steps(&server, file.path(), json!({}))), LONG).await;
-        assert_saw(&seen, Health::Unknown, CauseKind::AuthenticationFailed);
-        assert!(seen.cause().unwrap().detail.starts_with("step 1 of 2: "), "{seen:?}");
+        let (server, _requests) = start_site(move |_| response(status, "canary")).await;
+        let observation = attempt(&*sequence(steps(&server, file.path(), json!({}))), LONG_TIMEOUT).await;
+        assert_observed(&observation, Health::Unknown, CauseKind::AuthenticationFailed);
+        assert!(observation.cause().unwrap().detail.starts_with("step 1 of 2: "), "{observation:?}");
     }
     for (status, health, kind) in [
         ("500 Internal Server Error", Health::Down, CauseKind::HttpStatus),
         ("302 Found", Health::Down, CauseKind::HttpStatus),
         ("429 Too Many Requests", Health::Unknown, CauseKind::LocalThrottled),
     ] {
-        let (server, _requests) = site(move |_| answer(status, "")).await;
-        assert_saw(&attempt(&*sequence(steps(&server, file.path(), json!({}))), LONG).await, health, kind);
+        let (server, _requests) = start_site(move |_| response(status, "")).await;
+        assert_observed(&attempt(&*sequence(steps(&server, file.path(), json!({}))), LONG_TIMEOUT).await, health, kind);
     }
-    let gone = std::path::Path::new("/nonexistent/password");
-    let (server, _requests) = site(shop).await;
-    let seen = attempt(&*sequence(steps(&server, gone, json!({}))), LONG).await;
-    assert_saw(&seen, Health::Unknown, CauseKind::LocalCredentials);
+    let missing = std::path::Path::new("/nonexistent/password");
+    let (server, _requests) = start_site(shop).await;
+    let observation = attempt(&*sequence(steps(&server, missing, json!({}))), LONG_TIMEOUT).await;
+    assert_observed(&observation, Health::Unknown, CauseKind::LocalCredentials);
     assert_eq!(server.connections(), 0);
 }
 
 #[tokio::test]
-async fn one_deadline_covers_all_steps_and_names_the_one_that_it_met() {
+async fn timeout_covers_all_steps_and_names_current_one() {
     let slow = Server::start(|_, mut stream| async move {
         let _ = read_request(&mut stream).await;
-        tokio::time::sleep(SHORT * 3).await;
-        let _ = stream.write_all(answer("200 OK", "").as_bytes()).await;
+        tokio::time::sleep(SHORT_TIMEOUT * 3).await;
+        let _ = stream.write_all(response("200 OK", "").as_bytes()).await;
     })
     .await;
     let url = json!({ "url": format!("http://{}/", slow.address) });
-    let seen = attempt(&*sequence(json!([url, url, url, url])), SHORT * 5).await;
-    assert_saw(&seen, Health::Down, CauseKind::Timeout);
-    assert!(seen.cause().unwrap().detail.starts_with("step 2 of 4: no whole answer"), "{seen:?}");
+    let observation = attempt(&*sequence(json!([url, url, url, url])), SHORT_TIMEOUT * 5).await;
+    assert_observed(&observation, Health::Down, CauseKind::Timeout);
+    assert!(observation.cause().unwrap().detail.starts_with("step 2 of 4: no whole answer"), "{observation:?}");
     let late = probe(json!({ "http_sequence": { "steps": [url, url], "max_latency": "150ms" } }));
-    assert_saw(&attempt(&*late, LONG).await, Health::Down, CauseKind::Slow);
+    assert_observed(&attempt(&*late, LONG_TIMEOUT).await, Health::Down, CauseKind::Slow);
 }
 
 #[tokio::test]
-async fn a_value_that_is_none_or_too_long_is_not_taken() {
+async fn invalid_or_oversized_value_is_not_captured() {
     let long = format!(r#"{{"v":"{}"}}"#, "x".repeat(17_000));
-    for (body, words) in [
+    for (body, expected) in [
         (r#"{"v":[1]}"#.to_owned(), "is no text"),
         ("nothing".to_owned(), "is not JSON"),
         (r#"{"w":1}"#.to_owned(), "there is no /v"),
         (long, "longer than 16 KiB"),
     ] {
-        let (server, _requests) = site(move |_| answer("200 OK", &body)).await;
+        let (server, _requests) = start_site(move |_| response("200 OK", &body)).await;
         let step = json!([{ "url": format!("http://{}/", server.address), "take": { "v": "/v" } }]);
-        let seen = attempt(&*sequence(step), LONG).await;
-        assert_saw(&seen, Health::Down, CauseKind::HttpBody);
-        assert!(seen.cause().unwrap().detail.contains(words), "{seen:?}");
+        let observation = attempt(&*sequence(step), LONG_TIMEOUT).await;
+        assert_observed(&observation, Health::Down, CauseKind::HttpBody);
+        assert!(observation.cause().unwrap().detail.contains(expected), "{observation:?}");
     }
-    // What cannot stand in a header is not sent.
-    let (server, mut requests) = site(|_| answer("200 OK", r#"{"v":"a\r\nx: y"}"#)).await;
+    // A value that is invalid in a header is not sent.
+    let (server, mut requests) = start_site(|_| response("200 OK", r#"{"v":"a\r\nx: y"}"#)).await;
     let url = format!("http://{}/", server.address);
     let two = json!([{ "url": url, "take": { "v": "/v" } }, { "url": url, "headers": { "x-v": { "taken": "v" } } }]);
-    let seen = attempt(&*sequence(two), LONG).await;
-    assert_eq!(seen.health(), Health::Down, "{seen:?}");
+    let observation = attempt(&*sequence(two), LONG_TIMEOUT).await;
+    assert_eq!(observation.health(), Health::Down, "{observation:?}");
     requests.recv().await.unwrap();
     assert!(requests.try_recv().is_err(), "the second request was sent");
 }
 
 #[test]
-fn what_cannot_be_used_is_named() {
-    let step = |step: Value| refused(json!({ "http_sequence": { "steps": [{ "url": "http://h/" }, step] } }));
+fn build_error_names_invalid_parameter() {
+    let step = |step: Value| build_error(json!({ "http_sequence": { "steps": [{ "url": "http://h/" }, step] } }));
     assert!(step(json!({ "url": "ftp://u:hunter2@h/" })).starts_with("steps[1].url: has to begin"));
     assert!(step(json!({ "url": "http://h/", "method": "G T" })).starts_with("steps[1].method:"));
     assert!(step(json!({ "url": "http://h/", "headers": { "a b": "x" } })).starts_with("steps[1].headers.a b:"));
@@ -211,7 +217,7 @@ fn what_cannot_be_used_is_named() {
     assert!(
         step(json!({ "url": "http://h/", "send": { "json": { "a": { "env": 3 } } } })).starts_with("steps[1].send:")
     );
-    assert!(refused(json!({ "http_sequence": { "steps": [] } })).starts_with("steps:"));
+    assert!(build_error(json!({ "http_sequence": { "steps": [] } })).starts_with("steps:"));
     let nine: Vec<Value> = (0..9).map(|_| json!({ "url": "http://h/" })).collect();
-    assert!(refused(json!({ "http_sequence": { "steps": nine } })).starts_with("steps:"));
+    assert!(build_error(json!({ "http_sequence": { "steps": nine } })).starts_with("steps:"));
 }

@@ -1,4 +1,4 @@
-//! Any HTTP endpoint.
+//! The parameters of `http.request`.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Endpoint, Need, Needing};
-use crate::services::action::parameters::shown;
+use crate::services::action::needs::{Endpoint, RequiredPermissions, Requirement};
+use crate::services::action::parameters::display_url;
 use crate::services::action::touches::url;
-use crate::settings::common::{file_is_there, method, not_empty, statuses};
+use crate::settings::common::{validate_file, validate_method, validate_not_empty, validate_statuses};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
@@ -112,12 +112,12 @@ pub enum HttpEffect {
 }
 
 impl HttpRequest {
-    /// Does asking once more change nothing?
+    /// Returns true if the method is GET, so that repeating the request changes nothing.
     pub fn is_get(&self) -> bool {
         self.method.eq_ignore_ascii_case("GET")
     }
 
-    /// May it be made twice? Where the file says nothing, as RFC 9110 has it.
+    /// Returns true if the request can safely be sent twice. The default follows RFC 9110.
     pub fn is_idempotent(&self) -> bool {
         self.idempotent.unwrap_or_else(|| {
             matches!(self.method.to_uppercase().as_str(), "GET" | "HEAD" | "PUT" | "DELETE" | "OPTIONS")
@@ -125,8 +125,8 @@ impl HttpRequest {
     }
 }
 
-impl Needing for HttpRequest {
-    const NEEDS: &'static [Need<Self>] = &[Need::call(|request| Endpoint::Url(request.url.clone()))];
+impl RequiredPermissions for HttpRequest {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::call(|request| Endpoint::Url(request.url.clone()))];
 }
 
 impl Parameters for HttpRequest {
@@ -150,7 +150,7 @@ impl Parameters for HttpRequest {
     }
 
     fn target(&self) -> String {
-        format!("{} {}", self.method, shown(&self.url))
+        format!("{} {}", self.method, display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
@@ -169,66 +169,66 @@ impl Parameters for HttpRequest {
         self.outputs.keys().cloned().collect()
     }
 
-    fn check(&self, at: &Path, report: &mut Report<'_>) {
-        http(report, at, self);
+    fn check(&self, path: &Path, report: &mut Report<'_>) {
+        validate_request(report, path, self);
     }
 }
 
-fn http(report: &mut Report<'_>, at: &Path, request: &HttpRequest) {
-    secrets::address(report, &at.key("url"), &request.url, &["https", "http"]);
-    secrets::headers(report, &at.key("headers"), &request.headers);
-    method(report, &at.key("method"), &request.method);
-    statuses(report, &at.key("status"), &request.status);
-    file_is_there(report, &at.key("ca_file"), request.ca_file.as_deref());
+fn validate_request(report: &mut Report<'_>, path: &Path, request: &HttpRequest) {
+    secrets::validate_url(report, &path.key("url"), &request.url, &["https", "http"]);
+    secrets::validate_headers(report, &path.key("headers"), &request.headers);
+    validate_method(report, &path.key("method"), &request.method);
+    validate_statuses(report, &path.key("status"), &request.status);
+    validate_file(report, &path.key("ca_file"), request.ca_file.as_deref());
     if request.body.is_some() && request.json.is_some() {
-        report.error("not_exactly_one", &at.key("json"), "`body` and `json` are both there", "leave one of them out");
+        report.error("not_exactly_one", &path.key("json"), "`body` and `json` are both there", "leave one of them out");
     }
-    expectations(report, at, request);
+    validate_expectations(report, path, request);
     if let Some(observe) = &request.observe {
-        let at = at.key("observe");
-        secrets::address(report, &at.key("url"), &observe.url, &["https", "http"]);
-        not_empty(report, &at.key("contains"), &observe.contains);
+        let path = path.key("observe");
+        secrets::validate_url(report, &path.key("url"), &observe.url, &["https", "http"]);
+        validate_not_empty(report, &path.key("contains"), &observe.contains);
     }
 }
 
-fn expectations(report: &mut Report<'_>, at: &Path, request: &HttpRequest) {
-    let at_expect = at.key("expect");
+fn validate_expectations(report: &mut Report<'_>, path: &Path, request: &HttpRequest) {
+    let expect_path = path.key("expect");
     if let Some(expect) = &request.expect {
         if expect.contains.is_none() && expect.json.is_empty() {
-            report.error("empty", &at_expect, "this expects nothing", "add `contains` or `json`, or leave it out");
+            report.error("empty", &expect_path, "this expects nothing", "add `contains` or `json`, or leave it out");
         }
         if let Some(text) = &expect.contains {
-            not_empty(report, &at_expect.key("contains"), text);
+            validate_not_empty(report, &expect_path.key("contains"), text);
         }
         for name in expect.json.keys() {
-            pointer(report, &at_expect.key("json").key(name), name, true);
+            validate_pointer(report, &expect_path.key("json").key(name), name, true);
         }
     }
-    let at_outputs = at.key("outputs");
+    let outputs_path = path.key("outputs");
     for (name, value) in &request.outputs {
-        crate::settings::common::plain_name(report, &at_outputs.key(name), name);
-        pointer(report, &at_outputs.key(name), value, false);
+        crate::settings::common::validate_name_key(report, &outputs_path.key(name), name);
+        validate_pointer(report, &outputs_path.key(name), value, false);
     }
     if !request.outputs.is_empty() && request.observe.is_none() && !request.is_get() {
         report.error(
             "missing_key",
-            &at_outputs,
+            &outputs_path,
             "after a crash of the daemon, the answer that holds these values would be lost",
             "add `observe`, whose answer holds them",
         );
     }
 }
 
-fn pointer(report: &mut Report<'_>, at: &Path, text: &str, is_key: bool) {
+fn validate_pointer(report: &mut Report<'_>, path: &Path, text: &str, is_key: bool) {
     if text.is_empty() || text.starts_with('/') {
         return;
     }
     let message = format!("`{text}` is not a JSON pointer (RFC 6901)");
     let fix = format!("write `/{text}`");
     if is_key {
-        report.error_at_key("bad_pointer", at, message, fix);
+        report.error_at_key("bad_pointer", path, message, fix);
     } else {
-        report.error("bad_pointer", at, message, fix);
+        report.error("bad_pointer", path, message, fix);
     }
 }
 

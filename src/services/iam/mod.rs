@@ -20,7 +20,7 @@ actions! {
     }
 }
 
-/// The actions of IAM.
+/// Builds an `iam.*` action.
 pub fn build(
     IamAction::DeactivateAccessKey(params): IamAction,
     clients: Arc<Clients>,

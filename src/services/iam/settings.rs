@@ -1,18 +1,18 @@
-//! AWS IAM.
+//! Parameters of `iam.deactivate_access_key`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::arn::{Arn, Partition};
-use crate::settings::common::{aws_region, not_empty};
+use crate::settings::common::{validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
 
-/// Where the control plane of IAM is.
-pub(super) const REGION: &str = "us-east-1";
+/// The region of the IAM control plane.
+pub(super) const CONTROL_PLANE_REGION: &str = "us-east-1";
 
 /// `iam.deactivate_access_key` deactivates an access key that has leaked. Done when IAM lists it as `Inactive`. It
 /// takes some seconds until this applies in every region.
@@ -37,15 +37,15 @@ pub struct IamDeactivateAccessKey {
 }
 
 impl IamDeactivateAccessKey {
-    fn owner(&self) -> Arn {
-        Arn::global("iam", self.region.as_deref().unwrap_or(REGION), "user/", &self.user)
+    fn user_arn(&self) -> Arn {
+        Arn::global("iam", self.region.as_deref().unwrap_or(CONTROL_PLANE_REGION), "user/", &self.user)
     }
 }
 
-impl Needing for IamDeactivateAccessKey {
+impl RequiredPermissions for IamDeactivateAccessKey {
     const REGIONAL: bool = false;
-    const NEEDS: &'static [Need<Self>] =
-        &[Need::aws(&["iam:ListAccessKeys", "iam:UpdateAccessKey"], |key| vec![key.owner()])];
+    const NEEDS: &'static [Requirement<Self>] =
+        &[Requirement::aws(&["iam:ListAccessKeys", "iam:UpdateAccessKey"], |key| vec![key.user_arn()])];
 }
 
 impl Parameters for IamDeactivateAccessKey {
@@ -54,11 +54,11 @@ impl Parameters for IamDeactivateAccessKey {
     }
 
     fn region(&self) -> Option<String> {
-        Some(self.region.clone().unwrap_or_else(|| REGION.into()))
+        Some(self.region.clone().unwrap_or_else(|| CONTROL_PLANE_REGION.into()))
     }
 
     fn use_partition(&mut self, partition: Partition) {
-        if self.region.is_none() && partition.iam.region != REGION {
+        if self.region.is_none() && partition.iam.region != CONTROL_PLANE_REGION {
             self.region = Some(partition.iam.region.to_owned());
         }
     }
@@ -68,8 +68,8 @@ impl Parameters for IamDeactivateAccessKey {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        let owner = self.owner();
-        vec![owner.beside(format!("{}/{}", owner.resource(), self.access_key_id)).touch()]
+        let owner = self.user_arn();
+        vec![owner.with_resource(format!("{}/{}", owner.resource(), self.access_key_id)).touch()]
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -77,9 +77,9 @@ impl Parameters for IamDeactivateAccessKey {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        not_empty(report, &at.key("user"), &self.user);
+        validate_not_empty(report, &at.key("user"), &self.user);
         if let Some(region) = &self.region {
-            aws_region(report, &at.key("region"), region);
+            validate_aws_region(report, &at.key("region"), region);
         }
         let id = &self.access_key_id;
         if !(16..=128).contains(&id.len()) || !id.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {

@@ -1,4 +1,4 @@
-//! Hosts that answer a ping.
+//! The ICMP echo (ping) probe.
 
 pub(crate) mod probe;
 mod settings;

@@ -1,7 +1,7 @@
-//! An ICMP echo to each address of a host; the first answer counts.
+//! The ICMP probe: sends an echo request to each address of a host, and the first reply counts.
 //!
-//! Each attempt has a socket of its own, which is closed with it: nothing of a given-up attempt is
-//! left behind, and a permission that was given or taken away is seen at once.
+//! Each attempt opens and closes its own socket, so an abandoned attempt leaves nothing behind and a permission change
+//! takes effect immediately.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -15,144 +15,149 @@ use surge_ping::{Client, Config, ICMP, IcmpPacket, PingIdentifier, PingSequence,
 
 use super::IcmpProbe;
 use crate::ports::Probe;
-use crate::probing::classify::Fault;
-use crate::probing::dial::connect_fault;
-use crate::probing::names::Names;
-use crate::probing::stage::{Stage, waiting_for};
+use crate::probing::classify::ProbeError;
+use crate::probing::dial::classify_connect;
+use crate::probing::names::NameResolver;
+use crate::probing::stage::{Stage, in_stage};
 use crate::probing::{ProbeBuildError, ProbeContext};
 use kernel::model::{CauseKind, Observation};
 
-/// What an echo carries: as much as ping(8) sends.
+/// The echo payload, the same size as that of ping(8).
 const PAYLOAD: [u8; 56] = *b"failoverd probes this host with one echo for each look..";
 
-/// Above every deadline of a probe: the caller's one is what bounds an attempt.
+/// Longer than any probe's timeout, so that the caller's deadline is the one that applies.
 const NO_DEADLINE: Duration = Duration::from_secs(24 * 3600);
 
-/// A packet that only concerns our echo (a redirect) is answered with another one, so often.
-const MOST_ECHOES: usize = 4;
+/// Maximum number of echo requests per address. An informational reply, such as a redirect, causes another request.
+const MAX_ECHOES: usize = 4;
 
 /// See [`IcmpProbe`].
 pub struct Icmp {
     host: String,
-    names: Arc<Names>,
+    resolver: Arc<NameResolver>,
 }
 
 impl Icmp {
-    /// Checks the host.
+    /// Validates the host and builds the probe.
     ///
     /// # Errors
-    /// Where it is none.
+    /// Fails if the host is not a name or an address.
     pub fn new(config: &IcmpProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if config.host.is_empty() || config.host.contains(|c: char| c.is_whitespace() || c == '/') {
             return Err(ProbeBuildError::new("host", format!("`{}` is not a name or an address", config.host)));
         }
-        Ok(Self { host: config.host.clone(), names: Arc::clone(&context.clients.names) })
+        Ok(Self { host: config.host.clone(), resolver: Arc::clone(&context.clients.names) })
     }
 
-    async fn look(&self) -> Result<Duration, Fault> {
-        let addresses = self.names.lookup(&self.host).await?;
+    async fn ping(&self) -> Result<Duration, ProbeError> {
+        let addresses = self.resolver.lookup(&self.host).await?;
         let started = Instant::now();
         let mut echoes: FuturesUnordered<_> = addresses.into_iter().map(echo).collect();
-        let mut fault: Option<Fault> = None;
-        while let Some(answered) = waiting_for(Stage::Answer, echoes.next()).await {
-            match answered {
+        let mut probe_error: Option<ProbeError> = None;
+        while let Some(result) = in_stage(Stage::Answer, echoes.next()).await {
+            match result {
                 Ok(()) => return Ok(started.elapsed()),
-                // What an address says of itself tells more than that we cannot reach another.
-                Err(other) => fault = Some(fault.filter(|one| !one.ours || other.ours).unwrap_or(other)),
+                // Prefer a target error to a local error for another address.
+                Err(other) => {
+                    probe_error = Some(probe_error.filter(|previous| !previous.ours || other.ours).unwrap_or(other))
+                }
             }
         }
-        Err(fault.unwrap_or_else(|| Fault::theirs(CauseKind::NameNotFound, "the name has no address")))
+        Err(probe_error.unwrap_or_else(|| ProbeError::target(CauseKind::NameNotFound, "the name has no address")))
     }
 }
 
 impl Probe for Icmp {
     async fn attempt(&self) -> Observation {
-        match self.look().await {
+        match self.ping().await {
             Ok(latency) => Observation::up(latency),
-            Err(fault) => fault.into(),
+            Err(probe_error) => probe_error.into(),
         }
     }
 }
 
-async fn echo(address: IpAddr) -> Result<(), Fault> {
+async fn echo(address: IpAddr) -> Result<(), ProbeError> {
     let kind = if address.is_ipv4() { ICMP::V4 } else { ICMP::V6 };
-    let client = Client::new(&Config::builder().kind(kind).build()).map_err(|error| no_socket(&error))?;
-    for _ in 0..MOST_ECHOES {
-        let (identifier, sequence) = next();
+    let client = Client::new(&Config::builder().kind(kind).build()).map_err(|error| socket_error(&error))?;
+    for _ in 0..MAX_ECHOES {
+        let (identifier, sequence) = next_echo_id();
         let mut pinger = client.pinger(address, identifier).await;
         pinger.timeout(NO_DEADLINE);
-        let (packet, _) = pinger.ping(sequence, &PAYLOAD).await.map_err(|error| not_sent(address, &error))?;
-        match told(&packet) {
-            Told::Answer => return Ok(()),
-            Told::NoWay(why) => {
-                return Err(Fault::theirs(CauseKind::Unreachable, format!("{address}: the network says: {why}")));
+        let (packet, _) = pinger.ping(sequence, &PAYLOAD).await.map_err(|error| send_error(address, &error))?;
+        match classify_reply(&packet) {
+            ReplyKind::EchoReply => return Ok(()),
+            ReplyKind::Unreachable(reason) => {
+                return Err(ProbeError::target(
+                    CauseKind::Unreachable,
+                    format!("{address}: the network says: {reason}"),
+                ));
             }
-            Told::Nothing => {}
+            ReplyKind::Other => {}
         }
     }
-    Err(Fault::theirs(CauseKind::Unreachable, format!("{address}: redirects, and no answer")))
+    Err(ProbeError::target(CauseKind::Unreachable, format!("{address}: redirects, and no answer")))
 }
 
-/// A number of its own for each echo of this process; the identifier tells processes apart on a raw
-/// socket, which hears every answer that comes to the host.
-fn next() -> (PingIdentifier, PingSequence) {
+/// Returns a new identifier and sequence number. A raw socket receives every reply to the host, so the identifier
+/// distinguishes processes.
+fn next_echo_id() -> (PingIdentifier, PingSequence) {
     static COUNT: AtomicU16 = AtomicU16::new(0);
     let process = u16::try_from(std::process::id() & 0xffff).unwrap_or_default();
     (PingIdentifier(process), PingSequence(COUNT.fetch_add(1, Ordering::Relaxed)))
 }
 
-/// What a packet says that came for our echo.
+/// The meaning of a packet received for an echo request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Told {
-    Answer,
-    NoWay(&'static str),
-    Nothing,
+enum ReplyKind {
+    EchoReply,
+    Unreachable(&'static str),
+    Other,
 }
 
-fn told(packet: &IcmpPacket) -> Told {
+fn classify_reply(packet: &IcmpPacket) -> ReplyKind {
     match packet {
-        IcmpPacket::V4(packet) => told_v4(packet.get_icmp_type().0),
-        IcmpPacket::V6(packet) => told_v6(packet.get_icmpv6_type().0),
+        IcmpPacket::V4(packet) => classify_v4(packet.get_icmp_type().0),
+        IcmpPacket::V6(packet) => classify_v6(packet.get_icmpv6_type().0),
     }
 }
 
-/// RFC 792.
-fn told_v4(kind: u8) -> Told {
+/// Classifies an ICMPv4 type (RFC 792).
+fn classify_v4(kind: u8) -> ReplyKind {
     match kind {
-        0 => Told::Answer,
-        3 => Told::NoWay("destination unreachable"),
-        11 => Told::NoWay("time to live exceeded"),
-        _ => Told::Nothing,
+        0 => ReplyKind::EchoReply,
+        3 => ReplyKind::Unreachable("destination unreachable"),
+        11 => ReplyKind::Unreachable("time to live exceeded"),
+        _ => ReplyKind::Other,
     }
 }
 
-/// RFC 4443.
-fn told_v6(kind: u8) -> Told {
+/// Classifies an ICMPv6 type (RFC 4443).
+fn classify_v6(kind: u8) -> ReplyKind {
     match kind {
-        129 => Told::Answer,
-        1 => Told::NoWay("destination unreachable"),
-        3 => Told::NoWay("hop limit exceeded"),
-        _ => Told::Nothing,
+        129 => ReplyKind::EchoReply,
+        1 => ReplyKind::Unreachable("destination unreachable"),
+        3 => ReplyKind::Unreachable("hop limit exceeded"),
+        _ => ReplyKind::Other,
     }
 }
 
-/// There is no socket: always our own lack.
-fn no_socket(error: &io::Error) -> Fault {
+/// Classifies a failure to open the socket, which is always local.
+fn socket_error(error: &io::Error) -> ProbeError {
     if error.kind() == io::ErrorKind::PermissionDenied {
-        return Fault::ours(
+        return ProbeError::local(
             CauseKind::LocalPermission,
             "we may not open an ICMP socket: let the sysctl net.ipv4.ping_group_range hold a group of failoverd's, or \
              give it CAP_NET_RAW (systemd: AmbientCapabilities=CAP_NET_RAW)",
         );
     }
-    Fault::ours(CauseKind::LocalResource, format!("no ICMP socket: {error}"))
+    ProbeError::local(CauseKind::LocalResource, format!("no ICMP socket: {error}"))
 }
 
-fn not_sent(address: IpAddr, error: &SurgeError) -> Fault {
+fn send_error(address: IpAddr, error: &SurgeError) -> ProbeError {
     match error {
-        // The port is only there to look the route up.
-        SurgeError::IOError(error) => connect_fault(SocketAddr::new(address, 7), error),
-        other => Fault::ours(CauseKind::LocalResource, format!("{address}: the echo was not sent: {other}")),
+        // The port is needed only for the route lookup.
+        SurgeError::IOError(error) => classify_connect(SocketAddr::new(address, 7), error),
+        other => ProbeError::local(CauseKind::LocalResource, format!("{address}: the echo was not sent: {other}")),
     }
 }
 
@@ -161,24 +166,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_echo_reply_is_an_answer() {
-        assert_eq!((told_v4(0), told_v6(129)), (Told::Answer, Told::Answer));
-        assert_eq!((told_v4(5), told_v4(4), told_v6(137)), (Told::Nothing, Told::Nothing, Told::Nothing));
-        for told in [told_v4(3), told_v4(11), told_v6(1), told_v6(3)] {
-            assert!(matches!(told, Told::NoWay(_)), "{told:?}");
+    fn classifies_icmp_types() {
+        assert_eq!((classify_v4(0), classify_v6(129)), (ReplyKind::EchoReply, ReplyKind::EchoReply));
+        assert_eq!(
+            (classify_v4(5), classify_v4(4), classify_v6(137)),
+            (ReplyKind::Other, ReplyKind::Other, ReplyKind::Other)
+        );
+        for reply in [classify_v4(3), classify_v4(11), classify_v6(1), classify_v6(3)] {
+            assert!(matches!(reply, ReplyKind::Unreachable(_)), "{reply:?}");
         }
-        // Of the other family.
-        assert_eq!((told_v4(129), told_v6(0)), (Told::Nothing, Told::Nothing));
+        // Echo reply types of the other address family.
+        assert_eq!((classify_v4(129), classify_v6(0)), (ReplyKind::Other, ReplyKind::Other));
     }
 
     #[test]
-    fn without_a_socket_the_lack_is_ours() {
-        let denied = no_socket(&io::Error::from_raw_os_error(13));
+    fn socket_errors_are_local() {
+        let denied = socket_error(&io::Error::from_raw_os_error(13));
         assert!(denied.ours && denied.kind == CauseKind::LocalPermission, "{denied}");
         assert!(denied.detail.contains("ping_group_range") && denied.detail.contains("CAP_NET_RAW"), "{denied}");
         for errno in [97, 93, 24] {
-            let lack = no_socket(&io::Error::from_raw_os_error(errno));
-            assert!(lack.ours && lack.kind == CauseKind::LocalResource, "{lack}");
+            let exhausted = socket_error(&io::Error::from_raw_os_error(errno));
+            assert!(exhausted.ours && exhausted.kind == CauseKind::LocalResource, "{exhausted}");
         }
     }
 }

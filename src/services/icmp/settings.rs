@@ -1,11 +1,11 @@
-//! A host on the network.
+//! The parameters of the ICMP probe.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{OURS, down, unknown};
+use crate::services::probe::causes::{LOCAL, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
 use crate::settings::common::is_host;
 use crate::settings::path::Path;
@@ -30,7 +30,7 @@ pub struct IcmpProbe {
     pub host: String,
 }
 
-const ICMP: &[CauseRow] = &[
+const ICMP_CAUSES: &[CauseRow] = &[
     down(CauseKind::Timeout, "the host did not answer within `timeout`"),
     down(
         CauseKind::Unreachable,
@@ -42,13 +42,13 @@ const ICMP: &[CauseRow] = &[
 
 impl ProbeParameters for IcmpProbe {
     const ABOUT: &'static str = "Pings a host.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[ICMP, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[ICMP_CAUSES, LOCAL];
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
         if !is_host(&self.host) {
             report.error(
                 "bad_name",
-                &at.key("host"),
+                &path.key("host"),
                 format!("{:?} is not a host", self.host),
                 "write a name or an address without scheme and port, for example `gateway.example`; a port is looked at by `tcp`",
             );

@@ -12,24 +12,24 @@ use kube::core::ApiResource;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::cluster::{Cluster, Place, resource, some};
+use super::cluster::{Cluster, ObjectRef, abbreviate_list, resource};
 use super::contended::Versioned;
 use super::manifests::Manifest;
 use super::marks::{EPOCH, Progress, RUN};
 use super::{KubernetesApply, manifests, marks};
 use crate::clients::{Clients, Failure, FailureKind};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
-/// Who holds the fields that we apply.
-const MANAGER: &str = "failoverd";
+/// The field manager for server-side apply.
+const FIELD_MANAGER: &str = "failoverd";
 
-/// How many objects are looked at side by side.
-const AT_ONCE: usize = 8;
+/// Maximum number of objects that are compared concurrently.
+const MAX_CONCURRENT_DIFFS: usize = 8;
 
-/// How long to wait until a kind that was just defined is looked for again.
-const SERVED_POLL: Duration = Duration::from_millis(250);
+/// Interval between discovery requests for a kind that was just defined.
+const DISCOVERY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Applies rendered manifests by server-side apply.
 /// <https://kubernetes.io/docs/reference/using-api/server-side-apply/>
@@ -40,18 +40,18 @@ pub struct Apply {
     force: bool,
 }
 
-/// What the API serves, by `apiVersion`, as far as it was asked in this phase.
+/// The discovery results of the current phase, by `apiVersion`.
 #[derive(Default)]
-struct Served(Mutex<BTreeMap<String, Option<Vec<APIResource>>>>);
+struct DiscoveryCache(Mutex<BTreeMap<String, Option<Vec<APIResource>>>>);
 
-/// Where a manifest's object is, or will be.
+/// The resource and location of a manifest's object.
 struct Target {
     resource: ApiResource,
-    place: Place,
+    object_ref: ObjectRef,
 }
 
 impl Apply {
-    /// The action for these parameters.
+    /// Creates the action.
     pub fn new(params: KubernetesApply, clients: Arc<Clients>) -> Self {
         Self {
             cluster: Cluster::new(params.cluster(), clients),
@@ -61,112 +61,132 @@ impl Apply {
         }
     }
 
-    /// Reads the manifests, off the runtime's threads: the folder may be on a slow disk.
-    async fn manifests(&self, until: Instant) -> Result<Vec<Manifest>, Failure> {
+    /// Reads the manifests on a blocking thread, because the directory may be on a slow disk.
+    async fn load_manifests(&self, deadline: Instant) -> Result<Vec<Manifest>, Failure> {
         let path = self.path.clone();
         let read = tokio::task::spawn_blocking(move || manifests::load(&path));
-        match tokio::time::timeout_at(until.into(), read).await {
+        match tokio::time::timeout_at(deadline.into(), read).await {
             Ok(Ok(read)) => read,
-            _ => Err(Failure::again(format!("{} was not read in time", self.path.display()))),
+            _ => Err(Failure::retryable(format!("{} was not read in time", self.path.display()))),
         }
     }
 
-    /// Where the object belongs; `None` where its kind is not served.
-    async fn target(&self, served: &Served, manifest: &Manifest, until: Instant) -> Result<Option<Target>, Failure> {
-        let mut known = served.0.lock().await;
-        if !known.contains_key(&manifest.api_version) {
-            let found = self.cluster.served(&manifest.api_version, until).await?;
-            known.insert(manifest.api_version.clone(), found);
+    /// Resolves the object's resource and location. Returns `None` if its kind is not served.
+    async fn resolve_target(
+        &self,
+        discovery: &DiscoveryCache,
+        manifest: &Manifest,
+        deadline: Instant,
+    ) -> Result<Option<Target>, Failure> {
+        let mut cache = discovery.0.lock().await;
+        if !cache.contains_key(&manifest.api_version) {
+            let resources = self.cluster.discover_resources(&manifest.api_version, deadline).await?;
+            cache.insert(manifest.api_version.clone(), resources);
         }
-        let kinds = known.get(&manifest.api_version).and_then(Option::as_ref).into_iter().flatten();
-        let mut kinds = kinds.filter(|served| served.kind == manifest.kind && !served.name.contains('/'));
+        let kinds = cache.get(&manifest.api_version).and_then(Option::as_ref).into_iter().flatten();
+        let mut kinds = kinds.filter(|discovery| discovery.kind == manifest.kind && !discovery.name.contains('/'));
         let Some(kind) = kinds.next() else { return Ok(None) };
         let (group, version) = manifest.api_version.split_once('/').unwrap_or(("", &manifest.api_version));
         let namespace = kind.namespaced.then(|| manifest.namespace.clone().unwrap_or_else(|| self.namespace.clone()));
-        let place = Place { namespace, name: manifest.name.clone() };
-        Ok(Some(Target { resource: resource(group, version, &kind.kind, &kind.name), place }))
+        let object_ref = ObjectRef { namespace, name: manifest.name.clone() };
+        Ok(Some(Target { resource: resource(group, version, &kind.kind, &kind.name), object_ref }))
     }
 
-    fn params(&self) -> PatchParams {
-        let params = PatchParams::apply(MANAGER);
+    fn patch_params(&self) -> PatchParams {
+        let params = PatchParams::apply(FIELD_MANAGER);
         if self.force { params.force() } else { params }
     }
 
-    /// Would applying the object change anything? Asked of the server, which knows its defaults and
-    /// how it writes quantities.
+    /// True if applying the object would change it. Uses a server-side dry run, because only the server knows its
+    /// defaults and how it formats quantities.
     async fn differs(
         &self,
         context: &ActionContext,
-        served: &Served,
-        all: &[Manifest],
+        discovery: &DiscoveryCache,
+        manifests: &[Manifest],
         manifest: &Manifest,
-        until: Instant,
-    ) -> Result<bool, Halt> {
-        let Some(target) = self.target(served, manifest, until).await? else {
+        deadline: Instant,
+    ) -> Result<bool, FencedReadError> {
+        let Some(target) = self.resolve_target(discovery, manifest, deadline).await? else {
             let group = manifest.api_version.split('/').next().unwrap_or_default();
-            if all.iter().any(|other| other.defines() == Some((group, &manifest.kind))) {
+            if manifests.iter().any(|other| other.defines() == Some((group, &manifest.kind))) {
                 return Ok(true);
             }
             let reason =
                 format!("{manifest}: the cluster does not serve {} of {}", manifest.kind, manifest.api_version);
             return Err(Failure::new(FailureKind::Missing, reason).into());
         };
-        let Some(live) = self.cluster.find(&target.resource, &target.place, until).await? else { return Ok(true) };
-        marks::ours(context, &live)?;
+        let Some(live) = self.cluster.find(&target.resource, &target.object_ref, deadline).await? else {
+            return Ok(true);
+        };
+        marks::check_epoch(context, &live)?;
         let patch = Patch::Apply(body(manifest, &target));
-        let would = self.cluster.would_patch(&target.resource, &target.place, &self.params(), &patch, until).await;
-        let would = would.map_err(|failure| explain(manifest, failure))?;
-        Ok(comparable(&live) != comparable(&would))
+        let dry_run = self
+            .cluster
+            .dry_run_patch(&target.resource, &target.object_ref, &self.patch_params(), &patch, deadline)
+            .await;
+        let dry_run = dry_run.map_err(|failure| add_context(manifest, failure))?;
+        Ok(comparable(&live) != comparable(&dry_run))
     }
 
-    /// The manifests that are not as they should be, and how many there are in all.
-    async fn open(&self, context: &ActionContext, until: Instant) -> Result<(Vec<String>, usize), Halt> {
-        let all = self.manifests(until).await?;
-        let served = Served::default();
-        let looks = all.iter().map(|manifest| {
-            let (all, served) = (&all, &served);
-            async move { Ok::<_, Halt>((manifest, self.differs(context, served, all, manifest, until).await?)) }
+    /// Returns the manifests that differ from the cluster, and the total number of manifests.
+    async fn diff_all(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<(Vec<String>, usize), FencedReadError> {
+        let manifests = self.load_manifests(deadline).await?;
+        let discovery = DiscoveryCache::default();
+        let diffs = manifests.iter().map(|manifest| {
+            let (manifests, discovery) = (&manifests, &discovery);
+            async move {
+                Ok::<_, FencedReadError>((
+                    manifest,
+                    self.differs(context, discovery, manifests, manifest, deadline).await?,
+                ))
+            }
         });
-        let looks: Vec<_> = looks.collect();
-        let seen: Vec<_> = futures::stream::iter(looks).buffered(AT_ONCE).try_collect().await?;
-        let open = seen.iter().filter(|(_, differs)| *differs).map(|(manifest, _)| manifest.to_string()).collect();
-        Ok((open, all.len()))
+        let diffs: Vec<_> = diffs.collect();
+        let results: Vec<_> = futures::stream::iter(diffs).buffered(MAX_CONCURRENT_DIFFS).try_collect().await?;
+        let pending =
+            results.iter().filter(|(_, differs)| *differs).map(|(manifest, _)| manifest.to_string()).collect();
+        Ok((pending, manifests.len()))
     }
 
-    /// Where the object belongs, once its kind is served: it may just have been defined.
-    async fn awaited(&self, manifest: &Manifest, until: Instant) -> Result<Target, Failure> {
+    /// Waits until the object's kind is served, since it may just have been defined, and resolves the object.
+    async fn wait_for_target(&self, manifest: &Manifest, deadline: Instant) -> Result<Target, Failure> {
         loop {
-            // Asked anew each time.
-            let missing = match self.target(&Served::default(), manifest, until).await {
+            // Use an empty cache so that discovery is repeated.
+            let missing = match self.resolve_target(&DiscoveryCache::default(), manifest, deadline).await {
                 Ok(Some(target)) => return Ok(target),
-                Ok(None) => Failure::again(format!("{manifest}: its kind is not served yet")),
-                // Its group is listed a moment before it answers.
+                Ok(None) => Failure::retryable(format!("{manifest}: its kind is not served yet")),
+                // A new API group is listed shortly before it responds.
                 Err(failure) if matches!(failure.kind, FailureKind::Again | FailureKind::Unknown) => failure,
                 Err(failure) => return Err(failure),
             };
-            if Instant::now() + SERVED_POLL >= until {
+            if Instant::now() + DISCOVERY_POLL_INTERVAL >= deadline {
                 return Err(missing);
             }
-            tokio::time::sleep(SERVED_POLL).await;
+            tokio::time::sleep(DISCOVERY_POLL_INTERVAL).await;
         }
     }
 
-    /// Prepares the patch of one object, for the version that stands there.
+    /// Prepares the patch of one object, conditional on its live resource version.
     async fn prepare(
         &self,
         context: &ActionContext,
-        served: &Served,
+        discovery: &DiscoveryCache,
         manifest: &Manifest,
-        until: Instant,
-    ) -> Result<(Target, Patch<Value>), Halt> {
-        let target = match self.target(served, manifest, until).await {
+        deadline: Instant,
+    ) -> Result<(Target, Patch<Value>), FencedReadError> {
+        let target = match self.resolve_target(discovery, manifest, deadline).await {
             Ok(Some(target)) => target,
-            _ => self.awaited(manifest, until).await?,
+            _ => self.wait_for_target(manifest, deadline).await?,
         };
-        let live = self.cluster.find(&target.resource, &target.place, until).await?;
+        let live = self.cluster.find(&target.resource, &target.object_ref, deadline).await?;
         let mut body = body(manifest, &target);
         if let Some(live) = &live {
-            marks::ours(context, live)?;
+            marks::check_epoch(context, live)?;
             body["metadata"]["resourceVersion"] = live.metadata.resource_version.clone().into();
         }
         if !body["metadata"]["annotations"].is_object() {
@@ -179,20 +199,20 @@ impl Apply {
     }
 }
 
-/// The manifest, in the namespace that it is applied to.
+/// Returns the manifest with its target namespace filled in.
 fn body(manifest: &Manifest, target: &Target) -> Value {
     let mut body = manifest.object.clone();
-    if let Some(namespace) = &target.place.namespace {
+    if let Some(namespace) = &target.object_ref.namespace {
         body["metadata"]["namespace"] = namespace.clone().into();
     }
     body
 }
 
-/// What of an object is compared: all but what the server or we ourselves write beside it.
+/// Returns the object without the status and metadata that the server or failoverd adds.
 fn comparable(object: &DynamicObject) -> Value {
     let mut value = serde_json::to_value(object).unwrap_or_default();
-    if let Some(whole) = value.as_object_mut() {
-        whole.remove("status");
+    if let Some(fields) = value.as_object_mut() {
+        fields.remove("status");
     }
     let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) else { return value };
     for key in ["managedFields", "resourceVersion", "generation", "creationTimestamp", "uid", "selfLink"] {
@@ -208,9 +228,9 @@ fn comparable(object: &DynamicObject) -> Value {
     value
 }
 
-/// Names the manifest, and what to do about a conflict. The server's words on a Secret are left out,
-/// since they may quote it.
-fn explain(manifest: &Manifest, failure: Failure) -> Failure {
+/// Adds the manifest's name, and a remedy for conflicts, to a failure. The server's message about a Secret is omitted
+/// because it may quote the Secret.
+fn add_context(manifest: &Manifest, failure: Failure) -> Failure {
     let (mut kind, mut reason) = (failure.kind, format!("{manifest}: {}", failure.reason));
     if manifest.kind == "Secret" {
         let code = failure.code.as_deref().unwrap_or("no answer");
@@ -223,12 +243,12 @@ fn explain(manifest: &Manifest, failure: Failure) -> Failure {
             failure.reason
         );
     }
-    // A conflict names fields and managers, and no value.
+    // A conflict message names fields and managers, but no values.
     Failure { kind, ..Failure::new(kind, reason) }.with_code(failure.code.as_deref())
 }
 
-/// A kind that was just defined is listed as served a moment before it is.
-fn too_early(failure: Failure) -> Failure {
+/// Makes "not found" retryable: a newly defined kind appears in discovery shortly before it is served.
+fn retry_if_missing(failure: Failure) -> Failure {
     match failure.kind {
         FailureKind::Missing => Failure { kind: FailureKind::Again, ..failure },
         _ => failure,
@@ -247,51 +267,53 @@ impl Action for Apply {
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.open(context, until(context, LOOK)).await {
-            Err(halt) => halt.observed(),
-            Ok((open, all)) if open.is_empty() => {
-                Observed::Done { evidence: format!("all {all} objects are as applied") }
+        match self.diff_all(context, call_deadline(context, READ_TIMEOUT)).await {
+            Err(halt) => halt.into_observed(),
+            Ok((pending, total)) if pending.is_empty() => {
+                Observed::Done { evidence: format!("all {total} objects are as applied") }
             }
-            Ok((open, all)) => {
-                let evidence = format!("{} of {all} objects differ: {}", open.len(), some(&open));
+            Ok((pending, total)) => {
+                let evidence = format!("{} of {total} objects differ: {}", pending.len(), abbreviate_list(&pending));
                 Observed::NotDone { evidence, before: Value::Null }
             }
         }
     }
 
-    /// One change for each object, in an order in which each finds what it needs. Applied twice an
-    /// object stays as it is, and a look tells which ones are left.
+    /// Sends one patch per object, in dependency order. Applying is idempotent, and observing shows which objects
+    /// remain.
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let all = match self.manifests(until).await {
-            Ok(all) => all,
-            Err(failure) => return Ok(failure.not_sent()),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let manifests = match self.load_manifests(deadline).await {
+            Ok(manifests) => manifests,
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
-        let served = Served::default();
-        let mut progress = Progress::new("applied", all.len());
-        for manifest in &all {
-            let (target, patch) = match self.prepare(context, &served, manifest, until).await {
+        let discovery = DiscoveryCache::default();
+        let mut progress = Progress::new("applied", manifests.len());
+        for manifest in &manifests {
+            let (target, patch) = match self.prepare(context, &discovery, manifest, deadline).await {
                 Ok(prepared) => prepared,
-                Err(Halt::Blind(failure)) => return Ok(progress.not_sent(failure)),
-                Err(overtaken) => return Ok(overtaken.not_sent()),
+                Err(FencedReadError::Blind(failure)) => return Ok(progress.not_sent(failure)),
+                Err(overtaken) => return Ok(overtaken.into_not_sent()),
             };
-            let Target { resource, place } = &target;
-            let patched = self.cluster.patch(context, resource, place, &self.params(), &patch, until).await;
-            let patched = patched.map(|patched| patched.map_err(|failure| too_early(explain(manifest, failure))));
-            if let Err(stopped) = progress.step(patched) {
-                return stopped;
+            let Target { resource, object_ref } = &target;
+            let patched =
+                self.cluster.patch(context, resource, object_ref, &self.patch_params(), &patch, deadline).await;
+            let patched =
+                patched.map(|patched| patched.map_err(|failure| retry_if_missing(add_context(manifest, failure))));
+            if let Err(outcome) = progress.record(patched) {
+                return outcome;
             }
         }
-        Ok(Applied::Accepted { evidence: format!("applied {} objects of {}", all.len(), self.path.display()) })
+        Ok(Applied::Accepted { evidence: format!("applied {} objects of {}", manifests.len(), self.path.display()) })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.open(context, until(context, LOOK)).await {
-            Err(halt) => halt.verified(),
-            Ok((open, all)) if open.is_empty() => Verified::yes(format!("all {all} objects are as applied")),
-            Ok((open, all)) => {
-                Verified::NotYet { evidence: format!("{} of {all} objects differ: {}", open.len(), some(&open)) }
-            }
+        match self.diff_all(context, call_deadline(context, READ_TIMEOUT)).await {
+            Err(halt) => halt.into_verified(),
+            Ok((pending, total)) if pending.is_empty() => Verified::yes(format!("all {total} objects are as applied")),
+            Ok((pending, total)) => Verified::NotYet {
+                evidence: format!("{} of {total} objects differ: {}", pending.len(), abbreviate_list(&pending)),
+            },
         }
     }
 

@@ -1,4 +1,4 @@
-//! What Argo CD does with a change that is not in Git.
+//! Predicts how Argo CD handles a change that is not in Git.
 //! <https://argo-cd.readthedocs.io/en/stable/user-guide/diffing/>
 //! <https://argo-cd.readthedocs.io/en/stable/operator-manual/applicationset/Controlling-Resource-Modification/>
 
@@ -8,22 +8,22 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::Value;
 
-use super::cluster::{Cluster, Place, at, items, resource};
-use super::gitops::{Drift, SKIP, covers, group_and_kind, matches_whole};
+use super::cluster::{Cluster, ObjectRef, items, resource, value_at};
+use super::gitops::{Drift, SKIP_RECONCILE, covers, group_and_kind, matches_whole};
 use super::pods::controller;
 use kernel::model::{Aspect, Finding};
 
-/// What an Application does when this field of the object's `spec` differs from Git.
+/// Predicts what an Application does when this field of the object's `spec` differs from Git.
 pub(super) fn drift(application: &DynamicObject, object: &DynamicObject, field: &str) -> Drift {
-    let automated = at(application, "/spec/syncPolicy/automated");
+    let automated = value_at(application, "/spec/syncPolicy/automated");
     if automated["selfHeal"] != true || automated["enabled"] == false {
         return Drift::Kept;
     }
-    let mut rules = items(at(application, "/spec/ignoreDifferences")).iter();
+    let mut rules = items(value_at(application, "/spec/ignoreDifferences")).iter();
     if !rules.any(|rule| selects(rule, object) && ignores(rule, &["spec", field])) {
         return Drift::Reverted;
     }
-    let options = items(at(application, "/spec/syncPolicy/syncOptions"));
+    let options = items(value_at(application, "/spec/syncPolicy/syncOptions"));
     if options.iter().any(|option| option == "RespectIgnoreDifferences=true") {
         Drift::Kept
     } else {
@@ -44,27 +44,34 @@ fn selects(rule: &Value, object: &DynamicObject) -> bool {
         && ["", &object.namespace().unwrap_or_default()].contains(&text("namespace"))
 }
 
-/// Of jq, only plain paths are understood. `managedFieldsManagers` does not count: after our write the field is ours.
+/// True if the rule ignores the field at `path`. Only plain jq paths are supported. `managedFieldsManagers` does not
+/// count, because failoverd manages the field after writing it.
 fn ignores(rule: &Value, path: &[&str]) -> bool {
-    let texts = |key: &str| items(&rule[key]).iter().filter_map(Value::as_str);
-    let plain = |jq: &str| jq.replace(['.', '[', ']', '"', '?', ' '], "");
-    texts("jsonPointers").any(|pointer| covers(pointer, path))
-        || texts("jqPathExpressions")
-            .any(|jq| (1..=path.len()).any(|depth| plain(jq) == plain(&path[..depth].concat())))
+    let strings = |key: &str| items(&rule[key]).iter().filter_map(Value::as_str);
+    let normalize = |jq: &str| jq.replace(['.', '[', ']', '"', '?', ' '], "");
+    strings("jsonPointers").any(|pointer| covers(pointer, path))
+        || strings("jqPathExpressions")
+            .any(|jq| (1..=path.len()).any(|depth| normalize(jq) == normalize(&path[..depth].concat())))
 }
 
-/// Whether the ApplicationSet that generated an Application would remove the annotation that suspends it.
-pub(super) async fn application_set(cluster: &Cluster, application: &DynamicObject, until: Instant) -> Option<Finding> {
+/// Checks whether the ApplicationSet that generated an Application would remove the annotation that suspends it.
+pub(super) async fn check_application_set(
+    cluster: &Cluster,
+    application: &DynamicObject,
+    deadline: Instant,
+) -> Option<Finding> {
     let (_, name) = controller(application).filter(|(kind, _)| *kind == "ApplicationSet")?;
-    let place = Place { namespace: application.namespace(), name: name.to_owned() };
-    let subject = format!("Argo CD ApplicationSet {place}");
-    let undo =
-        format!("undo the suspension of {}: add `{SKIP}` to its `preservedFields.annotations`", application.name_any());
+    let set_ref = ObjectRef { namespace: application.namespace(), name: name.to_owned() };
+    let subject = format!("Argo CD ApplicationSet {set_ref}");
+    let undo = format!(
+        "undo the suspension of {}: add `{SKIP_RECONCILE}` to its `preservedFields.annotations`",
+        application.name_any()
+    );
     let kind = resource("argoproj.io", "v1alpha1", "ApplicationSet", "applicationsets");
-    Some(match cluster.get(&kind, &place, until).await {
+    Some(match cluster.get(&kind, &set_ref, deadline).await {
         Ok(set) => {
             let reason = (!preserves_suspension(&set, &application.name_any())).then(|| format!("it would {undo}"));
-            Finding::judged(subject, Aspect::Serves, reason)
+            Finding::from_problem(subject, Aspect::Serves, reason)
         }
         Err(failure) => Finding::unknown(subject, Aspect::Serves, format!("it may {undo} ({failure})")),
     })
@@ -73,11 +80,11 @@ pub(super) async fn application_set(cluster: &Cluster, application: &DynamicObje
 fn preserves_suspension(set: &DynamicObject, application: &str) -> bool {
     let is_ignored = |rule: &Value| {
         rule["name"].as_str().is_none_or(|name| name.is_empty() || name == application)
-            && ignores(rule, &["metadata", "annotations", SKIP])
+            && ignores(rule, &["metadata", "annotations", SKIP_RECONCILE])
     };
-    items(at(set, "/spec/preservedFields/annotations")).iter().any(|annotation| annotation == SKIP)
-        || items(at(set, "/spec/ignoreApplicationDifferences")).iter().any(is_ignored)
-        || matches!(at(set, "/spec/syncPolicy/applicationsSync").as_str(), Some("create-only" | "create-delete"))
+    items(value_at(set, "/spec/preservedFields/annotations")).iter().any(|annotation| annotation == SKIP_RECONCILE)
+        || items(value_at(set, "/spec/ignoreApplicationDifferences")).iter().any(is_ignored)
+        || matches!(value_at(set, "/spec/syncPolicy/applicationsSync").as_str(), Some("create-only" | "create-delete"))
 }
 
 #[cfg(test)]
@@ -104,7 +111,7 @@ mod tests {
         ] {
             let mut rule = json!({ "group": "apps", "kind": "Deployment", "jsonPointers": ["/spec/replicas"] });
             rule.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
-            let judge = |options: &[&str]| {
+            let predict = |options: &[&str]| {
                 let policy = json!({ "automated": { "selfHeal": true }, "syncOptions": options });
                 drift(
                     &with_spec(json!({ "syncPolicy": policy, "ignoreDifferences": [rule] })),
@@ -112,22 +119,22 @@ mod tests {
                     "replicas",
                 )
             };
-            assert_eq!(judge(&["RespectIgnoreDifferences=true"]), expected, "{change}");
-            assert_eq!(judge(&[]) == Drift::RevertedByNextSync, expected == Drift::Kept, "{change}");
+            assert_eq!(predict(&["RespectIgnoreDifferences=true"]), expected, "{change}");
+            assert_eq!(predict(&[]) == Drift::RevertedByNextSync, expected == Drift::Kept, "{change}");
         }
     }
 
     #[test]
-    fn application_set_keeps_only_what_it_is_told_to() {
+    fn application_set_preserves_suspension_only_if_configured() {
         let ignoring = |rule: Value| json!({ "ignoreApplicationDifferences": [rule] });
         let pointer = "/metadata/annotations/argocd.argoproj.io~1skip-reconcile";
         for (spec, preserves) in [
             (json!({}), false),
-            (json!({ "preservedFields": { "annotations": [SKIP] } }), true),
+            (json!({ "preservedFields": { "annotations": [SKIP_RECONCILE] } }), true),
             (json!({ "syncPolicy": { "applicationsSync": "create-only" } }), true),
             (json!({ "syncPolicy": { "applicationsSync": "create-update" } }), false),
             (ignoring(json!({ "jsonPointers": [pointer] })), true),
-            (ignoring(json!({ "jqPathExpressions": [format!(".metadata.annotations[\"{SKIP}\"]")] })), true),
+            (ignoring(json!({ "jqPathExpressions": [format!(".metadata.annotations[\"{SKIP_RECONCILE}\"]")] })), true),
             (ignoring(json!({ "name": "other", "jsonPointers": [pointer] })), false),
             (ignoring(json!({ "jsonPointers": ["/spec/syncPolicy"] })), false),
         ] {

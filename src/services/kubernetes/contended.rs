@@ -1,4 +1,4 @@
-//! Changes of objects that others write, too.
+//! Retries writes that conflict with other writers of the same object.
 
 use std::time::{Duration, Instant};
 
@@ -8,52 +8,51 @@ use super::cluster::Cluster;
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
-/// So often a change is made in one call at most.
-const TIMES: u32 = 4;
-/// Before the second time; longer each time.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Maximum number of write attempts in one call.
+const MAX_ATTEMPTS: u32 = 4;
+/// Delay before the first retry. It grows linearly with each attempt.
+const BASE_BACKOFF: Duration = Duration::from_millis(50);
 
-/// An action each change of which looks first, and is made for the version that it saw.
+/// An action that reads each object before it writes, and makes the write conditional on the version that it read.
 pub trait Versioned: Action {
-    /// The cluster that it changes.
+    /// Returns the cluster that the action changes.
     fn cluster(&self) -> &Cluster;
 }
 
-/// Such an action, which looks again and tries again where somebody else has written in between. The
-/// status of a rollout, or of a node, is written every few moments: that must not use up the attempts
-/// of the step.
+/// Wraps an action so that it rereads and retries after a write conflict. The status of a rollout or a node is updated
+/// constantly, which must not use up the step's attempts.
 ///
-/// It does not overwrite what the others wrote: each time it reads the object anew, with the epoch that
-/// it carries, and each call has a permit of its own.
-pub struct Contended<A>(pub A);
+/// Concurrent writes are never overwritten: each attempt rereads the object and its epoch, and takes its own permit.
+pub struct RetryOnConflict<A>(pub A);
 
-impl<A: Versioned> Contended<A> {
-    async fn insist(&self, context: &ActionContext, before: &Value, undo: bool) -> Result<Applied, Denied> {
-        let mut times = 1;
+impl<A: Versioned> RetryOnConflict<A> {
+    async fn write_with_retry(&self, context: &ActionContext, before: &Value, undo: bool) -> Result<Applied, Denied> {
+        let mut attempt = 1;
         loop {
-            let _of_an_earlier_call = self.0.cluster().met_conflict();
+            let _stale_conflict = self.0.cluster().take_conflict();
             let applied = match undo {
                 false => self.0.apply(context, before).await?,
                 true => self.0.compensate(context, before).await?,
             };
-            let again = matches!(applied, Applied::Refused { again: true, .. }) && self.0.cluster().met_conflict();
-            let pause = PAUSE * times;
-            if !again || times == TIMES || Instant::now() + 2 * pause >= context.deadline {
+            let should_retry =
+                matches!(applied, Applied::Refused { again: true, .. }) && self.0.cluster().take_conflict();
+            let backoff = BASE_BACKOFF * attempt;
+            if !should_retry || attempt == MAX_ATTEMPTS || Instant::now() + 2 * backoff >= context.deadline {
                 return Ok(applied);
             }
-            tokio::time::sleep(pause).await;
-            times += 1;
+            tokio::time::sleep(backoff).await;
+            attempt += 1;
         }
     }
 }
 
-impl<A: Versioned> Action for Contended<A> {
+impl<A: Versioned> Action for RetryOnConflict<A> {
     async fn observe(&self, context: &ActionContext) -> Observed {
         self.0.observe(context).await
     }
 
     async fn apply(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        self.insist(context, before, false).await
+        self.write_with_retry(context, before, false).await
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
@@ -61,11 +60,11 @@ impl<A: Versioned> Action for Contended<A> {
     }
 
     async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        self.insist(context, before, true).await
+        self.write_with_retry(context, before, true).await
     }
 
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        self.0.ready(look).await
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        self.0.ready(context).await
     }
 
     async fn warm(&self) {

@@ -7,39 +7,39 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::core::ApiResource;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, MOST, Place, at, resource, some};
+use super::cluster::{Cluster, MAX_CHANGED_OBJECTS, ObjectRef, abbreviate_list, resource, value_at};
 use super::contended::Versioned;
 use super::marks::{Progress, RUN, annotation};
 use super::{KubernetesCordon, marks};
 use crate::clients::{Clients, Failure, FailureKind};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
-/// Keeps new pods off nodes.
+/// Marks nodes as unschedulable.
 pub struct Cordon {
     cluster: Cluster,
     nodes: Vec<String>,
     selector: Option<String>,
 }
 
-fn nodes() -> ApiResource {
+fn node_resource() -> ApiResource {
     resource("", "v1", "Node", "nodes")
 }
 
-fn cordoned(node: &DynamicObject) -> bool {
-    at(node, "/spec/unschedulable").as_bool() == Some(true)
+fn is_cordoned(node: &DynamicObject) -> bool {
+    value_at(node, "/spec/unschedulable").as_bool() == Some(true)
 }
 
-fn place(name: &str) -> Place {
-    Place { namespace: None, name: name.to_owned() }
+fn node_ref(name: &str) -> ObjectRef {
+    ObjectRef { namespace: None, name: name.to_owned() }
 }
 
 impl Cordon {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where they do not say which nodes are meant.
+    /// Fails unless exactly one of `nodes` and a non-empty `selector` is given.
     pub fn new(params: KubernetesCordon, clients: Arc<Clients>) -> Result<Self, String> {
         if params.nodes.is_empty() == params.selector.is_none() {
             return Err("exactly one of `nodes` and `selector` has to be there".into());
@@ -51,36 +51,42 @@ impl Cordon {
         Ok(Self { cluster, nodes: params.nodes, selector: params.selector })
     }
 
-    async fn seen(&self, context: &ActionContext, until: Instant) -> Result<Vec<DynamicObject>, Halt> {
-        let mut found = Vec::new();
+    async fn fetch_nodes(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<Vec<DynamicObject>, FencedReadError> {
+        let mut nodes = Vec::new();
         for name in &self.nodes {
-            found.push(self.cluster.get(&nodes(), &place(name), until).await?);
+            nodes.push(self.cluster.get(&node_resource(), &node_ref(name), deadline).await?);
         }
         if let Some(selector) = &self.selector {
-            found = self.cluster.list(&nodes(), None, Some(selector), MOST, until).await?;
-            if found.is_empty() {
+            nodes = self.cluster.list(&node_resource(), None, Some(selector), MAX_CHANGED_OBJECTS, deadline).await?;
+            if nodes.is_empty() {
                 let reason = format!("there is no node with {selector}");
                 return Err(Failure::new(FailureKind::Missing, reason).into());
             }
         }
-        found.iter().try_for_each(|node| marks::ours(context, node))?;
-        Ok(found)
+        nodes.iter().try_for_each(|node| marks::check_epoch(context, node))?;
+        Ok(nodes)
     }
 
-    /// Marks one node, or takes the mark away, if nobody has written since `node`.
-    async fn set(
+    /// Cordons or uncordons one node, unless it has changed since `node` was read.
+    async fn set_unschedulable(
         &self,
         context: &ActionContext,
         node: &DynamicObject,
         unschedulable: bool,
-        until: Instant,
-    ) -> super::cluster::Changed<DynamicObject> {
-        let metadata = match marks::metadata(context, node, &[]) {
+        deadline: Instant,
+    ) -> super::cluster::WriteResult<DynamicObject> {
+        let metadata = match marks::patch_metadata(context, node, &[]) {
             Ok(metadata) => metadata,
             Err(failure) => return Ok(Err(Failure { kind: failure.kind.before_sending(), ..failure })),
         };
         let patch = Patch::Merge(json!({ "metadata": metadata, "spec": { "unschedulable": unschedulable } }));
-        self.cluster.patch(context, &nodes(), &Place::of(node), &PatchParams::default(), &patch, until).await
+        self.cluster
+            .patch(context, &node_resource(), &ObjectRef::from_object(node), &PatchParams::default(), &patch, deadline)
+            .await
     }
 }
 
@@ -100,34 +106,35 @@ impl Action for Cordon {
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let all = match self.seen(context, until(context, LOOK)).await {
-            Ok(all) => all,
-            Err(halt) => return halt.observed(),
+        let nodes = match self.fetch_nodes(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(nodes) => nodes,
+            Err(halt) => return halt.into_observed(),
         };
-        let open: Vec<&DynamicObject> = all.iter().filter(|node| !cordoned(node)).collect();
-        if open.is_empty() {
-            return Observed::Done { evidence: format!("all {} nodes are cordoned", all.len()) };
+        let schedulable: Vec<&DynamicObject> = nodes.iter().filter(|node| !is_cordoned(node)).collect();
+        if schedulable.is_empty() {
+            return Observed::Done { evidence: format!("all {} nodes are cordoned", nodes.len()) };
         }
-        let open = names(&open);
-        let evidence = format!("{} of {} nodes take pods: {}", open.len(), all.len(), some(&open));
-        Observed::NotDone { evidence, before: json!({ "nodes": open }) }
+        let schedulable = names(&schedulable);
+        let evidence =
+            format!("{} of {} nodes take pods: {}", schedulable.len(), nodes.len(), abbreviate_list(&schedulable));
+        Observed::NotDone { evidence, before: json!({ "nodes": schedulable }) }
     }
 
-    /// One change for each node; a look tells which ones are left.
+    /// Sends one patch per node. Observing shows which nodes remain.
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let all = match self.seen(context, until).await {
-            Ok(all) => all,
-            Err(halt) => return Ok(halt.not_sent()),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let nodes = match self.fetch_nodes(context, deadline).await {
+            Ok(nodes) => nodes,
+            Err(halt) => return Ok(halt.into_not_sent()),
         };
-        let open: Vec<&DynamicObject> = all.iter().filter(|node| !cordoned(node)).collect();
-        let mut progress = Progress::new("cordoned", open.len());
-        for node in &open {
-            if let Err(stopped) = progress.step(self.set(context, node, true, until).await) {
-                return stopped;
+        let schedulable: Vec<&DynamicObject> = nodes.iter().filter(|node| !is_cordoned(node)).collect();
+        let mut progress = Progress::new("cordoned", schedulable.len());
+        for node in &schedulable {
+            if let Err(outcome) = progress.record(self.set_unschedulable(context, node, true, deadline).await) {
+                return outcome;
             }
         }
-        Ok(Applied::Accepted { evidence: format!("cordoned: {}", some(&names(&open))) })
+        Ok(Applied::Accepted { evidence: format!("cordoned: {}", abbreviate_list(&names(&schedulable))) })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
@@ -140,29 +147,29 @@ impl Action for Cordon {
         }
     }
 
-    /// Only those that this run has cordoned.
+    /// Uncordons only the nodes that this run cordoned.
     async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
         let Some(listed) = before.get("nodes").and_then(Value::as_array) else {
-            return Ok(Failure::refused("it is not known which nodes took pods before").not_sent());
+            return Ok(Failure::refused("it is not known which nodes took pods before").into_not_sent());
         };
-        let until = until(context, CHANGE);
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
         let mut progress = Progress::new("uncordoned", listed.len());
         for name in listed.iter().filter_map(Value::as_str) {
-            let node = match self.cluster.find(&nodes(), &place(name), until).await {
+            let node = match self.cluster.find(&node_resource(), &node_ref(name), deadline).await {
                 Ok(Some(node)) => node,
-                // A node that is gone takes no pods.
+                // A deleted node needs no undo.
                 Ok(None) => continue,
                 Err(failure) => return Ok(progress.not_sent(failure)),
             };
-            if let Err(halt) = marks::ours(context, &node) {
-                return Ok(halt.not_sent());
+            if let Err(halt) = marks::check_epoch(context, &node) {
+                return Ok(halt.into_not_sent());
             }
             let run = context.run.as_ref().map(|run| run.as_str());
-            if !cordoned(&node) || annotation(&node.metadata, RUN) != run {
+            if !is_cordoned(&node) || annotation(&node.metadata, RUN) != run {
                 continue;
             }
-            if let Err(stopped) = progress.step(self.set(context, &node, false, until).await) {
-                return stopped;
+            if let Err(outcome) = progress.record(self.set_unschedulable(context, &node, false, deadline).await) {
+                return outcome;
             }
         }
         Ok(Applied::Accepted { evidence: format!("the {} nodes take pods as before", listed.len()) })

@@ -7,99 +7,105 @@ use kube::api::DynamicObject;
 use kube::core::ApiResource;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Place, at, conditions, resource};
+use super::cluster::{Cluster, ObjectRef, conditions, resource, value_at};
 use super::marks::{RUN, annotation};
 use super::{KubernetesCreateJob, marks};
 use crate::clients::failure::one_line;
 use crate::clients::{Clients, Failure, FailureKind};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
-/// A Job's name becomes a label of its pods, which may have 63 characters.
-const BASE_CHARS: usize = 50;
+/// Maximum length of the name prefix. A Job's name becomes a pod label, which is limited to 63 characters.
+const MAX_PREFIX_CHARS: usize = 50;
 
-/// Runs a CronJob's Job once for each run.
+/// Runs a CronJob's Job once per run.
 pub struct CreateJob {
     cluster: Cluster,
-    cron_job: Place,
+    cron_job: ObjectRef,
 }
 
-/// How a Job ended, or that it has not.
-enum State {
+enum JobState {
     Missing,
     Running(String),
     Complete,
     Failed(String),
 }
 
-fn jobs() -> ApiResource {
+fn job_resource() -> ApiResource {
     resource("batch", "v1", "Job", "jobs")
 }
 
 impl CreateJob {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where `cron_job` is not `namespace/name`.
+    /// Fails if `cron_job` is not `namespace/name`.
     pub fn new(params: KubernetesCreateJob, clients: Arc<Clients>) -> Result<Self, String> {
         let cluster = Cluster::new(params.cluster(), clients);
-        Ok(Self { cluster, cron_job: Place::parse(&params.cron_job)? })
+        Ok(Self { cluster, cron_job: ObjectRef::parse(&params.cron_job)? })
     }
 
-    /// The Job of this step of this run: its name alone makes sure that there is only one.
-    fn job(&self, context: &ActionContext) -> Place {
-        let base: String = self.cron_job.name.chars().take(BASE_CHARS).collect();
-        let name = format!("{}-{}", base.trim_end_matches(['-', '.']), marks::short_token(context));
-        Place { namespace: self.cron_job.namespace.clone(), name }
+    /// Returns the Job for this run and step. The deterministic name guarantees that there is only one.
+    fn job_ref(&self, context: &ActionContext) -> ObjectRef {
+        let prefix: String = self.cron_job.name.chars().take(MAX_PREFIX_CHARS).collect();
+        let name = format!("{}-{}", prefix.trim_end_matches(['-', '.']), marks::short_token(context));
+        ObjectRef { namespace: self.cron_job.namespace.clone(), name }
     }
 
-    async fn state(&self, context: &ActionContext, until: Instant) -> Result<State, Halt> {
-        let place = self.job(context);
-        let Some(job) = self.cluster.find(&jobs(), &place, until).await? else { return Ok(State::Missing) };
-        marks::ours(context, &job)?;
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<JobState, FencedReadError> {
+        let job_ref = self.job_ref(context);
+        let Some(job) = self.cluster.find(&job_resource(), &job_ref, deadline).await? else {
+            return Ok(JobState::Missing);
+        };
+        marks::check_epoch(context, &job)?;
         let run = context.run.as_ref().map(|run| run.as_str());
         if run.is_some() && annotation(&job.metadata, RUN) != run {
-            return Err(Failure::refused(format!("Job {place} is there, and is not of this run")).into());
+            return Err(Failure::refused(format!("Job {job_ref} is there, and is not of this run")).into());
         }
-        let ended = |wanted: &str| conditions(&job).find(|[kind, status, ..]| *kind == wanted && *status == "True");
-        if ended("Complete").is_some() {
-            return Ok(State::Complete);
+        let find_condition = |condition_type: &str| {
+            conditions(&job).find(|[kind, status, ..]| *kind == condition_type && *status == "True")
+        };
+        if find_condition("Complete").is_some() {
+            return Ok(JobState::Complete);
         }
-        if let Some([_, _, reason, message]) = ended("Failed") {
-            return Ok(State::Failed(format!("Job {place} failed: {}", one_line(&format!("{reason}: {message}")))));
+        if let Some([_, _, reason, message]) = find_condition("Failed") {
+            return Ok(JobState::Failed(format!(
+                "Job {job_ref} failed: {}",
+                one_line(&format!("{reason}: {message}"))
+            )));
         }
         let [active, failed] =
-            ["active", "failed"].map(|count| super::cluster::number(&job, &format!("/status/{count}")));
-        Ok(State::Running(format!("Job {place}: {active} pods active, {failed} failed")))
+            ["active", "failed"].map(|count| super::cluster::integer_at(&job, &format!("/status/{count}")));
+        Ok(JobState::Running(format!("Job {job_ref}: {active} pods active, {failed} failed")))
     }
 
-    /// The CronJob. Before 1.21 it was a beta.
-    async fn template(&self, until: Instant) -> Result<DynamicObject, Failure> {
-        let served = self.cluster.served("batch/v1", until).await?.unwrap_or_default();
+    /// Fetches the CronJob, which was a beta resource before Kubernetes 1.21.
+    async fn fetch_cron_job(&self, deadline: Instant) -> Result<DynamicObject, Failure> {
+        let served = self.cluster.discover_resources("batch/v1", deadline).await?.unwrap_or_default();
         let version = if served.iter().any(|resource| resource.name == "cronjobs") { "v1" } else { "v1beta1" };
         let cron_jobs = resource("batch", version, "CronJob", "cronjobs");
-        self.cluster.get(&cron_jobs, &self.cron_job, until).await
+        self.cluster.get(&cron_jobs, &self.cron_job, deadline).await
     }
 
-    /// The Job that is created. It does not belong to the CronJob and does not end by itself some time
-    /// after it is done, as others do: were it gone, a look after a crash would have it made again.
-    fn new_object(&self, context: &ActionContext, cron_job: &DynamicObject) -> DynamicObject {
-        let place = self.job(context);
-        let template = at(cron_job, "/spec/jobTemplate");
+    /// Builds the Job. It has no owner reference and no TTL after finishing: if it were garbage-collected, recovery
+    /// after a crash would create it again.
+    fn build_job(&self, context: &ActionContext, cron_job: &DynamicObject) -> DynamicObject {
+        let job_ref = self.job_ref(context);
+        let template = value_at(cron_job, "/spec/jobTemplate");
         let mut spec = template["spec"].clone();
         if let Some(spec) = spec.as_object_mut() {
             spec.remove("ttlSecondsAfterFinished");
         }
-        let texts = |key: &str| -> Vec<(String, String)> {
+        let string_pairs = |key: &str| -> Vec<(String, String)> {
             let pairs = template["metadata"][key].as_object().into_iter().flatten();
             pairs.map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned())).collect()
         };
-        let mut job = DynamicObject::new(&place.name, &jobs()).data(json!({ "spec": spec }));
-        job.metadata.namespace = place.namespace;
-        job.metadata.labels = Some(texts("labels").into_iter().collect());
+        let mut job = DynamicObject::new(&job_ref.name, &job_resource()).data(json!({ "spec": spec }));
+        job.metadata.namespace = job_ref.namespace;
+        job.metadata.labels = Some(string_pairs("labels").into_iter().collect());
         let manual = ("cronjob.kubernetes.io/instantiate".to_owned(), "manual".to_owned());
-        let annotations = texts("annotations").into_iter().chain([manual]).chain(marks::annotations(context));
+        let annotations = string_pairs("annotations").into_iter().chain([manual]).chain(marks::annotations(context));
         job.metadata.annotations = Some(annotations.collect());
         job
     }
@@ -111,16 +117,18 @@ impl Action for CreateJob {
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let until = until(context, LOOK);
-        match self.state(context, until).await {
-            Err(halt) => halt.observed(),
-            Ok(State::Complete) => Observed::Done { evidence: format!("Job {} has completed", self.job(context)) },
-            Ok(State::Failed(reason)) => Observed::Impossible { reason },
-            Ok(State::Running(evidence)) => Observed::InProgress { evidence },
-            Ok(State::Missing) => match self.template(until).await {
-                Err(failure) => failure.observed(),
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        match self.fetch_state(context, deadline).await {
+            Err(halt) => halt.into_observed(),
+            Ok(JobState::Complete) => {
+                Observed::Done { evidence: format!("Job {} has completed", self.job_ref(context)) }
+            }
+            Ok(JobState::Failed(reason)) => Observed::Impossible { reason },
+            Ok(JobState::Running(evidence)) => Observed::InProgress { evidence },
+            Ok(JobState::Missing) => match self.fetch_cron_job(deadline).await {
+                Err(failure) => failure.into_observed(),
                 Ok(_) => {
-                    let evidence = format!("Job {} is not there", self.job(context));
+                    let evidence = format!("Job {} is not there", self.job_ref(context));
                     Observed::NotDone { evidence, before: Value::Null }
                 }
             },
@@ -128,39 +136,39 @@ impl Action for CreateJob {
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let place = self.job(context);
-        match self.state(context, until).await {
-            Err(halt) => return Ok(halt.not_sent()),
-            Ok(State::Missing) => {}
-            Ok(_) => return Ok(Applied::Accepted { evidence: format!("Job {place} is there already") }),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let job_ref = self.job_ref(context);
+        match self.fetch_state(context, deadline).await {
+            Err(halt) => return Ok(halt.into_not_sent()),
+            Ok(JobState::Missing) => {}
+            Ok(_) => return Ok(Applied::Accepted { evidence: format!("Job {job_ref} is there already") }),
         }
-        let cron_job = match self.template(until).await {
+        let cron_job = match self.fetch_cron_job(deadline).await {
             Ok(cron_job) => cron_job,
-            Err(failure) => return Ok(failure.not_sent()),
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
-        let object = self.new_object(context, &cron_job);
-        Ok(match self.cluster.create(context, &jobs(), &object, until).await? {
-            Ok(_) => Applied::Accepted { evidence: format!("Job {place} was created") },
-            Err(failure) => failure.applied(),
+        let object = self.build_job(context, &cron_job);
+        Ok(match self.cluster.create(context, &job_resource(), &object, deadline).await? {
+            Ok(_) => Applied::Accepted { evidence: format!("Job {job_ref} was created") },
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let place = self.job(context);
-        match self.state(context, until(context, LOOK)).await {
-            // Another's Job of this name does not become ours by waiting.
-            Err(Halt::Blind(failure)) if failure.kind == FailureKind::Refused => {
+        let job_ref = self.job_ref(context);
+        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            // A Job of this name that belongs to another run is a permanent failure.
+            Err(FencedReadError::Blind(failure)) if failure.kind == FailureKind::Refused => {
                 Verified::Failed { reason: failure.reason }
             }
-            Err(halt) => halt.verified(),
-            Ok(State::Complete) => Verified::Yes {
-                evidence: format!("Job {place} has completed"),
-                outputs: Outputs::from([("job".to_owned(), place.name)]),
+            Err(halt) => halt.into_verified(),
+            Ok(JobState::Complete) => Verified::Yes {
+                evidence: format!("Job {job_ref} has completed"),
+                outputs: Outputs::from([("job".to_owned(), job_ref.name)]),
             },
-            Ok(State::Failed(reason)) => Verified::Failed { reason },
-            Ok(State::Running(evidence)) => Verified::NotYet { evidence },
-            Ok(State::Missing) => Verified::NotYet { evidence: format!("Job {place} is not there") },
+            Ok(JobState::Failed(reason)) => Verified::Failed { reason },
+            Ok(JobState::Running(evidence)) => Verified::NotYet { evidence },
+            Ok(JobState::Missing) => Verified::NotYet { evidence: format!("Job {job_ref} is not there") },
         }
     }
 

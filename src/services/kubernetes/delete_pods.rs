@@ -8,47 +8,46 @@ use kube::api::DynamicObject;
 use kube::core::ApiResource;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, MOST, Place, at, resource, some};
+use super::cluster::{Cluster, MAX_CHANGED_OBJECTS, ObjectRef, abbreviate_list, resource, value_at};
 use super::marks::{Progress, RUN, annotation};
-use super::ready::pods;
+use super::ready::pod_api_resource;
 use super::{KubernetesDeletePods, marks};
 use crate::clients::{Clients, Failure, FailureKind};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
-/// Deletes the pods that stand when the step begins.
+/// Deletes the pods that exist when the step starts.
 ///
-/// Those that replace them look the same, also to the same selector. So the ones that are meant are
-/// written into a ConfigMap first, under a name that only this step of this run has: it is created
-/// once, whatever crashes in between.
+/// Their replacements match the same selector, so the target pods are first recorded in a ConfigMap. Its name is unique
+/// to the run and step, so it is created only once, even across crashes.
 pub struct DeletePods {
     cluster: Cluster,
     namespace: String,
     selector: String,
 }
 
-/// What stands there.
-struct Seen {
-    /// The pods that are meant: as written down, else those that stand now.
-    meant: BTreeMap<String, String>,
-    /// Is that written down?
-    written: bool,
-    /// Of those, the ones that nobody has deleted.
-    standing: Vec<Place>,
-    /// Of those, the ones on their way out.
-    leaving: usize,
+/// The progress of the deletion.
+struct DeletionState {
+    /// The target pods by UID: the recorded ones, or else those that exist now.
+    targets: BTreeMap<String, String>,
+    /// True if the targets are recorded in the ConfigMap.
+    is_recorded: bool,
+    /// The targets that have not been deleted.
+    remaining: Vec<ObjectRef>,
+    /// The number of targets that are terminating.
+    terminating: usize,
 }
 
-fn config_maps() -> ApiResource {
+fn config_map_resource() -> ApiResource {
     resource("", "v1", "ConfigMap", "configmaps")
 }
 
 impl DeletePods {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where the selector is empty.
+    /// Fails if the selector is empty.
     pub fn new(params: KubernetesDeletePods, clients: Arc<Clients>) -> Result<Self, String> {
         if params.selector.trim().is_empty() {
             return Err("an empty `selector` means every pod of the namespace".into());
@@ -57,57 +56,68 @@ impl DeletePods {
         Ok(Self { cluster, namespace: params.namespace, selector: params.selector })
     }
 
-    fn list(&self, context: &ActionContext) -> Place {
-        Place::new(&self.namespace, &format!("failoverd-pods-{}", marks::short_token(context)))
+    fn record_ref(&self, context: &ActionContext) -> ObjectRef {
+        ObjectRef::new(&self.namespace, &format!("failoverd-pods-{}", marks::short_token(context)))
     }
 
-    /// The pods that were written down, by their UIDs.
-    async fn written(&self, context: &ActionContext, until: Instant) -> Result<Option<BTreeMap<String, String>>, Halt> {
-        let place = self.list(context);
-        let Some(found) = self.cluster.find(&config_maps(), &place, until).await? else { return Ok(None) };
-        marks::ours(context, &found)?;
-        if annotation(&found.metadata, RUN) != context.run.as_ref().map(|run| run.as_str()) {
-            return Err(Failure::refused(format!("ConfigMap {place} is there, and is not of this run")).into());
+    /// Reads the recorded target pods, by UID.
+    async fn read_targets(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<Option<BTreeMap<String, String>>, FencedReadError> {
+        let object_ref = self.record_ref(context);
+        let Some(config_map) = self.cluster.find(&config_map_resource(), &object_ref, deadline).await? else {
+            return Ok(None);
+        };
+        marks::check_epoch(context, &config_map)?;
+        if annotation(&config_map.metadata, RUN) != context.run.as_ref().map(|run| run.as_str()) {
+            return Err(Failure::refused(format!("ConfigMap {object_ref} is there, and is not of this run")).into());
         }
-        let text = at(&found, "/data/pods").as_str().unwrap_or_default();
-        let read = serde_json::from_str(text)
-            .map_err(|_| Failure::refused(format!("ConfigMap {place} does not tell which pods are meant")))?;
-        Ok(Some(read))
+        let text = value_at(&config_map, "/data/pods").as_str().unwrap_or_default();
+        let targets = serde_json::from_str(text)
+            .map_err(|_| Failure::refused(format!("ConfigMap {object_ref} does not tell which pods are meant")))?;
+        Ok(Some(targets))
     }
 
-    async fn seen(&self, context: &ActionContext, until: Instant) -> Result<Seen, Halt> {
-        let written = self.written(context, until).await?;
-        let all = self.cluster.list(&pods(), Some(&self.namespace), Some(&self.selector), MOST, until).await?;
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<DeletionState, FencedReadError> {
+        let recorded = self.read_targets(context, deadline).await?;
+        let live_pods = self
+            .cluster
+            .list(&pod_api_resource(), Some(&self.namespace), Some(&self.selector), MAX_CHANGED_OBJECTS, deadline)
+            .await?;
         let uid = |pod: &DynamicObject| pod.metadata.uid.clone().unwrap_or_default();
-        let stays = |pod: &&DynamicObject| pod.metadata.deletion_timestamp.is_none();
-        let known = written.is_some();
-        let meant: BTreeMap<String, String> =
-            written.unwrap_or_else(|| all.iter().filter(stays).map(|pod| (uid(pod), Place::of(pod).name)).collect());
-        if meant.is_empty() {
+        let is_live = |pod: &&DynamicObject| pod.metadata.deletion_timestamp.is_none();
+        let is_recorded = recorded.is_some();
+        let targets: BTreeMap<String, String> = recorded.unwrap_or_else(|| {
+            live_pods.iter().filter(is_live).map(|pod| (uid(pod), ObjectRef::from_object(pod).name)).collect()
+        });
+        if targets.is_empty() {
             let reason = format!("there is no pod in {} with {}", self.namespace, self.selector);
             return Err(Failure::new(FailureKind::Missing, reason).into());
         }
-        let there: Vec<&DynamicObject> = all.iter().filter(|pod| meant.contains_key(&uid(pod))).collect();
-        let standing: Vec<Place> = there.iter().filter(|pod| stays(pod)).map(|pod| Place::of(pod)).collect();
-        Ok(Seen { leaving: there.len() - standing.len(), standing, meant, written: known })
+        let present: Vec<&DynamicObject> = live_pods.iter().filter(|pod| targets.contains_key(&uid(pod))).collect();
+        let remaining: Vec<ObjectRef> =
+            present.iter().filter(|pod| is_live(pod)).map(|pod| ObjectRef::from_object(pod)).collect();
+        Ok(DeletionState { terminating: present.len() - remaining.len(), remaining, targets, is_recorded })
     }
 
-    /// Writes down which pods are meant.
-    async fn write(
+    /// Records the target pods in the ConfigMap.
+    async fn record_targets(
         &self,
         context: &ActionContext,
-        meant: &BTreeMap<String, String>,
-        until: Instant,
-    ) -> super::cluster::Changed<DynamicObject> {
-        let text = serde_json::to_string(meant).unwrap_or_default();
-        let place = self.list(context);
-        let mut object = DynamicObject::new(&place.name, &config_maps())
+        targets: &BTreeMap<String, String>,
+        deadline: Instant,
+    ) -> super::cluster::WriteResult<DynamicObject> {
+        let text = serde_json::to_string(targets).unwrap_or_default();
+        let object_ref = self.record_ref(context);
+        let mut object = DynamicObject::new(&object_ref.name, &config_map_resource())
             .within(&self.namespace)
             .data(json!({ "data": { "pods": text } }));
         object.metadata.annotations = Some(marks::annotations(context));
         let label = ("app.kubernetes.io/managed-by".to_owned(), "failoverd".to_owned());
         object.metadata.labels = Some(BTreeMap::from([label]));
-        self.cluster.create(context, &config_maps(), &object, until).await
+        self.cluster.create(context, &config_map_resource(), &object, deadline).await
     }
 
     async fn delete(
@@ -115,12 +125,12 @@ impl DeletePods {
         context: &ActionContext,
         name: &str,
         uid: &str,
-        until: Instant,
-    ) -> super::cluster::Changed<()> {
-        let place = Place::new(&self.namespace, name);
-        Ok(match self.cluster.delete(context, &pods(), &place, uid, until).await? {
+        deadline: Instant,
+    ) -> super::cluster::WriteResult<()> {
+        let object_ref = ObjectRef::new(&self.namespace, name);
+        Ok(match self.cluster.delete(context, &pod_api_resource(), &object_ref, uid, deadline).await? {
             Err(failure) if failure.kind == FailureKind::Missing => Ok(()),
-            // Another pod of this name.
+            // The name now belongs to another pod.
             Err(failure) if failure.code.as_deref() == Some("Conflict") => Ok(()),
             other => other,
         })
@@ -133,55 +143,57 @@ impl Action for DeletePods {
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let seen = match self.seen(context, until(context, LOOK)).await {
-            Ok(seen) => seen,
-            Err(halt) => return halt.observed(),
+        let state = match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) => state,
+            Err(halt) => return halt.into_observed(),
         };
-        let (all, left) = (seen.meant.len(), seen.standing.len());
-        if left > 0 {
-            let evidence = format!("{left} of {all} pods stand: {}", some(&seen.standing));
+        let (total, remaining) = (state.targets.len(), state.remaining.len());
+        if remaining > 0 {
+            let evidence = format!("{remaining} of {total} pods stand: {}", abbreviate_list(&state.remaining));
             return Observed::NotDone { evidence, before: Value::Null };
         }
-        if seen.leaving > 0 {
-            return Observed::InProgress { evidence: format!("{} of {all} pods are on their way out", seen.leaving) };
+        if state.terminating > 0 {
+            return Observed::InProgress {
+                evidence: format!("{} of {total} pods are on their way out", state.terminating),
+            };
         }
-        Observed::Done { evidence: format!("the {all} pods that stood before are gone") }
+        Observed::Done { evidence: format!("the {total} pods that stood before are gone") }
     }
 
-    /// First the list of those that are meant, then one deletion for each: a look compares the list
-    /// with what stands, and so tells what is left.
+    /// Records the targets, then deletes each one. Observing compares the record with the live pods to find those that
+    /// remain.
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let seen = match self.seen(context, until).await {
-            Ok(seen) => seen,
-            Err(halt) => return Ok(halt.not_sent()),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = match self.fetch_state(context, deadline).await {
+            Ok(state) => state,
+            Err(halt) => return Ok(halt.into_not_sent()),
         };
-        if !seen.written
-            && let Err(failure) = self.write(context, &seen.meant, until).await?
+        if !state.is_recorded
+            && let Err(failure) = self.record_targets(context, &state.targets, deadline).await?
         {
-            return Ok(failure.applied());
+            return Ok(failure.into_applied());
         }
-        let mut progress = Progress::new("deleted", seen.standing.len());
-        for (uid, name) in &seen.meant {
-            if !seen.standing.iter().any(|place| place.name == *name) {
+        let mut progress = Progress::new("deleted", state.remaining.len());
+        for (uid, name) in &state.targets {
+            if !state.remaining.iter().any(|object_ref| object_ref.name == *name) {
                 continue;
             }
-            if let Err(stopped) = progress.step(self.delete(context, name, uid, until).await) {
-                return stopped;
+            if let Err(outcome) = progress.record(self.delete(context, name, uid, deadline).await) {
+                return outcome;
             }
         }
-        Ok(Applied::Accepted { evidence: format!("deleted {} pods of {}", seen.standing.len(), self.namespace) })
+        Ok(Applied::Accepted { evidence: format!("deleted {} pods of {}", state.remaining.len(), self.namespace) })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.seen(context, until(context, LOOK)).await {
-            Err(halt) => halt.verified(),
-            Ok(seen) if seen.written && seen.standing.is_empty() && seen.leaving == 0 => {
-                Verified::yes(format!("the {} pods that stood before are gone", seen.meant.len()))
+        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Err(halt) => halt.into_verified(),
+            Ok(state) if state.is_recorded && state.remaining.is_empty() && state.terminating == 0 => {
+                Verified::yes(format!("the {} pods that stood before are gone", state.targets.len()))
             }
-            Ok(seen) => {
-                let (left, all) = (seen.standing.len() + seen.leaving, seen.meant.len());
-                Verified::NotYet { evidence: format!("{left} of {all} pods are still there") }
+            Ok(state) => {
+                let (remaining, total) = (state.remaining.len() + state.terminating, state.targets.len());
+                Verified::NotYet { evidence: format!("{remaining} of {total} pods are still there") }
             }
         }
     }

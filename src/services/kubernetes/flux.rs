@@ -1,4 +1,4 @@
-//! What Flux does with a change that is not in Git.
+//! Predicts how Flux handles a change that is not in Git.
 //! <https://fluxcd.io/flux/components/kustomize/kustomizations/#controlling-the-apply-behavior-of-resources>
 //! <https://fluxcd.io/flux/components/helm/helmreleases/#drift-detection>
 
@@ -8,34 +8,34 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::Value;
 
-use super::cluster::{at, items};
+use super::cluster::{items, value_at};
 use super::gitops::{Drift, covers, group_and_kind, matches_whole};
 
-fn is_marked(object: &DynamicObject, key: &str, value: &str) -> bool {
+fn has_label_or_annotation(object: &DynamicObject, key: &str, value: &str) -> bool {
     let mut marks = [object.labels(), object.annotations()].into_iter().filter_map(|marks| marks.get(key));
     marks.any(|mark| mark.eq_ignore_ascii_case(value))
 }
 
-/// True if the object tells its Kustomization not to update it.
+/// True if the object opts out of updates by its Kustomization.
 pub(super) fn opts_out_of_kustomization(object: &DynamicObject) -> bool {
     [("reconcile", "disabled"), ("ssa", "IfNotPresent"), ("ssa", "Ignore")]
         .iter()
-        .any(|(key, value)| is_marked(object, &format!("kustomize.toolkit.fluxcd.io/{key}"), value))
+        .any(|(key, value)| has_label_or_annotation(object, &format!("kustomize.toolkit.fluxcd.io/{key}"), value))
 }
 
-/// What a HelmRelease does when this field of the object's `spec` differs from the release.
+/// Predicts what a HelmRelease does when this field of the object's `spec` differs from the release.
 pub(super) fn helm_drift(release: &DynamicObject, object: &DynamicObject, field: &str) -> Drift {
     let is_ignored = |rule: &Value| {
         selects(&rule["target"], object)
             && items(&rule["paths"]).iter().filter_map(Value::as_str).any(|path| covers(path, &["spec", field]))
     };
-    let is_kept = at(release, "/spec/driftDetection/mode") != "enabled"
-        || is_marked(object, "helm.toolkit.fluxcd.io/driftDetection", "disabled")
-        || items(at(release, "/spec/driftDetection/ignore")).iter().any(is_ignored);
+    let is_kept = value_at(release, "/spec/driftDetection/mode") != "enabled"
+        || has_label_or_annotation(object, "helm.toolkit.fluxcd.io/driftDetection", "disabled")
+        || items(value_at(release, "/spec/driftDetection/ignore")).iter().any(is_ignored);
     if is_kept { Drift::Kept } else { Drift::Reverted }
 }
 
-/// The keys of a target are regular expressions, and one that is missing matches everything.
+/// True if the target selects the object. Its values are regular expressions, and a missing one matches everything.
 fn selects(target: &Value, object: &DynamicObject) -> bool {
     let text = |key: &str| target[key].as_str().filter(|text| !text.is_empty());
     let (group, kind) = group_and_kind(object);
@@ -43,14 +43,16 @@ fn selects(target: &Value, object: &DynamicObject) -> bool {
     [("group", group), ("kind", kind), ("name", &name), ("namespace", &namespace)]
         .iter()
         .all(|(key, value)| text(key).is_none_or(|pattern| matches_whole(pattern, value)))
-        && text("labelSelector").is_none_or(|selector| has_all(selector, object.labels()))
-        && text("annotationSelector").is_none_or(|selector| has_all(selector, object.annotations()))
+        && text("labelSelector").is_none_or(|selector| matches_selector(selector, object.labels()))
+        && text("annotationSelector").is_none_or(|selector| matches_selector(selector, object.annotations()))
 }
 
-/// Only `key=value` and `key` are understood. Any other term does not match, so that readiness warns.
-fn has_all(selector: &str, pairs: &BTreeMap<String, String>) -> bool {
+/// Supports only `key=value` and `key` terms. Any other term does not match, so that readiness warns.
+fn matches_selector(selector: &str, pairs: &BTreeMap<String, String>) -> bool {
     selector.split(',').all(|term| match term.split_once('=') {
-        Some((key, value)) => pairs.get(key.trim()).is_some_and(|found| found == value.trim_start_matches('=').trim()),
+        Some((key, value)) => {
+            pairs.get(key.trim()).is_some_and(|actual| actual == value.trim_start_matches('=').trim())
+        }
         None => pairs.contains_key(term.trim()),
     })
 }

@@ -1,6 +1,6 @@
-//! Keeps KEDA from undoing a scale, by changing the ScaledObject of the workload.
+//! Prevents KEDA from undoing a scale by updating the workload's ScaledObject.
 //!
-//! KEDA overwrites the limits of the HorizontalPodAutoscaler that it owns, and scales to and from zero by itself.
+//! KEDA overwrites the limits of the HorizontalPodAutoscaler that it owns, and scales to and from zero on its own.
 //! <https://keda.sh/docs/latest/reference/scaledobject-spec/>
 
 use std::fmt;
@@ -11,50 +11,50 @@ use kube::core::ApiResource;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, MOST_SEEN, Place, at, resource};
+use super::cluster::{Cluster, MAX_LISTED_OBJECTS, ObjectRef, resource, value_at};
 use super::contended::Versioned;
-use super::limits::{LIMITS_NOTE, unmet_limits};
+use super::limits::{LIMITS_ANNOTATION, limits_conflict};
 use super::scale::{AUTOSCALED, Scale};
 use super::{access, gitops, marks};
 use crate::clients::{Failure, FailureKind};
 use crate::ports::{Action, ActionContext, AnyAction, Denied, ReadyContext};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
 const PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
-/// The code of a failure to find out whether KEDA is installed at all.
+/// The failure code used when it cannot be determined whether KEDA is installed.
 const DISCOVERY_FAILED: &str = "DiscoveryFailed";
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(4);
-const DEFAULT_MAX: i64 = 100;
+const DEFAULT_MAX_REPLICAS: i64 = 100;
 
-fn scaled_objects() -> ApiResource {
+fn scaled_object_resource() -> ApiResource {
     resource("keda.sh", "v1alpha1", "ScaledObject", "scaledobjects")
 }
 
-/// What in a ScaledObject limits the replicas. `None` is a key that is not set.
+/// The replica limits of a ScaledObject. `None` means that the key is not set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Limits {
     min: Option<i64>,
     max: Option<i64>,
     /// While no trigger is active, KEDA scales to this and ignores `min`.
     idle: Option<i64>,
-    /// KEDA holds the workload at this, whatever the rest says.
+    /// If set, KEDA pins the workload to this count and ignores the other limits.
     paused_at: Option<i64>,
 }
 
 impl Limits {
-    fn of(object: &DynamicObject) -> Self {
+    fn from_object(object: &DynamicObject) -> Self {
         Self {
-            min: at(object, "/spec/minReplicaCount").as_i64(),
-            max: at(object, "/spec/maxReplicaCount").as_i64(),
-            idle: at(object, "/spec/idleReplicaCount").as_i64(),
+            min: value_at(object, "/spec/minReplicaCount").as_i64(),
+            max: value_at(object, "/spec/maxReplicaCount").as_i64(),
+            idle: value_at(object, "/spec/idleReplicaCount").as_i64(),
             paused_at: marks::annotation(&object.metadata, PAUSED_REPLICAS).and_then(|text| text.parse().ok()),
         }
     }
 
-    /// The fewest and the most replicas that KEDA leaves.
+    /// Returns the minimum and maximum replica count that KEDA allows.
     fn range(self) -> (i64, i64) {
-        let unpaused = (self.idle.or(self.min).unwrap_or(0), self.max.unwrap_or(DEFAULT_MAX));
+        let unpaused = (self.idle.or(self.min).unwrap_or(0), self.max.unwrap_or(DEFAULT_MAX_REPLICAS));
         self.paused_at.map_or(unpaused, |count| (count, count))
     }
 
@@ -62,19 +62,20 @@ impl Limits {
         [("minReplicaCount", self.min), ("maxReplicaCount", self.max), ("idleReplicaCount", self.idle)]
     }
 
-    /// The limits under which `count` replicas stay. `exact` returns to the owner's as far as `count` allows.
-    fn holding(self, owners: Self, count: i64, exact: bool) -> Self {
-        let with_min = |from: Self, min: i64| Self {
+    /// Returns limits that preserve `count` replicas. With `exact`, restores the original limits as far as `count`
+    /// allows.
+    fn adjusted_for(self, original: Self, count: i64, exact: bool) -> Self {
+        let with_min = |base: Self, min: i64| Self {
             min: Some(min),
-            max: if from.max.unwrap_or(DEFAULT_MAX) < count { Some(count) } else { from.max },
+            max: if base.max.unwrap_or(DEFAULT_MAX_REPLICAS) < count { Some(count) } else { base.max },
             idle: None,
             paused_at: None,
         };
-        match (exact, owners.min.unwrap_or(0)) {
-            // No limit keeps an active trigger from starting a stopped workload.
-            (true, _) if count == 0 || owners.paused_at.is_some() => Self { paused_at: Some(count), ..owners },
-            (true, 0) => with_min(owners, count),
-            (true, min) => with_min(owners, min.min(count)),
+        match (exact, original.min.unwrap_or(0)) {
+            // Only pausing prevents an active trigger from starting a stopped workload.
+            (true, _) if count == 0 || original.paused_at.is_some() => Self { paused_at: Some(count), ..original },
+            (true, 0) => with_min(original, count),
+            (true, min) => with_min(original, min.min(count)),
             (false, _) if self.range().0 >= count => self,
             (false, min) => with_min(self, min.max(count)),
         }
@@ -90,131 +91,158 @@ impl fmt::Display for Limits {
     }
 }
 
-/// The annotation that we leave. It is outdated once somebody else has set other limits.
+/// The annotation that saves the original limits. It is outdated once another writer has changed the limits.
 #[derive(Serialize, Deserialize)]
-struct Note {
-    owners: Limits,
+struct SavedLimits {
+    #[serde(rename = "owners")]
+    original: Limits,
     written: Limits,
 }
 
 struct ScaledObject {
     object: DynamicObject,
     limits: Limits,
-    /// The limits before our first change.
-    owners: Limits,
+    /// The limits before failoverd first changed them.
+    original: Limits,
 }
 
 impl ScaledObject {
     fn new(object: DynamicObject) -> Self {
-        let limits = Limits::of(&object);
-        let note =
-            marks::annotation(&object.metadata, LIMITS_NOTE).and_then(|text| serde_json::from_str::<Note>(text).ok());
-        let owners = note.filter(|note| note.written == limits).map_or(limits, |note| note.owners);
-        Self { object, limits, owners }
+        let limits = Limits::from_object(&object);
+        let saved = marks::annotation(&object.metadata, LIMITS_ANNOTATION)
+            .and_then(|text| serde_json::from_str::<SavedLimits>(text).ok());
+        let original = saved.filter(|saved| saved.written == limits).map_or(limits, |saved| saved.original);
+        Self { object, limits, original }
     }
 
     fn name(&self) -> String {
-        format!("KEDA ScaledObject {}", Place::of(&self.object))
+        format!("KEDA ScaledObject {}", ObjectRef::from_object(&self.object))
     }
 }
 
-/// Most workloads have no ScaledObject. A scale goes on if we may not search for one, or cannot tell whether KEDA is there.
-fn is_tolerable(search: &Failure) -> bool {
-    search.kind == FailureKind::Denied || search.code.as_deref() == Some(DISCOVERY_FAILED)
+/// True if a scale may proceed after this lookup failure: listing is forbidden, or KEDA discovery failed. Most
+/// workloads have no ScaledObject.
+fn is_tolerable(failure: &Failure) -> bool {
+    failure.kind == FailureKind::Denied || failure.code.as_deref() == Some(DISCOVERY_FAILED)
 }
 
-/// A scale together with the ScaledObject of its workload, if that has one.
+/// Wraps a scale action so that it also updates the workload's ScaledObject, if there is one.
 pub(super) struct WithKeda {
     pub(super) action: Box<dyn AnyAction>,
     pub(super) scale: Scale,
 }
 
 impl WithKeda {
-    async fn find(&self, until: Instant) -> Result<Option<ScaledObject>, Failure> {
-        let Scale { cluster, kind, place, .. } = &self.scale;
+    async fn find_scaled_object(&self, deadline: Instant) -> Result<Option<ScaledObject>, Failure> {
+        let Scale { cluster, kind, object_ref, .. } = &self.scale;
         let list = async {
-            let installed =
-                cluster.serves(&scaled_objects().api_version, until.min(Instant::now() + DISCOVERY_TIMEOUT)).await;
+            let installed = cluster
+                .serves(&scaled_object_resource().api_version, deadline.min(Instant::now() + DISCOVERY_TIMEOUT))
+                .await;
             if !installed.map_err(|failure| failure.with_code(Some(DISCOVERY_FAILED)))? {
                 return Ok(Vec::new());
             }
-            cluster.list(&scaled_objects(), place.namespace.as_deref(), None, MOST_SEEN, until).await
+            cluster
+                .list(&scaled_object_resource(), object_ref.namespace.as_deref(), None, MAX_LISTED_OBJECTS, deadline)
+                .await
         };
-        let all = match list.await {
+        let objects = match list.await {
             Err(Failure { kind: FailureKind::Missing, .. }) => return Ok(None),
-            all => all?,
+            objects => objects?,
         };
         let targets_workload = |object: &DynamicObject| {
-            let target = at(object, "/spec/scaleTargetRef");
+            let target = value_at(object, "/spec/scaleTargetRef");
             let target_kind = target["kind"].as_str().unwrap_or("Deployment");
-            target_kind.eq_ignore_ascii_case(&kind.kind) && target["name"] == *place.name
+            target_kind.eq_ignore_ascii_case(&kind.kind) && target["name"] == *object_ref.name
         };
-        Ok(all.into_iter().find(targets_workload).map(ScaledObject::new))
+        Ok(objects.into_iter().find(targets_workload).map(ScaledObject::new))
     }
 
-    fn wanted(&self, found: &ScaledObject) -> Limits {
+    fn desired_limits(&self, scaled_object: &ScaledObject) -> Limits {
         let Scale { replicas, exact, keep_limits, .. } = self.scale;
-        if keep_limits { found.limits } else { found.limits.holding(found.owners, replicas, exact) }
+        if keep_limits {
+            scaled_object.limits
+        } else {
+            scaled_object.limits.adjusted_for(scaled_object.original, replicas, exact)
+        }
     }
 
-    /// The ScaledObject and its new limits, if it needs others.
-    async fn pending(&self, context: &ActionContext) -> Result<Option<(ScaledObject, Limits)>, Failure> {
+    /// Returns the ScaledObject and its new limits if they need to change.
+    async fn pending_change(&self, context: &ActionContext) -> Result<Option<(ScaledObject, Limits)>, Failure> {
         if self.scale.keep_limits {
             return Ok(None);
         }
-        let found = self.find(until(context, LOOK)).await?;
-        Ok(found
-            .map(|found| (self.wanted(&found), found))
-            .filter(|(to, found)| *to != found.limits)
-            .map(|(to, found)| (found, to)))
+        let scaled_object = self.find_scaled_object(call_deadline(context, READ_TIMEOUT)).await?;
+        Ok(scaled_object
+            .map(|scaled_object| (self.desired_limits(&scaled_object), scaled_object))
+            .filter(|(desired, scaled_object)| *desired != scaled_object.limits)
+            .map(|(desired, scaled_object)| (scaled_object, desired)))
     }
 
-    /// Without the permissions, pods are still worth starting. A stop that KEDA may undo is no fence.
-    fn can_go_on_after(&self, failure: &Failure) -> bool {
+    /// True if the scale may proceed despite missing permissions. Starting pods is still useful, but a stop that KEDA
+    /// may undo is not a fence.
+    fn can_proceed_after(&self, failure: &Failure) -> bool {
         failure.kind == FailureKind::Denied && self.scale.replicas > 0
     }
 
-    async fn write(
+    async fn write_limits(
         &self,
         context: &ActionContext,
-        found: &ScaledObject,
-        to: Limits,
+        scaled_object: &ScaledObject,
+        desired: Limits,
     ) -> Result<Result<(), Failure>, Denied> {
-        let metadata =
-            marks::ours(context, &found.object).and_then(|()| Ok(marks::metadata(context, &found.object, &[])?));
+        let metadata = marks::check_epoch(context, &scaled_object.object)
+            .and_then(|()| Ok(marks::patch_metadata(context, &scaled_object.object, &[])?));
         let mut patch = match metadata {
             Ok(metadata) => json!({ "metadata": metadata }),
-            Err(Halt::Blind(failure)) => return Ok(Err(failure)),
-            Err(Halt::Overtaken(reason)) => return Ok(Err(Failure::refused(reason))),
+            Err(FencedReadError::Blind(failure)) => return Ok(Err(failure)),
+            Err(FencedReadError::Overtaken(reason)) => return Ok(Err(Failure::refused(reason))),
         };
-        let note = (to != found.owners).then(|| json!(Note { owners: found.owners, written: to }).to_string());
-        patch["metadata"]["annotations"][LIMITS_NOTE] = json!(note);
-        patch["metadata"]["annotations"][PAUSED_REPLICAS] = json!(to.paused_at.map(|count| count.to_string()));
-        for (field, value) in to.fields() {
+        let saved = (desired != scaled_object.original)
+            .then(|| json!(SavedLimits { original: scaled_object.original, written: desired }).to_string());
+        patch["metadata"]["annotations"][LIMITS_ANNOTATION] = json!(saved);
+        patch["metadata"]["annotations"][PAUSED_REPLICAS] = json!(desired.paused_at.map(|count| count.to_string()));
+        for (field, value) in desired.fields() {
             patch["spec"][field] = json!(value);
         }
-        let (kind, place, params) = (scaled_objects(), Place::of(&found.object), PatchParams::default());
+        let (kind, object_ref, params) =
+            (scaled_object_resource(), ObjectRef::from_object(&scaled_object.object), PatchParams::default());
         let patch = Patch::Merge(patch);
-        Ok(self.cluster().patch(context, &kind, &place, &params, &patch, until(context, CHANGE)).await?.map(drop))
+        Ok(self
+            .cluster()
+            .patch(context, &kind, &object_ref, &params, &patch, call_deadline(context, WRITE_TIMEOUT))
+            .await?
+            .map(drop))
     }
 
-    async fn findings(&self, found: &ScaledObject, until: Instant) -> Vec<Finding> {
-        let to = self.wanted(found);
-        let is_paused = marks::annotation(&found.object.metadata, "autoscaling.keda.sh/paused") == Some("true");
-        let (min, max) = to.range();
-        let unmet = if is_paused && to.paused_at.is_none() {
+    async fn check_readiness(&self, scaled_object: &ScaledObject, deadline: Instant) -> Vec<Finding> {
+        let desired = self.desired_limits(scaled_object);
+        let is_paused = marks::annotation(&scaled_object.object.metadata, "autoscaling.keda.sh/paused") == Some("true");
+        let (min, max) = desired.range();
+        let unmet = if is_paused && desired.paused_at.is_none() {
             None
         } else if min == 0 && (max > 0 || self.scale.replicas > 0) {
-            Some(format!("it scales to and from zero by itself ({to}): remove `keep_limits`"))
+            Some(format!("it scales to and from zero by itself ({desired}): remove `keep_limits`"))
         } else {
-            unmet_limits(&self.scale, (min, max), until).await
+            limits_conflict(&self.scale, (min, max), deadline).await
         };
-        let mut findings = vec![Finding::judged(found.name(), Aspect::Serves, unmet).with("limits", found.limits)];
-        if to != found.limits {
-            findings.push(access::may_patch(self.cluster(), &scaled_objects(), &found.object, until).await);
-            let changed = to.fields().into_iter().zip(found.limits.fields()).filter(|(new, old)| new != old);
+        let mut findings = vec![
+            Finding::from_problem(scaled_object.name(), Aspect::Serves, unmet).with("limits", scaled_object.limits),
+        ];
+        if desired != scaled_object.limits {
+            findings.push(
+                access::check_patch_permission(
+                    self.cluster(),
+                    &scaled_object_resource(),
+                    &scaled_object.object,
+                    deadline,
+                )
+                .await,
+            );
+            let changed =
+                desired.fields().into_iter().zip(scaled_object.limits.fields()).filter(|(new, old)| new != old);
             let fields: Vec<&str> = changed.map(|((field, _), _)| field).collect();
-            findings.extend(gitops::rival(self.cluster(), &found.object, &fields, until).await);
+            findings.extend(gitops::check_revert(self.cluster(), &scaled_object.object, &fields, deadline).await);
         }
         findings
     }
@@ -234,27 +262,30 @@ impl Action for WithKeda {
             Observed::Done { evidence } | Observed::InProgress { evidence } => (evidence, json!({ "only_keda": true })),
             Observed::Unknown { .. } | Observed::Impossible { .. } | Observed::Unobservable => return observed,
         };
-        match self.pending(context).await {
-            Ok(Some((found, to))) => {
-                (before["keda"], before[AUTOSCALED]) = (json!([found.limits, to]), json!(true));
-                let evidence = format!("{evidence}; {} goes from {} to {to}", found.name(), found.limits);
+        match self.pending_change(context).await {
+            Ok(Some((scaled_object, desired))) => {
+                (before["keda"], before[AUTOSCALED]) = (json!([scaled_object.limits, desired]), json!(true));
+                let evidence =
+                    format!("{evidence}; {} goes from {} to {desired}", scaled_object.name(), scaled_object.limits);
                 Observed::NotDone { evidence, before }
             }
-            Err(failure) if !is_tolerable(&failure) => failure.observed(),
+            Err(failure) if !is_tolerable(&failure) => failure.into_observed(),
             Ok(None) | Err(_) => observed,
         }
     }
 
     async fn apply(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        let remark = match self.pending(context).await {
+        let remark = match self.pending_change(context).await {
             Ok(None) => String::new(),
-            Ok(Some((found, to))) => match self.write(context, &found, to).await? {
-                Ok(()) => format!("; {} went from {} to {to}", found.name(), found.limits),
-                Err(failure) if self.can_go_on_after(&failure) => format!("; {} may undo it: {failure}", found.name()),
-                Err(failure) => return Ok(failure.applied()),
+            Ok(Some((scaled_object, desired))) => match self.write_limits(context, &scaled_object, desired).await? {
+                Ok(()) => format!("; {} went from {} to {desired}", scaled_object.name(), scaled_object.limits),
+                Err(failure) if self.can_proceed_after(&failure) => {
+                    format!("; {} may undo it: {failure}", scaled_object.name())
+                }
+                Err(failure) => return Ok(failure.into_applied()),
             },
             Err(failure) if is_tolerable(&failure) => format!("; KEDA may undo it: {failure}"),
-            Err(failure) => return Ok(failure.not_sent()),
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
         Ok(match self.action.apply(context, before).await? {
             Applied::Accepted { evidence } => Applied::Accepted { evidence: evidence + &remark },
@@ -268,14 +299,14 @@ impl Action for WithKeda {
 
     async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
         if let Ok([previous, written]) = <[Limits; 2]>::deserialize(&before["keda"]) {
-            match self.find(until(context, LOOK)).await {
-                Ok(Some(found)) if found.limits == written => {
-                    if let Err(failure) = self.write(context, &found, previous).await? {
-                        return Ok(failure.applied());
+            match self.find_scaled_object(call_deadline(context, READ_TIMEOUT)).await {
+                Ok(Some(scaled_object)) if scaled_object.limits == written => {
+                    if let Err(failure) = self.write_limits(context, &scaled_object, previous).await? {
+                        return Ok(failure.into_applied());
                     }
                 }
                 Ok(_) => {}
-                Err(failure) => return Ok(failure.not_sent()),
+                Err(failure) => return Ok(failure.into_not_sent()),
             }
         }
         if before["only_keda"] == true {
@@ -285,15 +316,15 @@ impl Action for WithKeda {
         self.action.compensate(context, before).await
     }
 
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        let until = until(&look.context, LOOK);
-        let (mut findings, found) = tokio::join!(self.action.ready(look), self.find(until));
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        let (mut findings, scaled_object) = tokio::join!(self.action.ready(context), self.find_scaled_object(deadline));
         let is_unreadable = |finding: &Finding| finding.aspect == Aspect::Exists && finding.verdict != Readiness::Ready;
-        match found {
-            Ok(Some(found)) => findings.extend(self.findings(&found, until).await),
+        match scaled_object {
+            Ok(Some(scaled_object)) => findings.extend(self.check_readiness(&scaled_object, deadline).await),
             // A problem with the cluster itself is reported once.
             Err(failure) if !findings.iter().any(is_unreadable) => {
-                let subject = format!("KEDA ScaledObject of {}", self.scale.place);
+                let subject = format!("KEDA ScaledObject of {}", self.scale.object_ref);
                 findings.push(Finding::unknown(subject, Aspect::Serves, failure.reason));
             }
             Ok(None) | Err(_) => {}
@@ -319,22 +350,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_hold_the_count_and_return_to_the_owners() {
+    fn limits_preserve_count_and_restore_original() {
         let range = |min, max| Limits { min: Some(min), max: Some(max), ..Limits::default() };
         let idle = Limits { idle: Some(0), ..range(8, 9) };
-        let parked = Limits { paused_at: Some(0), ..range(1, 4) };
-        for (owners, steps) in [
+        let paused = Limits { paused_at: Some(0), ..range(1, 4) };
+        for (original, steps) in [
             (Limits::default(), [(6, false, "6-100"), (3, false, "6-100"), (0, true, "paused at 0")]),
             (range(1, 4), [(6, false, "6-6"), (2, true, "1-4"), (1, false, "1-4")]),
             (range(0, 4), [(0, true, "paused at 0"), (3, false, "3-4"), (2, true, "2-4")]),
             (idle, [(6, false, "8-9"), (0, true, "paused at 0"), (2, true, "2-9")]),
-            (parked, [(6, false, "6-6"), (2, true, "paused at 2"), (0, true, "paused at 0")]),
+            (paused, [(6, false, "6-6"), (2, true, "paused at 2"), (0, true, "paused at 0")]),
         ] {
-            let mut limits = owners;
+            let mut limits = original;
             for (count, exact, expected) in steps {
-                limits = limits.holding(owners, count, exact);
-                assert_eq!(limits.to_string(), expected, "{owners:?} to {count}");
-                assert_eq!(limits.holding(owners, count, exact), limits, "a repeated step changes nothing");
+                limits = limits.adjusted_for(original, count, exact);
+                assert_eq!(limits.to_string(), expected, "{original:?} to {count}");
+                assert_eq!(limits.adjusted_for(original, count, exact), limits, "a repeated step changes nothing");
             }
         }
     }

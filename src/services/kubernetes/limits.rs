@@ -9,88 +9,91 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::core::ApiResource;
 use serde_json::json;
 
-use super::cluster::{MOST_SEEN, Place, at, resource};
-use super::contended::Contended;
+use super::cluster::{MAX_LISTED_OBJECTS, ObjectRef, resource, value_at};
+use super::contended::RetryOnConflict;
 use super::keda::WithKeda;
 use super::pods::controller;
 use super::scale::Scale;
 use super::{KubernetesScale, access, gitops, marks};
 use crate::clients::{Clients, Failure};
 use crate::ports::{ActionContext, AnyAction, Denied};
-use crate::services::action::autoscaler::{Autoscaler, Bounds, Found, WithLimits};
+use crate::services::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, WithAutoscalerLimits};
 use crate::services::action::count::Like;
 use crate::services::action::like::Scaling;
-use crate::services::action::phases::Halt;
+use crate::services::action::phases::FencedReadError;
 use kernel::model::{Aspect, Finding};
 
-/// The annotation in which we keep the limits that an autoscaler had.
-pub(super) const LIMITS_NOTE: &str = "failoverd/limits";
+/// The annotation that saves an autoscaler's original limits.
+pub(super) const LIMITS_ANNOTATION: &str = "failoverd/limits";
 
 impl Scaling for KubernetesScale {
     fn action(&self, count: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
         let scale = || Scale::new(self, count, clients);
-        let mut action: Box<dyn AnyAction> = Box::new(Contended(scale()?));
+        let mut action: Box<dyn AnyAction> = Box::new(RetryOnConflict(scale()?));
         if count == 0 && !self.exact {
             return Ok(action);
         }
         if !self.keep_limits {
-            action = Box::new(WithLimits { action, autoscaler: Horizontal(scale()?), count, exact: self.exact });
+            action = Box::new(WithAutoscalerLimits { action, autoscaler: Hpa(scale()?), count, exact: self.exact });
         }
-        Ok(Box::new(Contended(WithKeda { action, scale: scale()? })))
+        Ok(Box::new(RetryOnConflict(WithKeda { action, scale: scale()? })))
     }
 
     fn source(&self, like: &Like) -> String {
-        let there = self.there(like);
-        let (kind, place) = there.workload();
+        let source = self.source_workload(like);
+        let (kind, object_ref) = source.workload();
         let file = self.kubeconfig.as_ref().map(|path| format!(" of {}", path.display())).unwrap_or_default();
-        format!("{} {place} in {}{file}", kind.kind, like.like)
+        format!("{} {object_ref} in {}{file}", kind.kind, like.like)
     }
 
     fn wanted_there<'a>(
         &'a self,
         like: &'a Like,
         clients: &'a Arc<Clients>,
-        until: Instant,
+        deadline: Instant,
     ) -> BoxFuture<'a, Result<i32, Failure>> {
         Box::pin(async move {
-            let there = Scale::new(&self.there(like), 0, clients).map_err(Failure::refused)?;
-            Ok(replicas(&there.cluster.get(&there.kind, &there.place, until).await?, "/spec/replicas"))
+            let source = Scale::new(&self.source_workload(like), 0, clients).map_err(Failure::refused)?;
+            Ok(replica_count(&source.cluster.get(&source.kind, &source.object_ref, deadline).await?, "/spec/replicas"))
         })
     }
 }
 
-/// Kubernetes' own default is 1.
-fn replicas(object: &DynamicObject, pointer: &str) -> i32 {
-    at(object, pointer).as_i64().and_then(|count| count.try_into().ok()).unwrap_or(1)
+/// Reads a replica count. Kubernetes defaults it to 1.
+fn replica_count(object: &DynamicObject, pointer: &str) -> i32 {
+    value_at(object, pointer).as_i64().and_then(|count| count.try_into().ok()).unwrap_or(1)
 }
 
-/// Version 1 is served by old and new clusters, and keeps the fields of later ones.
-fn autoscalers() -> ApiResource {
+/// Uses version 1, which old and new clusters serve and which preserves the fields of later versions.
+fn hpa_resource() -> ApiResource {
     resource("autoscaling", "v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers")
 }
 
 fn bounds(autoscaler: &DynamicObject) -> Bounds {
-    Bounds { min: replicas(autoscaler, "/spec/minReplicas"), max: replicas(autoscaler, "/spec/maxReplicas") }
+    Bounds { min: replica_count(autoscaler, "/spec/minReplicas"), max: replica_count(autoscaler, "/spec/maxReplicas") }
 }
 
-/// The workload's autoscaler. One that KEDA owns is left out: its limits are those of the ScaledObject.
-async fn find_autoscaler(scale: &Scale, until: Instant) -> Result<Option<DynamicObject>, Failure> {
-    let Scale { cluster, kind, place, .. } = scale;
-    let all = match cluster.list(&autoscalers(), place.namespace.as_deref(), None, MOST_SEEN, until).await {
-        // The API group is switched off.
+/// Finds the workload's autoscaler. One that KEDA owns is ignored, because the ScaledObject controls its limits.
+async fn find_autoscaler(scale: &Scale, deadline: Instant) -> Result<Option<DynamicObject>, Failure> {
+    let Scale { cluster, kind, object_ref, .. } = scale;
+    let hpas = match cluster
+        .list(&hpa_resource(), object_ref.namespace.as_deref(), None, MAX_LISTED_OBJECTS, deadline)
+        .await
+    {
+        // The API group is disabled.
         Err(failure) if failure.kind == crate::clients::FailureKind::Missing => return Ok(None),
-        all => all?,
+        hpas => hpas?,
     };
-    Ok(all.into_iter().find(|one| {
-        let target = at(one, "/spec/scaleTargetRef");
+    Ok(hpas.into_iter().find(|hpa| {
+        let target = value_at(hpa, "/spec/scaleTargetRef");
         target["kind"] == *kind.kind
-            && target["name"] == *place.name
-            && !matches!(controller(one), Some(("ScaledObject", _)))
+            && target["name"] == *object_ref.name
+            && !matches!(controller(hpa), Some(("ScaledObject", _)))
     }))
 }
 
-/// Why an autoscaler that has these limits after the step would undo it.
-pub(super) async fn unmet_limits(scale: &Scale, (min, max): (i64, i64), until: Instant) -> Option<String> {
+/// Returns the reason why an autoscaler with these limits would undo the step, if it would.
+pub(super) async fn limits_conflict(scale: &Scale, (min, max): (i64, i64), deadline: Instant) -> Option<String> {
     let count = scale.replicas;
     if count > max || (scale.exact && count < min) {
         return Some(format!("it would set {count} replicas back to its limits of {min}-{max}: remove `keep_limits`"));
@@ -98,73 +101,73 @@ pub(super) async fn unmet_limits(scale: &Scale, (min, max): (i64, i64), until: I
     if !scale.exact || scale.keep_limits || count <= min {
         return None;
     }
-    let workload = scale.cluster.get(&scale.kind, &scale.place, until).await.ok()?;
-    (count > replicas(&workload, "/spec/replicas").into())
+    let workload = scale.cluster.get(&scale.kind, &scale.object_ref, deadline).await.ok()?;
+    (count > replica_count(&workload, "/spec/replicas").into())
         .then(|| format!("it would scale in to {min}, because `exact` does not raise its minimum: remove `exact`"))
 }
 
-/// Whether the autoscaler would undo a step that does not raise its minimum.
-pub(super) async fn unraised_autoscaler(scale: &Scale, until: Instant) -> Option<Finding> {
-    // An autoscaler rests while its workload has no replicas.
+/// Checks whether the autoscaler would undo a step that does not raise its minimum.
+pub(super) async fn check_autoscaler(scale: &Scale, deadline: Instant) -> Option<Finding> {
+    // An autoscaler is inactive while its workload has no replicas.
     if scale.replicas == 0 || !(scale.keep_limits || scale.exact) {
         return None;
     }
     // Without `keep_limits`, a failure is reported with the limits. With it, the permission is optional.
-    let autoscaler = find_autoscaler(scale, until).await.ok()??;
+    let autoscaler = find_autoscaler(scale, deadline).await.ok()??;
     let Bounds { min, max } = bounds(&autoscaler);
     let (min, max, count) = (i64::from(min), i64::from(max), scale.replicas);
     let limits = if scale.keep_limits { (min, max) } else { (min.min(count), max.max(count)) };
-    let subject = format!("HorizontalPodAutoscaler {}", Place::of(&autoscaler));
-    Some(Finding::judged(subject, Aspect::Serves, unmet_limits(scale, limits, until).await))
+    let subject = format!("HorizontalPodAutoscaler {}", ObjectRef::from_object(&autoscaler));
+    Some(Finding::from_problem(subject, Aspect::Serves, limits_conflict(scale, limits, deadline).await))
 }
 
-struct Horizontal(Scale);
+struct Hpa(Scale);
 
-impl Autoscaler for Horizontal {
+impl Autoscaler for Hpa {
     type Handle = DynamicObject;
     const LEAST: i32 = 1;
 
-    async fn find(&self, until: Instant) -> Result<Option<Found<DynamicObject>>, Failure> {
-        Ok(find_autoscaler(&self.0, until).await?.map(|one| Found {
-            name: format!("HorizontalPodAutoscaler {}", Place::of(&one)),
-            bounds: bounds(&one),
+    async fn find(&self, deadline: Instant) -> Result<Option<AutoscalerState<DynamicObject>>, Failure> {
+        Ok(find_autoscaler(&self.0, deadline).await?.map(|hpa| AutoscalerState {
+            name: format!("HorizontalPodAutoscaler {}", ObjectRef::from_object(&hpa)),
+            bounds: bounds(&hpa),
             scales_in: true,
-            note: marks::annotation(&one.metadata, LIMITS_NOTE).map(str::to_owned),
-            handle: one,
+            note: marks::annotation(&hpa.metadata, LIMITS_ANNOTATION).map(str::to_owned),
+            handle: hpa,
         }))
     }
 
     async fn set(
         &self,
         context: &ActionContext,
-        seen: &DynamicObject,
+        hpa: &DynamicObject,
         to: Bounds,
         note: &str,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<Result<(), Failure>, Denied> {
-        let metadata = match marks::ours(context, seen)
-            .and_then(|()| Ok(marks::metadata(context, seen, &[(LIMITS_NOTE, note)])?))
+        let metadata = match marks::check_epoch(context, hpa)
+            .and_then(|()| Ok(marks::patch_metadata(context, hpa, &[(LIMITS_ANNOTATION, note)])?))
         {
             Ok(metadata) => metadata,
-            Err(Halt::Blind(failure)) => return Ok(Err(failure)),
-            Err(Halt::Overtaken(reason)) => return Ok(Err(Failure::refused(reason))),
+            Err(FencedReadError::Blind(failure)) => return Ok(Err(failure)),
+            Err(FencedReadError::Overtaken(reason)) => return Ok(Err(Failure::refused(reason))),
         };
         let patch =
             Patch::Merge(json!({ "metadata": metadata, "spec": { "minReplicas": to.min, "maxReplicas": to.max } }));
         Ok(self
             .0
             .cluster
-            .patch(context, &autoscalers(), &Place::of(seen), &PatchParams::default(), &patch, until)
+            .patch(context, &hpa_resource(), &ObjectRef::from_object(hpa), &PatchParams::default(), &patch, deadline)
             .await?
             .map(drop))
     }
 
-    async fn rivals(&self, seen: &DynamicObject, until: Instant) -> Vec<Finding> {
+    async fn rivals(&self, hpa: &DynamicObject, deadline: Instant) -> Vec<Finding> {
         let Scale { cluster, replicas, exact, .. } = &self.0;
-        let Bounds { min, max } = bounds(seen);
+        let Bounds { min, max } = bounds(hpa);
         let changes = [("minReplicas", *exact || *replicas > min.into()), ("maxReplicas", *replicas > max.into())];
         let fields: Vec<&str> = changes.iter().filter(|(_, changes)| *changes).map(|(field, _)| *field).collect();
-        let permitted = access::may_patch(cluster, &autoscalers(), seen, until).await;
-        std::iter::once(permitted).chain(gitops::rival(cluster, seen, &fields, until).await).collect()
+        let permission = access::check_patch_permission(cluster, &hpa_resource(), hpa, deadline).await;
+        std::iter::once(permission).chain(gitops::check_revert(cluster, hpa, &fields, deadline).await).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Actions that only look: what they wait for is so, or is not so yet.
+//! Adapter for read-only actions, which wait for a condition.
 
 use std::time::{Duration, Instant};
 
@@ -7,35 +7,34 @@ use serde_json::Value;
 use super::cluster::Cluster;
 use crate::clients::Failure;
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{LOOK, until};
+use crate::services::action::phases::{READ_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
-/// What an action that only looks sees.
-pub trait Looks: Send + Sync {
-    /// Where it looks.
+/// A condition in a cluster that a read-only action waits for.
+pub trait ClusterCheck: Send + Sync {
+    /// Returns the cluster that is checked.
     fn cluster(&self) -> &Cluster;
 
-    /// One look.
-    fn look(&self, until: Instant) -> impl Future<Output = Result<Verified, Failure>> + Send;
+    /// Checks the condition once.
+    fn check(&self, deadline: Instant) -> impl Future<Output = Result<Verified, Failure>> + Send;
 }
 
-/// Such an action. A look that finds it otherwise is never [`Observed::NotDone`], so that nothing is
-/// ever applied.
-pub struct LooksOnly<L>(pub L);
+/// Turns a check into an action. An unmet condition is never [`Observed::NotDone`], so nothing is ever applied.
+pub struct ReadOnly<L>(pub L);
 
-impl<L: Looks> Action for LooksOnly<L> {
+impl<L: ClusterCheck> Action for ReadOnly<L> {
     async fn warm(&self) {
         self.0.cluster().warm().await;
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.0.look(until(context, LOOK)).await {
+        match self.0.check(call_deadline(context, READ_TIMEOUT)).await {
             Ok(Verified::Yes { evidence, .. }) => Observed::Done { evidence },
             Ok(Verified::NotYet { evidence } | Verified::Lost { reason: evidence }) => {
                 Observed::InProgress { evidence }
             }
             Ok(Verified::Failed { reason }) => Observed::Impossible { reason },
-            Err(failure) => failure.observed(),
+            Err(failure) => failure.into_observed(),
         }
     }
 
@@ -44,7 +43,7 @@ impl<L: Looks> Action for LooksOnly<L> {
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        self.0.look(until(context, LOOK)).await.unwrap_or_else(Failure::verified)
+        self.0.check(call_deadline(context, READ_TIMEOUT)).await.unwrap_or_else(Failure::into_verified)
     }
 
     fn verify_interval(&self) -> Duration {

@@ -1,4 +1,4 @@
-//! The marks that an object carries which we wrote: under which epoch, and by which run.
+//! Annotations that record the epoch and run that last wrote an object.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use kube::api::{DynamicObject, ObjectMeta};
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
-use super::cluster::{Changed, Place};
+use super::cluster::{ObjectRef, WriteResult};
 use crate::clients::Failure;
 use crate::ports::{ActionContext, Denied};
-use crate::services::action::phases::{Halt, fenced};
+use crate::services::action::phases::{FencedReadError, fenced_message};
 use kernel::model::Applied;
 
 /// The annotation that holds the epoch that last wrote.
@@ -18,10 +18,10 @@ pub const EPOCH: &str = "failoverd/epoch";
 /// The annotation that holds the run that last wrote.
 pub const RUN: &str = "failoverd/run";
 
-/// The epoch that last wrote an object; 0 where none did.
+/// Returns the epoch that last wrote an object, or 0 if none did.
 ///
 /// # Errors
-/// Where the annotation holds no number.
+/// Fails if the annotation is not a number.
 pub fn epoch(metadata: &ObjectMeta) -> Result<u64, Failure> {
     match metadata.annotations.as_ref().and_then(|annotations| annotations.get(EPOCH)) {
         None => Ok(0),
@@ -31,98 +31,106 @@ pub fn epoch(metadata: &ObjectMeta) -> Result<u64, Failure> {
     }
 }
 
-/// Refuses an object that was written under a higher epoch than ours.
-pub(crate) fn ours(context: &ActionContext, object: &DynamicObject) -> Result<(), Halt> {
-    let theirs = epoch(&object.metadata)?;
+/// Fails if the object was written under a higher epoch than this run's.
+pub(crate) fn check_epoch(context: &ActionContext, object: &DynamicObject) -> Result<(), FencedReadError> {
+    let object_epoch = epoch(&object.metadata)?;
     // A dry run has no epoch of its own yet.
-    if context.run.is_some() && theirs > context.epoch.0 {
-        return Err(Halt::Overtaken(fenced(&Place::of(object).to_string(), theirs, context.epoch.0)));
+    if context.run.is_some() && object_epoch > context.epoch.0 {
+        return Err(FencedReadError::Overtaken(fenced_message(
+            &ObjectRef::from_object(object).to_string(),
+            object_epoch,
+            context.epoch.0,
+        )));
     }
     Ok(())
 }
 
-/// The annotations of what we write.
+/// Returns the epoch and run annotations for an object that is being written.
 pub fn annotations(context: &ActionContext) -> BTreeMap<String, String> {
-    let mut marks = BTreeMap::from([(EPOCH.to_owned(), context.epoch.to_string())]);
+    let mut markers = BTreeMap::from([(EPOCH.to_owned(), context.epoch.to_string())]);
     if let Some(run) = &context.run {
-        marks.insert(RUN.to_owned(), run.to_string());
+        markers.insert(RUN.to_owned(), run.to_string());
     }
-    marks
+    markers
 }
 
-/// The metadata of a patch: our marks, more annotations, and the version that it is made for, so that
-/// it is refused where somebody wrote in between.
+/// Builds the metadata of a patch: the epoch and run markers, any extra annotations, and the resource version, so that
+/// a concurrent write causes a conflict.
 ///
 /// # Errors
-/// Where the object came without a version.
-pub fn metadata(context: &ActionContext, seen: &DynamicObject, more: &[(&str, &str)]) -> Result<Value, Failure> {
-    let version = seen.metadata.resource_version.as_ref();
+/// Fails if the object has no resource version.
+pub fn patch_metadata(
+    context: &ActionContext,
+    object: &DynamicObject,
+    extra: &[(&str, &str)],
+) -> Result<Value, Failure> {
+    let version = object.metadata.resource_version.as_ref();
     let version = version.ok_or_else(|| Failure::unknown("kubernetes: an object without a resourceVersion"))?;
-    let mut marks: Map<String, Value> =
+    let mut markers: Map<String, Value> =
         annotations(context).into_iter().map(|(key, value)| (key, Value::String(value))).collect();
-    marks.extend(more.iter().map(|(key, value)| ((*key).to_owned(), Value::from(*value))));
-    Ok(serde_json::json!({ "resourceVersion": version, "annotations": marks }))
+    markers.extend(extra.iter().map(|(key, value)| ((*key).to_owned(), Value::from(*value))));
+    Ok(serde_json::json!({ "resourceVersion": version, "annotations": markers }))
 }
 
-/// What names this step of this run, and no other: the same after a crash and for each attempt.
+/// Returns a token that identifies this step of this run. It is stable across attempts and crashes.
 pub fn token(context: &ActionContext) -> String {
     let run = context.run.as_ref().map_or("dry-run", |run| run.as_str());
     format!("{run}/{}", context.step)
 }
 
-/// [`token`] in ten characters, for names.
+/// Returns a ten-character hash of [`token`], for use in names.
 pub fn short_token(context: &ActionContext) -> String {
     let hash = Sha256::digest(token(context).as_bytes());
     hash.iter().take(5).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The text of an annotation.
+/// Returns the value of an annotation.
 pub fn annotation<'o>(metadata: &'o ObjectMeta, key: &str) -> Option<&'o str> {
     metadata.annotations.as_ref()?.get(key).map(String::as_str)
 }
 
-/// Of several changes of one step: goes on to the next one, or tells how far it came. Observing tells
-/// what is left.
+/// Counts the writes of a step that changes several objects, to report partial progress. The next observation finds the
+/// remaining objects.
 pub(crate) struct Progress {
-    what: &'static str,
-    all: usize,
-    made: usize,
+    verb: &'static str,
+    total: usize,
+    completed: usize,
 }
 
 impl Progress {
-    /// `what` was done to the objects: `restarted`.
-    pub fn new(what: &'static str, all: usize) -> Self {
-        Self { what, all, made: 0 }
+    /// Starts counting. `verb` is the past participle for messages, such as `restarted`.
+    pub fn new(verb: &'static str, total: usize) -> Self {
+        Self { verb, total, completed: 0 }
     }
 
-    /// Takes the outcome of one change.
+    /// Records the outcome of one write.
     ///
     /// # Errors
-    /// The outcome of the step, where it does not go on. What was done stays done and is seen by the
-    /// next look; the kind of the outcome is that of the change that was not made.
-    pub fn step<T>(&mut self, changed: Changed<T>) -> Result<T, Result<Applied, Denied>> {
-        match changed {
-            Ok(Ok(done)) => {
-                self.made += 1;
-                Ok(done)
+    /// Returns the step's outcome if it must stop. Completed writes remain and are found by the next observation. The
+    /// outcome has the kind of the write that failed.
+    pub fn record<T>(&mut self, result: WriteResult<T>) -> Result<T, Result<Applied, Denied>> {
+        match result {
+            Ok(Ok(value)) => {
+                self.completed += 1;
+                Ok(value)
             }
-            Ok(Err(failure)) => Err(Ok(self.stopped(failure))),
-            // Nothing was changed, or what was is for the next look.
+            Ok(Err(failure)) => Err(Ok(self.failed(failure))),
+            // Any earlier writes are found by the next observation.
             Err(denied) => Err(Err(denied)),
         }
     }
 
-    /// The outcome where something failed before the next change was sent.
+    /// Returns the outcome for a failure that occurred before the next write was sent.
     pub fn not_sent(&self, failure: Failure) -> Applied {
-        self.stopped(Failure { kind: failure.kind.before_sending(), ..failure })
+        self.failed(Failure { kind: failure.kind.before_sending(), ..failure })
     }
 
-    /// The outcome where the next change failed.
-    fn stopped(&self, failure: Failure) -> Applied {
-        if self.made == 0 {
-            return failure.applied();
+    /// Returns the outcome for a failed write.
+    fn failed(&self, failure: Failure) -> Applied {
+        if self.completed == 0 {
+            return failure.into_applied();
         }
-        let reason = format!("{} of {} were {}, then: {}", self.made, self.all, self.what, failure.reason);
-        Failure { reason, ..failure }.applied()
+        let reason = format!("{} of {} were {}, then: {}", self.completed, self.total, self.verb, failure.reason);
+        Failure { reason, ..failure }.into_applied()
     }
 }

@@ -1,8 +1,8 @@
-//! Kubernetes.
+//! Kubernetes actions and probes.
 //!
-//! Lives here: the actions, one file each. [`cluster`] has the calls, [`contended`] what happens where
-//! others write the same object, [`marks`] the epoch that every object written by us carries,
-//! [`rollout`] what a Deployment says of its rollout, `looks` what those that only look have in common.
+//! Each action has its own file. [`cluster`] sends the requests, [`contended`] retries on write conflicts,
+//! [`creation_tags`] stamps every written object with the epoch, and [`rollout_status`] reads a Deployment's rollout
+//! status.
 
 pub(crate) mod probe;
 mod probe_settings;
@@ -11,12 +11,12 @@ pub(crate) mod settings;
 
 use std::sync::Arc;
 
-use self::contended::Contended;
-use self::looks::LooksOnly;
+use self::contended::RetryOnConflict;
+use self::looks::ReadOnly;
 use crate::clients::Clients;
 use crate::ports::AnyAction;
 use crate::services::action::family::actions;
-use crate::services::action::like::scaled;
+use crate::services::action::like::build_scaling_action;
 
 pub use probe_settings::{KubernetesProbe, NodesReady};
 pub use settings::{
@@ -59,9 +59,9 @@ actions! {
     KubernetesAction {
         /// Scales a Deployment, a StatefulSet or an Argo Rollout.
         Scale(KubernetesScale) = "kubernetes.scale",
-        /// Stops Argo CD or Flux from setting changes back.
+        /// Stops Argo CD or Flux from reverting changes.
         Suspend(KubernetesSuspend) = "kubernetes.suspend",
-        /// Lets Argo CD or Flux work again.
+        /// Resumes reconciliation by Argo CD or Flux.
         Resume(KubernetesSuspend) = "kubernetes.resume",
         /// Sets and removes environment variables of a Deployment.
         SetEnv(KubernetesSetEnv) = "kubernetes.set_env",
@@ -90,26 +90,28 @@ actions! {
     }
 }
 
-/// Builds the action of these parameters.
+/// Builds a `kubernetes.*` action.
 ///
 /// # Errors
-/// Where they contradict each other.
+/// Fails if the parameters are inconsistent.
 pub fn build(action: KubernetesAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     Ok(throttle::retrying(match action {
-        KubernetesAction::Scale(params) => scaled(params.replicas.clone(), params, clients)?,
-        KubernetesAction::Suspend(params) => Box::new(Contended(suspend::Suspend::new(&params, true, clients)?)),
-        KubernetesAction::Resume(params) => Box::new(Contended(suspend::Suspend::new(&params, false, clients)?)),
-        KubernetesAction::SetEnv(params) => Box::new(Contended(set_env::SetEnv::new(params, clients)?)),
-        KubernetesAction::RolloutRestart(params) => Box::new(Contended(restart::RolloutRestart::new(params, clients)?)),
-        KubernetesAction::RolloutUndo(params) => Box::new(Contended(undo::RolloutUndo::new(params, clients)?)),
-        KubernetesAction::RolloutStatus(params) => Box::new(LooksOnly(restart::RolloutStatus::new(params, clients)?)),
-        KubernetesAction::Secret(params) => Box::new(Contended(secret::WriteSecret::new(params, clients)?)),
-        KubernetesAction::Wait(params) => Box::new(LooksOnly(wait::Wait::new(params, clients)?)),
-        KubernetesAction::PodsReady(params) => Box::new(LooksOnly(ready::PodsReady::new(params, clients))),
-        KubernetesAction::EndpointsReady(params) => Box::new(LooksOnly(ready::EndpointsReady::new(params, clients)?)),
+        KubernetesAction::Scale(params) => build_scaling_action(params.replicas.clone(), params, clients)?,
+        KubernetesAction::Suspend(params) => Box::new(RetryOnConflict(suspend::Suspend::new(&params, true, clients)?)),
+        KubernetesAction::Resume(params) => Box::new(RetryOnConflict(suspend::Suspend::new(&params, false, clients)?)),
+        KubernetesAction::SetEnv(params) => Box::new(RetryOnConflict(set_env::SetEnv::new(params, clients)?)),
+        KubernetesAction::RolloutRestart(params) => {
+            Box::new(RetryOnConflict(restart::RolloutRestart::new(params, clients)?))
+        }
+        KubernetesAction::RolloutUndo(params) => Box::new(RetryOnConflict(undo::RolloutUndo::new(params, clients)?)),
+        KubernetesAction::RolloutStatus(params) => Box::new(ReadOnly(restart::RolloutStatus::new(params, clients)?)),
+        KubernetesAction::Secret(params) => Box::new(RetryOnConflict(secret::WriteSecret::new(params, clients)?)),
+        KubernetesAction::Wait(params) => Box::new(ReadOnly(wait::Wait::new(params, clients)?)),
+        KubernetesAction::PodsReady(params) => Box::new(ReadOnly(ready::PodsReady::new(params, clients))),
+        KubernetesAction::EndpointsReady(params) => Box::new(ReadOnly(ready::EndpointsReady::new(params, clients)?)),
         KubernetesAction::CreateJob(params) => Box::new(create_job::CreateJob::new(params, clients)?),
-        KubernetesAction::Apply(params) => Box::new(Contended(apply::Apply::new(params, clients))),
-        KubernetesAction::Cordon(params) => Box::new(Contended(cordon::Cordon::new(params, clients)?)),
+        KubernetesAction::Apply(params) => Box::new(RetryOnConflict(apply::Apply::new(params, clients))),
+        KubernetesAction::Cordon(params) => Box::new(RetryOnConflict(cordon::Cordon::new(params, clients)?)),
         KubernetesAction::DeletePods(params) => Box::new(delete_pods::DeletePods::new(params, clients)?),
     }))
 }

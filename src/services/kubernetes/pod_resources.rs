@@ -1,12 +1,12 @@
-//! What one pod of a template counts against a quota, and which quota scopes it is in.
+//! Computes a pod template's usage against a quota, and the quota scopes that it is in.
 //! <https://kubernetes.io/docs/concepts/workloads/pods/sidecar-containers/#resource-sharing-within-containers>
 //! <https://kubernetes.io/docs/concepts/policy/limit-range/>
 
 use kube::api::DynamicObject;
 use serde_json::Value;
 
-use super::cluster::{at, items};
-use super::quota::amount;
+use super::cluster::{items, value_at};
+use super::quota::json_quantity;
 
 /// The two tables of a container's `resources`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) enum Bound {
     Limit,
 }
 
-/// A pod's spec, with the LimitRanges that fill in what its containers leave out.
+/// A pod spec, with the LimitRanges that supply defaults for its containers.
 pub(super) struct PodResources<'a> {
     pub(super) spec: &'a Value,
     pub(super) limit_ranges: &'a [DynamicObject],
@@ -26,72 +26,76 @@ impl PodResources<'_> {
         items(&self.spec["initContainers"]).iter().chain(items(&self.spec["containers"]))
     }
 
-    /// A missing request is the container's own limit, and only then the default of a LimitRange.
-    fn of_container(&self, container: &Value, bound: Bound, name: &str) -> Option<f64> {
-        let own = |table: &str| amount(&container["resources"][table][name]);
+    /// Returns a container's request or limit. A missing request defaults first to the container's own limit, then to a
+    /// LimitRange.
+    fn container_amount(&self, container: &Value, bound: Bound, name: &str) -> Option<f64> {
+        let explicit = |table: &str| json_quantity(&container["resources"][table][name]);
         let default = |table: &str| {
-            let ranges = self.limit_ranges.iter().flat_map(|range| items(at(range, "/spec/limits")));
-            ranges.filter(|range| range["type"] == "Container").find_map(|range| amount(&range[table][name]))
+            let ranges = self.limit_ranges.iter().flat_map(|range| items(value_at(range, "/spec/limits")));
+            ranges.filter(|range| range["type"] == "Container").find_map(|range| json_quantity(&range[table][name]))
         };
         match bound {
-            Bound::Limit => own("limits").or_else(|| default("default")),
-            Bound::Request => own("requests")
-                .or_else(|| own("limits"))
+            Bound::Limit => explicit("limits").or_else(|| default("default")),
+            Bound::Request => explicit("requests")
+                .or_else(|| explicit("limits"))
                 .or_else(|| default("defaultRequest"))
                 .or_else(|| default("default")),
         }
     }
 
-    /// What `spec.resources` sets for the pod as a whole.
-    fn of_pod(&self, bound: Bound, name: &str) -> Option<f64> {
-        let own = |table: &str| amount(&self.spec["resources"][table][name]);
+    /// Returns the pod-level value from `spec.resources`.
+    fn pod_amount(&self, bound: Bound, name: &str) -> Option<f64> {
+        let explicit = |table: &str| json_quantity(&self.spec["resources"][table][name]);
         match bound {
-            Bound::Limit => own("limits"),
-            Bound::Request => own("requests").or_else(|| {
-                own("limits").filter(|_| self.containers().all(|one| self.of_container(one, bound, name).is_none()))
+            Bound::Limit => explicit("limits"),
+            Bound::Request => explicit("requests").or_else(|| {
+                explicit("limits").filter(|_| {
+                    self.containers().all(|container| self.container_amount(container, bound, name).is_none())
+                })
             }),
         }
     }
 
-    /// The larger of what the running pod needs, sidecars included, and what any init container needs beside the
-    /// sidecars that start before it.
+    /// Returns the pod's effective value: the larger of the running pod's total, including sidecars, and the peak of
+    /// any init container plus the sidecars started before it.
     pub(super) fn total(&self, bound: Bound, name: &str) -> f64 {
-        let of = |container: &Value| self.of_container(container, bound, name).unwrap_or(0.0);
+        let amount_of = |container: &Value| self.container_amount(container, bound, name).unwrap_or(0.0);
         let (mut sidecars, mut init_peak) = (0.0, 0.0_f64);
         for container in items(&self.spec["initContainers"]) {
             if container["restartPolicy"] == "Always" {
-                sidecars += of(container);
+                sidecars += amount_of(container);
             } else {
-                init_peak = init_peak.max(sidecars + of(container));
+                init_peak = init_peak.max(sidecars + amount_of(container));
             }
         }
-        let running = sidecars + items(&self.spec["containers"]).iter().map(of).sum::<f64>();
-        self.of_pod(bound, name).unwrap_or(running.max(init_peak)) + amount(&self.spec["overhead"][name]).unwrap_or(0.0)
+        let running = sidecars + items(&self.spec["containers"]).iter().map(amount_of).sum::<f64>();
+        self.pod_amount(bound, name).unwrap_or(running.max(init_peak))
+            + json_quantity(&self.spec["overhead"][name]).unwrap_or(0.0)
     }
 
-    /// The name of a container that has no such request or limit.
+    /// Returns the name of a container that lacks this request or limit.
     pub(super) fn container_without(&self, bound: Bound, name: &str) -> Option<&str> {
-        let container = self.containers().find(|container| self.of_container(container, bound, name).is_none())?;
+        let container = self.containers().find(|container| self.container_amount(container, bound, name).is_none())?;
         self.spec["resources"].is_null().then(|| container["name"].as_str().unwrap_or_default())
     }
 
     /// True if the pod is in all scopes of a quota.
     /// <https://kubernetes.io/docs/concepts/policy/resource-quotas/#quota-scopes>
     pub(super) fn is_in_scope_of(&self, quota: &DynamicObject) -> bool {
-        let mut expressions = items(at(quota, "/spec/scopeSelector/matchExpressions")).iter();
-        items(at(quota, "/spec/scopes")).iter().all(|scope| self.is_in(scope))
+        let mut expressions = items(value_at(quota, "/spec/scopeSelector/matchExpressions")).iter();
+        items(value_at(quota, "/spec/scopes")).iter().all(|scope| self.matches_scope(scope))
             && expressions.all(|expression| {
                 let is_listed = items(&expression["values"]).contains(&self.spec["priorityClassName"]);
                 match expression["operator"].as_str() {
                     Some("In") => is_listed,
                     Some("NotIn") => !is_listed,
-                    Some("DoesNotExist") => !self.is_in(&expression["scopeName"]),
-                    _ => self.is_in(&expression["scopeName"]),
+                    Some("DoesNotExist") => !self.matches_scope(&expression["scopeName"]),
+                    _ => self.matches_scope(&expression["scopeName"]),
                 }
             })
     }
 
-    fn is_in(&self, scope: &Value) -> bool {
+    fn matches_scope(&self, scope: &Value) -> bool {
         let is_best_effort = || {
             ["cpu", "memory"]
                 .iter()

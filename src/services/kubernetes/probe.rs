@@ -1,7 +1,7 @@
-//! Kubernetes: what an API server says of itself, and of what runs in its cluster.
+//! Probes a Kubernetes API server, a Deployment or nodes.
 //!
-//! The API server is the target of `readyz` alone. Everything else it is only asked about: where it does not
-//! answer, or denies it, nothing is known of the target.
+//! The API server is the target only for `readyz`. For the other checks it is just the source of information: if it
+//! does not respond or denies access, the target's health is unknown.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Instant;
@@ -9,26 +9,26 @@ use std::time::Instant;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use super::session::{List, Session, path_segment};
+use super::session::{ListRequest, Session, path_segment};
 use super::{KubernetesProbe, NodesReady};
 use crate::ports::Probe;
-use crate::probing::classify::Fault;
-use crate::probing::{ProbeBuildError, ProbeContext, judged};
+use crate::probing::classify::ProbeError;
+use crate::probing::{ProbeBuildError, ProbeContext, to_observation};
 use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
 
-/// The most nodes that are looked at.
-const NODES: usize = 2000;
+/// Maximum number of nodes that are checked.
+const MAX_NODES: usize = 2000;
 
 /// A node that is not Ready this soon after its creation is still starting.
-const NODE_STARTUP: SignedDuration = SignedDuration::from_mins(10);
+const NODE_STARTUP_GRACE: SignedDuration = SignedDuration::from_mins(10);
 
-/// The most replicas of a Deployment that were seen available, limited to what it has requested since.
+/// The highest available replica count observed for a Deployment, capped by the counts that it has requested since.
 #[derive(Default)]
 struct AvailablePeak(AtomicI64);
 
 impl AvailablePeak {
-    fn update(&self, available: i64, wanted: i64) -> i64 {
-        let peak = self.0.load(Ordering::Relaxed).max(available).min(wanted);
+    fn update(&self, available: i64, desired: i64) -> i64 {
+        let peak = self.0.load(Ordering::Relaxed).max(available).min(desired);
         self.0.store(peak, Ordering::Relaxed);
         peak
     }
@@ -37,55 +37,60 @@ impl AvailablePeak {
 /// See [`KubernetesProbe`].
 pub struct Kubernetes {
     session: Session,
-    look: Look,
+    target: Target,
 }
 
-/// What is looked at.
-enum Look {
+/// The target of the probe.
+enum Target {
     Readyz { max_latency: Option<HumanDuration> },
     Deployment { name: String, path: String, peak: AvailablePeak },
     Nodes(NodesReady),
 }
 
 impl Kubernetes {
-    /// Checks the parameters; reads no kubeconfig.
+    /// Creates the probe without reading the kubeconfig.
     ///
     /// # Errors
-    /// Names the parameter that cannot be used.
+    /// Names the invalid parameter.
     pub fn new(config: &KubernetesProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
-        let look = match (config.readyz, &config.deployment, &config.nodes_ready) {
-            (true, None, None) => Look::Readyz { max_latency: config.max_latency },
+        let target = match (config.readyz, &config.deployment, &config.nodes_ready) {
+            (true, None, None) => Target::Readyz { max_latency: config.max_latency },
             (false, Some(name), None) => {
-                Look::Deployment { path: deployment_path(name)?, name: name.clone(), peak: AvailablePeak::default() }
+                Target::Deployment { path: deployment_path(name)?, name: name.clone(), peak: AvailablePeak::default() }
             }
-            (false, None, Some(nodes)) => Look::Nodes(nodes.clone()),
+            (false, None, Some(nodes)) => Target::Nodes(nodes.clone()),
             _ => {
-                let text = "exactly one of `readyz`, `deployment` and `nodes_ready` has to be there";
-                return Err(ProbeBuildError::new("kubernetes", text));
+                let message = "exactly one of `readyz`, `deployment` and `nodes_ready` has to be there";
+                return Err(ProbeBuildError::new("kubernetes", message));
             }
         };
-        Ok(Self { session: Session::new(config.cluster(), context), look })
+        Ok(Self { session: Session::new(config.cluster(), context), target })
     }
 
-    async fn deployment(&self, name: &str, path: &str, peak: &AvailablePeak) -> Result<Option<Cause>, Fault> {
-        let found = self.session.object(path, "`get` on deployments.apps", self.session.until()).await?;
-        judge_deployment(name, &found, peak)
+    async fn check_deployment(
+        &self,
+        name: &str,
+        path: &str,
+        peak: &AvailablePeak,
+    ) -> Result<Option<Cause>, ProbeError> {
+        let deployment = self.session.get_json(path, "`get` on deployments.apps", self.session.deadline()).await?;
+        evaluate_deployment(name, &deployment, peak)
     }
 
-    async fn nodes(&self, wanted: &NodesReady) -> Result<(), Fault> {
-        let list = List {
+    async fn check_nodes(&self, required: &NodesReady) -> Result<(), ProbeError> {
+        let list = ListRequest {
             path: "/api/v1/nodes",
-            selector: wanted.selector.as_deref(),
-            // A node is large: it lists its images.
-            page: 100,
-            most: NODES,
-            right: "`list` on nodes",
+            selector: required.selector.as_deref(),
+            // Node objects are large because they list their images.
+            page_size: 100,
+            max_items: MAX_NODES,
+            permission: "`list` on nodes",
         };
-        let (mut all, mut ready, mut starting) = (0_u32, 0_u32, 0_u32);
+        let (mut total, mut ready, mut starting) = (0_u32, 0_u32, 0_u32);
         let mut unready = Vec::new();
         let count = |node: Value| {
-            all += 1;
-            if condition(&node, "Ready") == Some("True") {
+            total += 1;
+            if condition_status(&node, "Ready") == Some("True") {
                 ready += 1;
                 return;
             }
@@ -94,37 +99,41 @@ impl Kubernetes {
                 unready.push(node.pointer("/metadata/name").and_then(Value::as_str).unwrap_or("?").to_owned());
             }
         };
-        self.session.list(&list, self.session.until(), count).await?;
-        if all == 0 {
-            return Err(Fault::theirs(CauseKind::NotFound, "there is no such node"));
+        self.session.list(&list, self.session.deadline(), count).await?;
+        if total == 0 {
+            return Err(ProbeError::target(CauseKind::NotFound, "there is no such node"));
         }
-        let enough = match (wanted.at_least, wanted.share) {
-            (Some(least), _) => ready >= least,
-            (None, Some(share)) => ready > 0 && f64::from(ready) / f64::from(all - starting) >= share,
+        let enough = match (required.at_least, required.share) {
+            (Some(minimum), _) => ready >= minimum,
+            (None, Some(share)) => ready > 0 && f64::from(ready) / f64::from(total - starting) >= share,
             (None, None) => true,
         };
         if enough {
             return Ok(());
         }
-        let text = format!("{ready} of {all} nodes are Ready; not so {}", unready.join(", "));
-        Err(Fault::theirs(CauseKind::Unhealthy, text))
+        let message = format!("{ready} of {total} nodes are Ready; not so {}", unready.join(", "));
+        Err(ProbeError::target(CauseKind::Unhealthy, message))
     }
 
-    async fn look(&self, started: Instant) -> Observation {
-        match &self.look {
-            Look::Readyz { max_latency } => match self.session.readyz(*max_latency).await {
+    async fn check(&self, started: Instant) -> Observation {
+        match &self.target {
+            Target::Readyz { max_latency } => match self.session.readyz(*max_latency).await {
                 Ok(latency) => Observation::up(latency),
                 Err(fault) => fault.into(),
             },
-            Look::Deployment { name, path, peak } => judged(self.deployment(name, path, peak).await, started.elapsed()),
-            Look::Nodes(wanted) => judged(self.nodes(wanted).await.map(|()| None), started.elapsed()),
+            Target::Deployment { name, path, peak } => {
+                to_observation(self.check_deployment(name, path, peak).await, started.elapsed())
+            }
+            Target::Nodes(required) => {
+                to_observation(self.check_nodes(required).await.map(|()| None), started.elapsed())
+            }
         }
     }
 }
 
 impl Probe for Kubernetes {
     async fn attempt(&self) -> Observation {
-        self.look(Instant::now()).await
+        self.check(Instant::now()).await
     }
 }
 
@@ -136,35 +145,35 @@ fn deployment_path(name: &str) -> Result<String, ProbeBuildError> {
     Ok(format!("/apis/apps/v1/namespaces/{namespace}/deployments/{name}"))
 }
 
-/// The status of one of the conditions of an object.
-fn condition<'o>(object: &'o Value, kind: &str) -> Option<&'o str> {
-    let all = object.pointer("/status/conditions")?.as_array()?;
-    all.iter().find(|condition| condition["type"] == kind)?["status"].as_str()
+/// Returns the status of one of an object's conditions.
+fn condition_status<'o>(object: &'o Value, kind: &str) -> Option<&'o str> {
+    let conditions = object.pointer("/status/conditions")?.as_array()?;
+    conditions.iter().find(|condition| condition["type"] == kind)?["status"].as_str()
 }
 
 /// A new node reports `False` until its network is up. One that stopped reporting is `Unknown`.
 fn is_starting(node: &Value) -> bool {
-    let created = node["metadata"]["creationTimestamp"].as_str().and_then(|text| text.parse::<Timestamp>().ok());
-    condition(node, "Ready") != Some("Unknown")
-        && created.is_some_and(|created| Timestamp::now().duration_since(created) < NODE_STARTUP)
+    let created = node["metadata"]["creationTimestamp"].as_str().and_then(|message| message.parse::<Timestamp>().ok());
+    condition_status(node, "Ready") != Some("Unknown")
+        && created.is_some_and(|created| Timestamp::now().duration_since(created) < NODE_STARTUP_GRACE)
 }
 
 /// The condition `Available` alone does not show an outage. It compares with the requested number, so it is false while
 /// a healthy Deployment grows, and can be true without a pod if `maxUnavailable` allows that.
 /// <https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#deployment-status>
-fn judge_deployment(name: &str, found: &Value, peak: &AvailablePeak) -> Result<Option<Cause>, Fault> {
-    // Go leaves a zero out of a status, and not out of a spec.
-    let wanted = found.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
-    let available = found.pointer("/status/availableReplicas").and_then(Value::as_i64).unwrap_or(0);
-    let peak = peak.update(available, wanted);
-    let text = format!("{available} of {wanted} replicas of {name} are available");
-    if available == 0 && wanted > 0 {
-        return Err(Fault::theirs(CauseKind::Unhealthy, text));
+fn evaluate_deployment(name: &str, deployment: &Value, peak: &AvailablePeak) -> Result<Option<Cause>, ProbeError> {
+    // Go omits a zero count from the status, but not from the spec.
+    let desired = deployment.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
+    let available = deployment.pointer("/status/availableReplicas").and_then(Value::as_i64).unwrap_or(0);
+    let peak = peak.update(available, desired);
+    let message = format!("{available} of {desired} replicas of {name} are available");
+    if available == 0 && desired > 0 {
+        return Err(ProbeError::target(CauseKind::Unhealthy, message));
     }
-    if available.saturating_mul(2) < peak && condition(found, "Available") != Some("True") {
-        return Err(Fault::theirs(CauseKind::Unhealthy, format!("{text}, down from {peak}")));
+    if available.saturating_mul(2) < peak && condition_status(deployment, "Available") != Some("True") {
+        return Err(ProbeError::target(CauseKind::Unhealthy, format!("{message}, down from {peak}")));
     }
-    Ok((available < wanted).then(|| Cause::new(CauseKind::Unhealthy, text)))
+    Ok((available < desired).then(|| Cause::new(CauseKind::Unhealthy, message)))
 }
 
 #[cfg(test)]
@@ -176,7 +185,7 @@ mod tests {
     #[test]
     fn deployment_is_down_only_when_it_has_lost_its_pods() {
         let peak = AvailablePeak::default();
-        for (step, status, wanted, available, expected) in [
+        for (step, status, desired, available, expected) in [
             ("first seen while it grows", "False", 4, 1, "degraded"),
             ("healthy", "True", 4, 4, "up"),
             ("one pod restarts, maxUnavailable 0", "False", 4, 3, "degraded"),
@@ -190,22 +199,22 @@ mod tests {
             ("no pod, maxUnavailable 1", "True", 1, 0, "down"),
             ("stopped", "True", 0, 0, "up"),
         ] {
-            let found = json!({
-                "spec": { "replicas": wanted },
+            let deployment = json!({
+                "spec": { "replicas": desired },
                 "status": { "availableReplicas": available, "conditions": [{ "type": "Available", "status": status }] },
             });
-            let judged = match judge_deployment("shop/api", &found, &peak) {
+            let actual = match evaluate_deployment("shop/api", &deployment, &peak) {
                 Ok(None) => "up",
                 Ok(Some(_)) => "degraded",
                 Err(fault) if fault.ours => "unknown",
                 Err(_) => "down",
             };
-            assert_eq!(judged, expected, "{step}");
+            assert_eq!(actual, expected, "{step}");
         }
     }
 
     #[test]
-    fn a_name_cannot_leave_its_path() {
+    fn deployment_name_cannot_escape_path() {
         assert!(deployment_path("shop/api").is_ok());
         for name in ["shop", "shop/", "/api", "shop/../secrets", "shop/api?x", "shop/.."] {
             assert!(deployment_path(name).is_err(), "{name}");

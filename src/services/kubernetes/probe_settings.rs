@@ -1,21 +1,23 @@
-//! A Kubernetes cluster.
+//! Parameters of the Kubernetes probe.
 
 use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{placed, selector};
+use super::settings::{check_namespaced_name, check_selector};
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::Needs;
+use crate::services::Requirements;
 use crate::services::action::needs::Verb;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::action::objects::Objects;
-use crate::services::probe::causes::{CONNECTION, CONTROL_PLANE, OURS, degraded, down, unknown};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::action::objects::ObjectSelection;
+use crate::services::probe::causes::{CONNECTION, CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
 use crate::settings::KubernetesCluster;
-use crate::settings::common::{at_least_one, file_is_there, not_zero, one_of, share};
+use crate::settings::common::{
+    validate_at_least_one, validate_exactly_one, validate_file, validate_fraction, validate_nonzero,
+};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration};
@@ -78,7 +80,7 @@ pub struct NodesReady {
     pub selector: Option<String>,
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::NotServing, "`readyz`: the API server is not ready (status 5xx)"),
     down(CauseKind::Slow, "`readyz`: the response was correct, but took longer than `max_latency`"),
@@ -95,39 +97,40 @@ const CAUSES: &[CauseRow] = &[
 ];
 
 impl KubernetesProbe {
-    /// The cluster that it looks at.
+    /// Returns the cluster that is probed.
     pub fn cluster(&self) -> KubernetesCluster {
         KubernetesCluster { kubeconfig: self.kubeconfig.clone(), context: self.context.clone() }
     }
 }
 
-impl Needing for KubernetesProbe {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get], "deployments.apps", |probe| {
-            probe.deployment.iter().map(|place| probe.cluster().object(place)).collect()
+impl RequiredPermissions for KubernetesProbe {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get], "deployments.apps", |probe| {
+            probe.deployment.iter().map(|name| probe.cluster().object(name)).collect()
         }),
-        Need::kubernetes(&[Verb::List], "nodes", |probe| {
-            let all = Objects { cluster: probe.cluster(), namespace: None, names: Vec::new(), labels: None };
-            probe.nodes_ready.iter().map(|_| all.clone()).collect()
+        Requirement::kubernetes(&[Verb::List], "nodes", |probe| {
+            let all_nodes =
+                ObjectSelection { cluster: probe.cluster(), namespace: None, names: Vec::new(), labels: None };
+            probe.nodes_ready.iter().map(|_| all_nodes.clone()).collect()
         }),
     ];
 }
 
 impl ProbeParameters for KubernetesProbe {
     const ABOUT: &'static str = "Checks a Kubernetes API server, a Deployment or nodes.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, CONNECTION, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, CONNECTION, LOCAL, CONTROL_PLANE];
 
-    /// Only where the API server itself is the target is its silence the target's.
+    /// Connection failures count against the target only if the API server itself is the target.
     fn causes(&self) -> Vec<CauseRow> {
-        if self.readyz { Self::CAUSES.concat() } else { [CAUSES, OURS, CONTROL_PLANE].concat() }
+        if self.readyz { Self::CAUSES.concat() } else { [CAUSES, LOCAL, CONTROL_PLANE].concat() }
     }
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
-        one_of(
+        validate_exactly_one(
             report,
             at,
             &[
@@ -137,17 +140,21 @@ impl ProbeParameters for KubernetesProbe {
             ],
         );
         if let Some(deployment) = &self.deployment {
-            placed(report, &at.key("deployment"), "bad_deployment", "Deployment", deployment);
+            check_namespaced_name(report, &at.key("deployment"), "bad_deployment", "Deployment", deployment);
         }
         if let Some(nodes) = &self.nodes_ready {
             let at = at.key("nodes_ready");
-            one_of(report, &at, &[("at_least", nodes.at_least.is_some()), ("share", nodes.share.is_some())]);
-            at_least_one(report, &at.key("at_least"), nodes.at_least);
-            share(report, &at.key("share"), nodes.share);
-            selector(report, &at.key("selector"), nodes.selector.as_deref());
+            validate_exactly_one(
+                report,
+                &at,
+                &[("at_least", nodes.at_least.is_some()), ("share", nodes.share.is_some())],
+            );
+            validate_at_least_one(report, &at.key("at_least"), nodes.at_least);
+            validate_fraction(report, &at.key("share"), nodes.share);
+            check_selector(report, &at.key("selector"), nodes.selector.as_deref());
         }
         let at_latency = at.key("max_latency");
-        not_zero(report, &at_latency, self.max_latency);
+        validate_nonzero(report, &at_latency, self.max_latency);
         match self.max_latency {
             Some(_) if !self.readyz => {
                 report.error(
@@ -167,7 +174,7 @@ impl ProbeParameters for KubernetesProbe {
             }
             _ => {}
         }
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {

@@ -1,4 +1,4 @@
-//! Is there room for more pods in a namespace, by its resource quotas?
+//! Checks whether a namespace's resource quotas have room for more pods.
 //! <https://kubernetes.io/docs/concepts/policy/resource-quotas/>
 
 use std::time::Instant;
@@ -6,63 +6,69 @@ use std::time::Instant;
 use kube::api::DynamicObject;
 use serde_json::Value;
 
-use super::cluster::{Cluster, MOST_SEEN, Place, at, deployments, resource};
+use super::cluster::{Cluster, MAX_LISTED_OBJECTS, ObjectRef, deployments, resource, value_at};
 use super::pod_resources::{Bound, PodResources};
 use crate::clients::{Failure, FailureKind};
 use kernel::model::{Aspect, Finding, Readiness};
 
-/// Checks whether `more` pods like those of the workload fit.
-pub async fn room(cluster: &Cluster, place: &Place, workload: &DynamicObject, more: i64, until: Instant) -> Finding {
-    let namespace = place.namespace.as_deref().unwrap_or_default();
+/// Checks whether `additional` pods of the workload fit.
+pub async fn check_capacity(
+    cluster: &Cluster,
+    object_ref: &ObjectRef,
+    workload: &DynamicObject,
+    additional: i64,
+    deadline: Instant,
+) -> Finding {
+    let namespace = object_ref.namespace.as_deref().unwrap_or_default();
     let subject = format!("quota of {namespace}");
-    if more <= 0 {
+    if additional <= 0 {
         return Finding::ready(subject, Aspect::Capacity).with("more pods", 0);
     }
-    match check(cluster, namespace, workload, more, until).await {
+    match check_quotas(cluster, namespace, workload, additional, deadline).await {
         Ok((quotas, verdict)) => {
-            Finding::new(subject, Aspect::Capacity, verdict).with("quotas", quotas).with("more pods", more)
+            Finding::new(subject, Aspect::Capacity, verdict).with("quotas", quotas).with("more pods", additional)
         }
         Err(failure) => Finding::unknown(subject, Aspect::Capacity, failure.reason),
     }
 }
 
-/// The number of quotas in the namespace, and their verdict.
-async fn check(
+/// Returns the number of quotas in the namespace, and their verdict.
+async fn check_quotas(
     cluster: &Cluster,
     namespace: &str,
     workload: &DynamicObject,
-    more: i64,
-    until: Instant,
+    additional: i64,
+    deadline: Instant,
 ) -> Result<(usize, Readiness), Failure> {
     let kind = resource("", "v1", "ResourceQuota", "resourcequotas");
-    let quotas = cluster.list(&kind, Some(namespace), None, MOST_SEEN, until).await?;
+    let quotas = cluster.list(&kind, Some(namespace), None, MAX_LISTED_OBJECTS, deadline).await?;
     if quotas.is_empty() {
         return Ok((0, Readiness::Ready));
     }
     // A Rollout can take its template from a Deployment.
-    let referenced = match at(workload, "/spec/workloadRef/name").as_str() {
-        Some(name) => Some(cluster.get(&deployments(), &Place::new(namespace, name), until).await?),
+    let referenced = match value_at(workload, "/spec/workloadRef/name").as_str() {
+        Some(name) => Some(cluster.get(&deployments(), &ObjectRef::new(namespace, name), deadline).await?),
         None => None,
     };
-    let spec = at(referenced.as_ref().unwrap_or(workload), "/spec/template/spec");
-    let plain = PodResources { spec, limit_ranges: &[] };
+    let spec = value_at(referenced.as_ref().unwrap_or(workload), "/spec/template/spec");
+    let without_defaults = PodResources { spec, limit_ranges: &[] };
     let mut limit_ranges = Vec::new();
-    if quotas.iter().any(|quota| depends_on_defaults(quota, &plain)) {
+    if quotas.iter().any(|quota| depends_on_defaults(quota, &without_defaults)) {
         let kind = resource("", "v1", "LimitRange", "limitranges");
-        limit_ranges = match cluster.list(&kind, Some(namespace), None, MOST_SEEN, until).await {
+        limit_ranges = match cluster.list(&kind, Some(namespace), None, MAX_LISTED_OBJECTS, deadline).await {
             Err(Failure { kind: FailureKind::Missing, .. }) => Vec::new(),
             listed => listed?,
         };
     }
-    Ok((quotas.len(), judge(&quotas, &PodResources { spec, limit_ranges: &limit_ranges }, more)))
+    Ok((quotas.len(), evaluate(&quotas, &PodResources { spec, limit_ranges: &limit_ranges }, additional)))
 }
 
-/// The limits of a quota, by key.
-fn hard(quota: &DynamicObject) -> impl Iterator<Item = (&String, &Value)> {
-    at(quota, "/spec/hard").as_object().into_iter().flatten()
+/// Returns the hard limits of a quota, by key.
+fn hard_limits(quota: &DynamicObject) -> impl Iterator<Item = (&String, &Value)> {
+    value_at(quota, "/spec/hard").as_object().into_iter().flatten()
 }
 
-/// The container resource that a key of a quota limits.
+/// Returns the container resource that a quota key limits.
 fn container_resource(key: &str) -> Option<(Bound, &str)> {
     match key.split_once('.') {
         Some(("requests", name)) if name != "storage" => Some((Bound::Request, name)),
@@ -74,23 +80,23 @@ fn container_resource(key: &str) -> Option<(Bound, &str)> {
     }
 }
 
-/// True if a LimitRange could change what the pod counts against the quota, or whether it is in its scope.
+/// True if a LimitRange could change the pod's usage against the quota, or whether the pod is in its scope.
 fn depends_on_defaults(quota: &DynamicObject, pod: &PodResources<'_>) -> bool {
-    let is_scoped = !at(quota, "/spec/scopes").is_null() || !at(quota, "/spec/scopeSelector").is_null();
-    let limited = hard(quota).filter_map(|(key, _)| container_resource(key));
+    let is_scoped = !value_at(quota, "/spec/scopes").is_null() || !value_at(quota, "/spec/scopeSelector").is_null();
+    let limited = hard_limits(quota).filter_map(|(key, _)| container_resource(key));
     limited
         .chain(is_scoped.then_some((Bound::Request, "cpu")))
         .any(|(bound, name)| pod.container_without(bound, name).is_some())
 }
 
-fn judge(quotas: &[DynamicObject], pod: &PodResources<'_>, more: i64) -> Readiness {
+fn evaluate(quotas: &[DynamicObject], pod: &PodResources<'_>, additional: i64) -> Readiness {
     #[allow(clippy::cast_precision_loss, reason = "replicas are far below 2^53")]
-    let count = more as f64;
+    let count = additional as f64;
     let mut verdict = Readiness::Ready;
     for quota in quotas.iter().filter(|quota| pod.is_in_scope_of(quota)) {
         let name = quota.metadata.name.as_deref().unwrap_or_default();
-        for (key, limit) in hard(quota) {
-            let each = match container_resource(key) {
+        for (key, limit) in hard_limits(quota) {
+            let per_pod = match container_resource(key) {
                 Some((bound, resource)) => {
                     if let ("cpu" | "memory", Some(container)) = (resource, pod.container_without(bound, resource)) {
                         let reason = format!("{name} would refuse the pods: container {container} has no {key}");
@@ -101,19 +107,21 @@ fn judge(quotas: &[DynamicObject], pod: &PodResources<'_>, more: i64) -> Readine
                 None if key == "pods" || key == "count/pods" => 1.0,
                 None => 0.0,
             };
-            if each <= 0.0 {
+            if per_pod <= 0.0 {
                 continue;
             }
-            let used = &at(quota, "/status/used")[key];
-            let Some(left) = amount(limit).zip(amount(used)).map(|(limit, used)| limit - used) else {
+            let used = &value_at(quota, "/status/used")[key];
+            let Some(available) = json_quantity(limit).zip(json_quantity(used)).map(|(limit, used)| limit - used)
+            else {
                 verdict = Readiness::Unknown { reason: format!("what {name} has left is not counted yet") };
                 continue;
             };
             // Kubernetes counts in thousandths, so a smaller difference is a rounding error.
-            if count * each - left > 0.0005 {
+            if count * per_pod - available > 0.0005 {
                 let [used, limit] = [used, limit].map(|value| value.to_string().replace('"', ""));
-                let reason =
-                    format!("{name} leaves too little room for {more} more pods: {key} {used} of {limit} are used");
+                let reason = format!(
+                    "{name} leaves too little room for {additional} more pods: {key} {used} of {limit} are used"
+                );
                 return Readiness::NotReady { reason };
             }
         }
@@ -121,13 +129,13 @@ fn judge(quotas: &[DynamicObject], pod: &PodResources<'_>, more: i64) -> Readine
     verdict
 }
 
-/// A quantity in JSON, which is a string or a number.
-pub(super) fn amount(value: &Value) -> Option<f64> {
-    value.as_f64().or_else(|| quantity(value.as_str()?))
+/// Parses a quantity from JSON, where it is a string or a number.
+pub(super) fn json_quantity(value: &Value) -> Option<f64> {
+    value.as_f64().or_else(|| parse_quantity(value.as_str()?))
 }
 
-/// A quantity of Kubernetes: `500m`, `2`, `1Gi`, `128M`.
-pub(crate) fn quantity(text: &str) -> Option<f64> {
+/// Parses a Kubernetes quantity, such as `500m`, `2`, `1Gi` or `128M`.
+pub(crate) fn parse_quantity(text: &str) -> Option<f64> {
     let end = text.find(|c: char| !(c.is_ascii_digit() || matches!(c, '.' | '-' | '+'))).unwrap_or(text.len());
     let number: f64 = text[..end].parse().ok()?;
     let factor = match &text[end..] {
@@ -159,12 +167,12 @@ mod tests {
     use super::super::gitops::tests::with_spec;
     use super::*;
 
-    /// Whether three more pods fit into a quota of 3 CPUs, 2.7 of which are used.
+    /// True if three more pods fit into a quota of 3 CPUs, 2.7 of which are used.
     fn fits(spec: &Value, mut quota: Value, limit_ranges: &[DynamicObject]) -> bool {
         quota["hard"] = json!({ "requests.cpu": "3" });
         let mut quota = with_spec(quota);
         quota.data["status"] = json!({ "used": { "requests.cpu": "2700m" } });
-        judge(&[quota], &PodResources { spec, limit_ranges }, 3) == Readiness::Ready
+        evaluate(&[quota], &PodResources { spec, limit_ranges }, 3) == Readiness::Ready
     }
 
     fn container(table: &str, cpu: &str) -> Value {
@@ -172,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_are_counted_as_admission_counts_them() {
+    fn pod_usage_matches_admission() {
         let requests = |cpu| container("requests", cpu);
         let sidecar = |cpu| {
             let mut sidecar = requests(cpu);
@@ -223,11 +231,11 @@ mod tests {
     }
 
     #[test]
-    fn quantities_are_read_as_kubernetes_writes_them() {
+    fn parses_kubernetes_quantities() {
         for (text, value) in [("2", 2.0), ("500m", 0.5), ("1Ki", 1024.0), ("1.5G", 1.5e9), ("1e3", 1000.0)] {
-            assert_eq!(quantity(text), Some(value), "{text}");
+            assert_eq!(parse_quantity(text), Some(value), "{text}");
         }
-        assert_eq!(quantity("much"), None);
-        assert_eq!(quantity("5x"), None);
+        assert_eq!(parse_quantity("much"), None);
+        assert_eq!(parse_quantity("5x"), None);
     }
 }

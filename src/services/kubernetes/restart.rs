@@ -6,27 +6,27 @@ use std::time::{Duration, Instant};
 use kube::api::{DynamicObject, Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, MOST, Place, at, deployments, some};
+use super::cluster::{Cluster, MAX_CHANGED_OBJECTS, ObjectRef, abbreviate_list, deployments, value_at};
 use super::contended::Versioned;
-use super::looks::Looks;
+use super::looks::ClusterCheck;
 use super::marks::Progress;
-use super::rollout::{Rollout, rollout};
+use super::rollout::{Rollout, rollout_status};
 use super::{KubernetesRolloutRestart, KubernetesRolloutStatus, marks};
 use crate::clients::{Clients, Failure, FailureKind};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
-/// The annotation of the pods' template that makes new pods of them: `RUN/STEP`.
-const RESTART: &str = "failoverd/restart";
+/// The pod template annotation that triggers a restart. Its value is `RUN/STEP`.
+const RESTART_ANNOTATION: &str = "failoverd/restart";
 
-/// Which Deployments are meant.
-enum Which {
-    Named(Vec<Place>),
-    Of { namespace: String, selector: Option<String> },
+/// The Deployments that a step applies to.
+enum DeploymentSelection {
+    Named(Vec<ObjectRef>),
+    InNamespace { namespace: String, selector: Option<String> },
 }
 
-impl Which {
+impl DeploymentSelection {
     fn new(
         deployment: Option<String>,
         mut deployments: Vec<String>,
@@ -37,100 +37,105 @@ impl Which {
             return Err("an empty `selector` means everything: leave it out where that is meant".into());
         }
         match (deployment, deployments.is_empty(), namespace) {
-            (Some(one), true, None) => deployments.push(one),
+            (Some(name), true, None) => deployments.push(name),
             (None, false, None) => {}
-            (None, true, Some(namespace)) => return Ok(Self::Of { namespace, selector }),
+            (None, true, Some(namespace)) => return Ok(Self::InNamespace { namespace, selector }),
             _ => return Err("exactly one of `deployment`, `deployments` and `namespace` has to be there".into()),
         }
         if selector.is_some() {
             return Err("`selector` goes with `namespace`".into());
         }
-        deployments.iter().map(|text| Place::parse(text)).collect::<Result<_, _>>().map(Self::Named)
+        deployments.iter().map(|text| ObjectRef::parse(text)).collect::<Result<_, _>>().map(Self::Named)
     }
 
-    async fn find(&self, cluster: &Cluster, until: Instant) -> Result<Vec<DynamicObject>, Failure> {
+    async fn fetch(&self, cluster: &Cluster, deadline: Instant) -> Result<Vec<DynamicObject>, Failure> {
         match self {
-            Self::Named(places) => {
-                let mut found = Vec::new();
-                for place in places {
-                    found.push(cluster.get(&deployments(), place, until).await?);
+            Self::Named(refs) => {
+                let mut objects = Vec::new();
+                for object_ref in refs {
+                    objects.push(cluster.get(&deployments(), object_ref, deadline).await?);
                 }
-                Ok(found)
+                Ok(objects)
             }
-            Self::Of { namespace, selector } => {
-                let found = cluster.list(&deployments(), Some(namespace), selector.as_deref(), MOST, until).await?;
-                if found.is_empty() {
+            Self::InNamespace { namespace, selector } => {
+                let objects = cluster
+                    .list(&deployments(), Some(namespace), selector.as_deref(), MAX_CHANGED_OBJECTS, deadline)
+                    .await?;
+                if objects.is_empty() {
                     let labels = selector.as_ref().map(|labels| format!(" with {labels}")).unwrap_or_default();
                     return Err(Failure::new(
                         FailureKind::Missing,
                         format!("there is no Deployment in {namespace}{labels}"),
                     ));
                 }
-                Ok(found)
+                Ok(objects)
             }
         }
     }
 }
 
-/// How far the rollouts are: `None` where all have finished.
-fn unfinished(all: &[DynamicObject]) -> Option<String> {
-    let open: Vec<String> = all
+/// Describes the unfinished rollouts, or returns `None` if all have finished.
+fn describe_unfinished(objects: &[DynamicObject]) -> Option<String> {
+    let unfinished: Vec<String> = objects
         .iter()
-        .filter_map(|object| match rollout(object) {
+        .filter_map(|object| match rollout_status(object) {
             Rollout::Finished(_) => None,
-            Rollout::Running(text) => Some(format!("{}: {text}", Place::of(object))),
-            Rollout::Paused => Some(format!("{}: it is paused", Place::of(object))),
+            Rollout::Running(text) => Some(format!("{}: {text}", ObjectRef::from_object(object))),
+            Rollout::Paused => Some(format!("{}: it is paused", ObjectRef::from_object(object))),
         })
         .collect();
-    (!open.is_empty()).then(|| format!("{} of {} are not finished: {}", open.len(), all.len(), some(&open)))
+    (!unfinished.is_empty()).then(|| {
+        format!("{} of {} are not finished: {}", unfinished.len(), objects.len(), abbreviate_list(&unfinished))
+    })
 }
 
-/// Makes new pods of Deployments.
+/// Restarts the pods of Deployments.
 pub struct RolloutRestart {
     cluster: Cluster,
-    which: Which,
+    selection: DeploymentSelection,
     wait: bool,
 }
 
-/// What stands there.
-struct Seen {
-    all: Vec<DynamicObject>,
-    /// Those that this step has not restarted.
-    left: Vec<DynamicObject>,
+/// The selected Deployments and their restart progress.
+struct RestartState {
+    deployments: Vec<DynamicObject>,
+    /// The Deployments that this step has not restarted yet.
+    pending: Vec<DynamicObject>,
 }
 
 impl RolloutRestart {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where they do not say which Deployments are meant.
+    /// Fails unless the parameters select Deployments in exactly one way.
     pub fn new(params: KubernetesRolloutRestart, clients: Arc<Clients>) -> Result<Self, String> {
         let cluster = Cluster::new(params.cluster(), clients);
-        let which = Which::new(params.deployment, params.deployments, params.namespace, params.selector)?;
-        Ok(Self { cluster, which, wait: params.wait })
+        let selection =
+            DeploymentSelection::new(params.deployment, params.deployments, params.namespace, params.selector)?;
+        Ok(Self { cluster, selection, wait: params.wait })
     }
 
-    async fn seen(&self, context: &ActionContext, until: Instant) -> Result<Seen, Halt> {
-        let all = self.which.find(&self.cluster, until).await?;
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<RestartState, FencedReadError> {
+        let objects = self.selection.fetch(&self.cluster, deadline).await?;
         let token = marks::token(context);
-        let mut left = Vec::new();
-        for object in &all {
-            marks::ours(context, object)?;
-            let annotations = at(object, "/spec/template/metadata/annotations");
-            if annotations.get(RESTART).and_then(Value::as_str) != Some(&token) {
-                left.push(object.clone());
+        let mut pending = Vec::new();
+        for object in &objects {
+            marks::check_epoch(context, object)?;
+            let annotations = value_at(object, "/spec/template/metadata/annotations");
+            if annotations.get(RESTART_ANNOTATION).and_then(Value::as_str) != Some(&token) {
+                pending.push(object.clone());
             }
         }
-        if let Some(paused) = left.iter().find(|object| rollout(object) == Rollout::Paused) {
-            let place = Place::of(paused);
-            let reason = format!("{place} is paused: kubectl rollout resume deployment/{}", place.name);
+        if let Some(paused) = pending.iter().find(|object| rollout_status(object) == Rollout::Paused) {
+            let object_ref = ObjectRef::from_object(paused);
+            let reason = format!("{object_ref} is paused: kubectl rollout resume deployment/{}", object_ref.name);
             return Err(Failure::refused(reason).into());
         }
-        Ok(Seen { all, left })
+        Ok(RestartState { deployments: objects, pending })
     }
 
-    fn open(&self, seen: &Seen) -> Option<String> {
-        unfinished(&seen.all).filter(|_| self.wait)
+    fn awaited_rollouts(&self, state: &RestartState) -> Option<String> {
+        describe_unfinished(&state.deployments).filter(|_| self.wait)
     }
 }
 
@@ -146,56 +151,63 @@ impl Action for RolloutRestart {
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let seen = match self.seen(context, until(context, LOOK)).await {
-            Ok(seen) => seen,
-            Err(halt) => return halt.observed(),
+        let state = match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) => state,
+            Err(halt) => return halt.into_observed(),
         };
-        if !seen.left.is_empty() {
-            let names: Vec<Place> = seen.left.iter().map(Place::of).collect();
-            let evidence = format!("{} of {} are to be restarted: {}", names.len(), seen.all.len(), some(&names));
+        if !state.pending.is_empty() {
+            let names: Vec<ObjectRef> = state.pending.iter().map(ObjectRef::from_object).collect();
+            let evidence = format!(
+                "{} of {} are to be restarted: {}",
+                names.len(),
+                state.deployments.len(),
+                abbreviate_list(&names)
+            );
             return Observed::NotDone { evidence, before: Value::Null };
         }
-        match self.open(&seen) {
+        match self.awaited_rollouts(&state) {
             Some(evidence) => Observed::InProgress { evidence },
-            None => Observed::Done { evidence: format!("{} were restarted by this step", seen.all.len()) },
+            None => Observed::Done { evidence: format!("{} were restarted by this step", state.deployments.len()) },
         }
     }
 
-    /// One change for each Deployment. Each carries the mark of this step in itself, so that after a
-    /// crash between two of them a look tells which ones are left.
+    /// Sends one patch per Deployment. Each patch includes this step's token, so after a crash an observation shows
+    /// which Deployments remain.
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let seen = match self.seen(context, until).await {
-            Ok(seen) => seen,
-            Err(halt) => return Ok(halt.not_sent()),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = match self.fetch_state(context, deadline).await {
+            Ok(state) => state,
+            Err(halt) => return Ok(halt.into_not_sent()),
         };
         let token = marks::token(context);
-        let mut progress = Progress::new("restarted", seen.left.len());
-        for object in &seen.left {
-            let metadata = match marks::metadata(context, object, &[]) {
+        let mut progress = Progress::new("restarted", state.pending.len());
+        for object in &state.pending {
+            let metadata = match marks::patch_metadata(context, object, &[]) {
                 Ok(metadata) => metadata,
                 Err(failure) => return Ok(progress.not_sent(failure)),
             };
-            let template = json!({ "metadata": { "annotations": { RESTART: token } } });
+            let template = json!({ "metadata": { "annotations": { RESTART_ANNOTATION: token } } });
             let patch = Patch::Merge(json!({ "metadata": metadata, "spec": { "template": template } }));
-            let (place, params) = (Place::of(object), PatchParams::default());
-            let patched = self.cluster.patch(context, &deployments(), &place, &params, &patch, until).await;
-            if let Err(stopped) = progress.step(patched) {
-                return stopped;
+            let (object_ref, params) = (ObjectRef::from_object(object), PatchParams::default());
+            let patched = self.cluster.patch(context, &deployments(), &object_ref, &params, &patch, deadline).await;
+            if let Err(outcome) = progress.record(patched) {
+                return outcome;
             }
         }
-        Ok(Applied::Accepted { evidence: format!("{} of {} were restarted", seen.left.len(), seen.all.len()) })
+        Ok(Applied::Accepted {
+            evidence: format!("{} of {} were restarted", state.pending.len(), state.deployments.len()),
+        })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.seen(context, until(context, LOOK)).await {
-            Err(halt) => halt.verified(),
-            Ok(seen) if !seen.left.is_empty() => {
-                Verified::NotYet { evidence: format!("{} of {} are not restarted", seen.left.len(), seen.all.len()) }
-            }
-            Ok(seen) => match self.open(&seen) {
+        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Err(halt) => halt.into_verified(),
+            Ok(state) if !state.pending.is_empty() => Verified::NotYet {
+                evidence: format!("{} of {} are not restarted", state.pending.len(), state.deployments.len()),
+            },
+            Ok(state) => match self.awaited_rollouts(&state) {
                 Some(evidence) => Verified::NotYet { evidence },
-                None => Verified::yes(format!("{} were restarted by this step", seen.all.len())),
+                None => Verified::yes(format!("{} were restarted by this step", state.deployments.len())),
             },
         }
     }
@@ -208,31 +220,32 @@ impl Action for RolloutRestart {
 /// Waits for rollouts.
 pub struct RolloutStatus {
     cluster: Cluster,
-    which: Which,
+    selection: DeploymentSelection,
 }
 
 impl RolloutStatus {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where they do not say which Deployments are meant.
+    /// Fails unless the parameters select Deployments in exactly one way.
     pub fn new(params: KubernetesRolloutStatus, clients: Arc<Clients>) -> Result<Self, String> {
         let cluster = Cluster::new(params.cluster(), clients);
-        let which = Which::new(params.deployment, params.deployments, params.namespace, params.selector)?;
-        Ok(Self { cluster, which })
+        let selection =
+            DeploymentSelection::new(params.deployment, params.deployments, params.namespace, params.selector)?;
+        Ok(Self { cluster, selection })
     }
 }
 
-impl Looks for RolloutStatus {
+impl ClusterCheck for RolloutStatus {
     fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    async fn look(&self, until: Instant) -> Result<Verified, Failure> {
-        let all = self.which.find(&self.cluster, until).await?;
-        Ok(match unfinished(&all) {
+    async fn check(&self, deadline: Instant) -> Result<Verified, Failure> {
+        let objects = self.selection.fetch(&self.cluster, deadline).await?;
+        Ok(match describe_unfinished(&objects) {
             Some(evidence) => Verified::NotYet { evidence },
-            None => Verified::yes(format!("the rollouts of all {} have finished", all.len())),
+            None => Verified::yes(format!("the rollouts of all {} have finished", objects.len())),
         })
     }
 }

@@ -7,29 +7,29 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::core::ApiResource;
 use serde_json::Value;
 
-use super::cluster::{Cluster, Place, at, is_status_current, number, some};
+use super::cluster::{Cluster, ObjectRef, abbreviate_list, integer_at, is_status_current, value_at};
 use super::contended::Versioned;
 use super::{KubernetesScale, gitops, limits, marks, pods, quota};
 use crate::clients::{Clients, Failure, FailureKind};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
-use crate::services::ready::failed;
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::services::ready::finding_from_failure;
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
-/// The key in the state before the step that says that an autoscaler sets the replicas too.
+/// The key in the saved `before` state that indicates that an autoscaler also sets the replicas.
 pub(super) const AUTOSCALED: &str = "autoscaled";
-/// Finding out why pods are not ready takes more requests. A scale that ends within this time makes none of them.
+/// Diagnosing unready pods takes extra requests, which a scale that finishes within this time avoids.
 const DIAGNOSE_AFTER: Duration = Duration::from_secs(3);
-/// A step with less time left is diagnosed at once, so that its last evidence has the reason.
+/// A step with less time left than this is diagnosed at once, so that its final evidence includes the reason.
 const DIAGNOSE_WITHIN: Duration = Duration::from_secs(15);
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Sets the replicas of a Deployment, a StatefulSet or a Rollout, unless a newer epoch has done so.
+/// Sets the replicas of a Deployment, StatefulSet or Rollout, unless a newer epoch has written it.
 /// <https://kubernetes.io/docs/reference/kubernetes-api/workload-resources/deployment-v1/>
 pub struct Scale {
     pub(super) cluster: Cluster,
     pub(super) kind: ApiResource,
-    pub(super) place: Place,
+    pub(super) object_ref: ObjectRef,
     pub(super) replicas: i64,
     pub(super) exact: bool,
     pub(super) keep_limits: bool,
@@ -39,35 +39,35 @@ pub struct Scale {
 
 /// The replicas of a workload.
 struct WorkloadState {
-    wanted: i64,
+    desired: i64,
     ready: i64,
-    /// Ready or not. Only a StatefulSet includes its terminating pods.
-    all: i64,
+    /// All replicas, ready or not. Only a StatefulSet includes its terminating pods.
+    total: i64,
     object: DynamicObject,
 }
 
 impl WorkloadState {
     fn evidence(&self) -> String {
-        let ready = format!("{} of {} replicas are ready", self.ready, self.wanted);
-        match self.all - self.wanted {
+        let ready = format!("{} of {} replicas are ready", self.ready, self.desired);
+        match self.total - self.desired {
             _ if !is_status_current(&self.object) => format!("{ready}; its controller has not seen the change yet"),
-            more if more > 0 => format!("{ready}, {more} are still to go"),
+            surplus if surplus > 0 => format!("{ready}, {surplus} are still to go"),
             _ => ready,
         }
     }
 }
 
 impl Scale {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where `deployment` is not `namespace/name`.
+    /// Fails if the workload is not named as `namespace/name`.
     pub fn new(params: &KubernetesScale, replicas: i32, clients: &Arc<Clients>) -> Result<Self, String> {
-        let (kind, place) = params.workload();
+        let (kind, name) = params.workload();
         Ok(Self {
             cluster: Cluster::new(params.cluster(), Arc::clone(clients)),
             kind,
-            place: Place::parse(place)?,
+            object_ref: ObjectRef::parse(name)?,
             replicas: i64::from(replicas),
             exact: params.exact,
             keep_limits: params.keep_limits,
@@ -76,38 +76,41 @@ impl Scale {
         })
     }
 
-    /// Reads the workload, unless it was written under a higher epoch than ours.
-    async fn fetch(&self, context: &ActionContext, until: Instant) -> Result<WorkloadState, Halt> {
-        let object = match self.cluster.get(&self.kind, &self.place, until).await {
+    /// Reads the workload, and fails if it was written under a higher epoch than this run's.
+    async fn fetch(&self, context: &ActionContext, deadline: Instant) -> Result<WorkloadState, FencedReadError> {
+        let object = match self.cluster.get(&self.kind, &self.object_ref, deadline).await {
             Err(failure) if failure.kind == FailureKind::Unknown && self.kind.group != "apps" => {
                 let reason = "Argo Rollouts is not installed in this cluster";
-                let is_missing =
-                    matches!(self.cluster.kind(&self.kind.api_version, &self.kind.kind, until).await, Ok(None));
+                let is_missing = matches!(
+                    self.cluster.resolve_kind(&self.kind.api_version, &self.kind.kind, deadline).await,
+                    Ok(None)
+                );
                 return Err(if is_missing { Failure::new(FailureKind::Missing, reason) } else { failure }.into());
             }
             object => object?,
         };
-        marks::ours(context, &object)?;
+        marks::check_epoch(context, &object)?;
         Ok(WorkloadState {
-            // Kubernetes's own default.
-            wanted: at(&object, "/spec/replicas").as_i64().unwrap_or(1),
-            ready: number(&object, "/status/readyReplicas"),
-            all: number(&object, "/status/replicas"),
+            // The Kubernetes default.
+            desired: value_at(&object, "/spec/replicas").as_i64().unwrap_or(1),
+            ready: integer_at(&object, "/status/readyReplicas"),
+            total: integer_at(&object, "/status/replicas"),
             object,
         })
     }
 
-    /// True if the spec has the replicas already.
+    /// True if the spec already requests the replicas.
     fn is_requested(&self, state: &WorkloadState) -> bool {
-        if self.exact { state.wanted == self.replicas } else { state.wanted >= self.replicas }
+        if self.exact { state.desired == self.replicas } else { state.desired >= self.replicas }
     }
 
-    /// The pods above the requested number that still run, described; `None` if there are none.
-    async fn surplus(&self, state: &WorkloadState, until: Instant) -> Result<Option<String>, Failure> {
-        let terminating = at(&state.object, "/status/terminatingReplicas").as_i64();
-        let mut running = match pods::of_workload(&self.cluster, &state.object, until).await {
+    /// Describes the running pods in excess of the requested count, or returns `None` if there are none.
+    async fn describe_surplus(&self, state: &WorkloadState, deadline: Instant) -> Result<Option<String>, Failure> {
+        let terminating = value_at(&state.object, "/status/terminatingReplicas").as_i64();
+        let mut running = match pods::list_for_workload(&self.cluster, &state.object, deadline).await {
             Ok(pods) => pods,
-            // The status has to do. For a stop it has to include terminating pods, or it proves nothing.
+            // Without permission to list pods, rely on the status. For a stop, it is proof only if it counts
+            // terminating pods.
             Err(failure)
                 if failure.kind == FailureKind::Denied
                     && (self.replicas > 0 || terminating.is_some() || self.kind.kind == "StatefulSet") =>
@@ -116,19 +119,19 @@ impl Scale {
             }
             Err(failure) => return Err(failure),
         };
-        running.retain(|pod| !pods::has_ended(pod));
+        running.retain(|pod| !pods::has_terminated(pod));
         if i64::try_from(running.len()).is_ok_and(|count| count <= self.replicas) {
             return Ok(terminating
                 .filter(|count| *count > 0)
                 .map(|count| format!("{count} pods are still terminating")));
         }
         running.sort_by_key(|pod| pod.metadata.deletion_timestamp.is_none());
-        let names: Vec<String> = running.iter().map(|pod| Place::of(pod).name).collect();
-        Ok(Some(format!("{} pods still run: {}", names.len(), some(&names))))
+        let names: Vec<String> = running.iter().map(|pod| ObjectRef::from_object(pod).name).collect();
+        Ok(Some(format!("{} pods still run: {}", names.len(), abbreviate_list(&names))))
     }
 
-    /// Whether the scale is complete, and if not, what it waits for.
-    async fn progress(
+    /// Checks whether the scale is complete and, if not, describes what it is waiting for.
+    async fn check_progress(
         &self,
         context: &ActionContext,
         state: &WorkloadState,
@@ -137,11 +140,11 @@ impl Scale {
         let evidence = state.evidence();
         let is_settled = self.is_requested(state) && is_status_current(&state.object);
         let cause = if state.ready < self.replicas {
-            self.cause(context, state, diagnose).await
-        } else if !is_settled || (self.exact && state.all > self.replicas) {
+            self.unready_cause(context, state, diagnose).await
+        } else if !is_settled || (self.exact && state.total > self.replicas) {
             None
         } else if self.exact
-            && let Some(surplus) = self.surplus(state, until(context, LOOK)).await?
+            && let Some(surplus) = self.describe_surplus(state, call_deadline(context, READ_TIMEOUT)).await?
         {
             Some(surplus)
         } else {
@@ -150,12 +153,12 @@ impl Scale {
         Ok(Verified::NotYet { evidence: cause.map(|cause| format!("{evidence}; {cause}")).unwrap_or(evidence) })
     }
 
-    /// Why too few pods are ready.
-    async fn cause(&self, context: &ActionContext, state: &WorkloadState, diagnose: bool) -> Option<String> {
+    /// Returns the reason why too few pods are ready.
+    async fn unready_cause(&self, context: &ActionContext, state: &WorkloadState, diagnose: bool) -> Option<String> {
         if !diagnose {
             return pods::replica_failure(&state.object);
         }
-        match pods::diagnose(&self.cluster, &state.object, until(context, DIAGNOSIS_TIMEOUT)).await {
+        match pods::diagnose(&self.cluster, &state.object, call_deadline(context, DIAGNOSIS_TIMEOUT)).await {
             Ok(cause) => {
                 if let Some((key, cause)) = Self::cause_key(context).zip(cause.as_ref()) {
                     self.clients.remember_change(&key, cause);
@@ -170,37 +173,38 @@ impl Scale {
         context.run.as_ref().map(|_| format!("stalled scale {}", marks::token(context)))
     }
 
-    /// The step's deadline often cuts off its last poll, whose evidence is the one that people are shown.
+    /// Returns the last diagnosed cause. The step's deadline often cuts off its final poll, whose evidence is shown to
+    /// operators.
     fn last_cause(&self, context: &ActionContext) -> Option<String> {
         self.clients.last_change(&Self::cause_key(context)?)
     }
 
-    /// Writes replicas and epoch, if nobody has written since `state`.
-    async fn set(
+    /// Writes the replicas and the epoch, unless the workload has changed since `state` was read.
+    async fn set_replicas(
         &self,
         context: &ActionContext,
         state: &WorkloadState,
         replicas: i64,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<Applied, Denied> {
-        let metadata = match marks::metadata(context, &state.object, &[]) {
+        let metadata = match marks::patch_metadata(context, &state.object, &[]) {
             Ok(metadata) => metadata,
-            Err(failure) => return Ok(failure.not_sent()),
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
         let patch = Patch::Merge(serde_json::json!({ "metadata": metadata, "spec": { "replicas": replicas } }));
         let params = PatchParams::default();
-        let patched = self.cluster.patch(context, &self.kind, &self.place, &params, &patch, until).await?;
+        let patched = self.cluster.patch(context, &self.kind, &self.object_ref, &params, &patch, deadline).await?;
         Ok(match patched {
-            Ok(now) => {
-                let version = now.metadata.resource_version.unwrap_or_default();
+            Ok(updated) => {
+                let version = updated.metadata.resource_version.unwrap_or_default();
                 Applied::Accepted {
                     evidence: format!(
                         "{} set from {} to {replicas} replicas (resourceVersion {version})",
-                        self.place, state.wanted
+                        self.object_ref, state.desired
                     ),
                 }
             }
-            Err(failure) => failure.applied(),
+            Err(failure) => failure.into_applied(),
         })
     }
 }
@@ -216,81 +220,84 @@ impl Action for Scale {
         self.cluster.warm().await;
     }
 
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        let name = format!("{} {}", self.kind.kind, self.place);
-        let until = until(&look.context, LOOK);
-        let state = match self.fetch(&look.context, until).await {
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let name = format!("{} {}", self.kind.kind, self.object_ref);
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        let state = match self.fetch(&context.context, deadline).await {
             Ok(state) => state,
-            Err(Halt::Blind(failure)) => return vec![failed(&name, failure)],
-            Err(Halt::Overtaken(reason)) => return vec![Finding::not_ready(name, Aspect::Matches, reason)],
+            Err(FencedReadError::Blind(failure)) => return vec![finding_from_failure(&name, failure)],
+            Err(FencedReadError::Overtaken(reason)) => return vec![Finding::not_ready(name, Aspect::Matches, reason)],
         };
-        let more = if self.is_requested(&state) { 0 } else { self.replicas - state.wanted };
-        let images = at(&state.object, "/spec/template/spec/containers").as_array().into_iter().flatten();
+        let additional = if self.is_requested(&state) { 0 } else { self.replicas - state.desired };
+        let images = value_at(&state.object, "/spec/template/spec/containers").as_array().into_iter().flatten();
         let images: Vec<&str> = images.filter_map(|container| container["image"].as_str()).collect();
-        let mut short = None;
-        if state.ready < state.wanted {
-            let cause = pods::diagnose(&self.cluster, &state.object, until).await.ok().flatten();
+        let mut shortfall = None;
+        if state.ready < state.desired {
+            let cause = pods::diagnose(&self.cluster, &state.object, deadline).await.ok().flatten();
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-            short = Some(format!("only {} of its {} replicas are ready now{cause}", state.ready, state.wanted));
+            shortfall = Some(format!("only {} of its {} replicas are ready now{cause}", state.ready, state.desired));
         }
-        let found = Finding::judged(&name, Aspect::Exists, short)
-            .with("replicas", state.wanted)
+        let workload_finding = Finding::from_problem(&name, Aspect::Exists, shortfall)
+            .with("replicas", state.desired)
             .with("images", images.join(", "))
-            .measuring("ready", state.ready);
-        let mut findings = vec![found, quota::room(&self.cluster, &self.place, &state.object, more, until).await];
-        if more != 0 {
-            findings.extend(gitops::rival(&self.cluster, &state.object, &["replicas"], until).await);
+            .with_measurement("ready", state.ready);
+        let mut findings = vec![
+            workload_finding,
+            quota::check_capacity(&self.cluster, &self.object_ref, &state.object, additional, deadline).await,
+        ];
+        if additional != 0 {
+            findings.extend(gitops::check_revert(&self.cluster, &state.object, &["replicas"], deadline).await);
         }
-        findings.extend(limits::unraised_autoscaler(self, until).await);
+        findings.extend(limits::check_autoscaler(self, deadline).await);
         if self.exact
-            && let Err(failure) = self.surplus(&state, until).await
+            && let Err(failure) = self.describe_surplus(&state, deadline).await
         {
-            findings.push(failed(&format!("pods of {name}"), failure));
+            findings.push(finding_from_failure(&format!("pods of {name}"), failure));
         }
         findings
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let state = match self.fetch(context, until(context, LOOK)).await {
+        let state = match self.fetch(context, call_deadline(context, READ_TIMEOUT)).await {
             Ok(state) => state,
-            Err(halt) => return halt.observed(),
+            Err(halt) => return halt.into_observed(),
         };
         if !self.is_requested(&state) {
-            let before = serde_json::json!({ "replicas": state.wanted, "resource_version": state.object.metadata.resource_version });
+            let before = serde_json::json!({ "replicas": state.desired, "resource_version": state.object.metadata.resource_version });
             return Observed::NotDone { evidence: state.evidence(), before };
         }
-        match self.progress(context, &state, true).await {
+        match self.check_progress(context, &state, true).await {
             Ok(Verified::Yes { evidence, .. }) => Observed::Done { evidence },
             Ok(Verified::NotYet { evidence } | Verified::Lost { reason: evidence }) => {
                 Observed::InProgress { evidence }
             }
             Ok(Verified::Failed { reason }) => Observed::Impossible { reason },
-            Err(failure) => failure.observed(),
+            Err(failure) => failure.into_observed(),
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let state = match self.fetch(context, until).await {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = match self.fetch(context, deadline).await {
             Ok(state) => state,
-            Err(halt) => return Ok(halt.not_sent()),
+            Err(halt) => return Ok(halt.into_not_sent()),
         };
         if self.is_requested(&state) {
-            // Unless it is `exact`, never scaled down: somebody may have had a reason for more.
-            return Ok(Applied::Accepted { evidence: format!("{} replicas are asked for already", state.wanted) });
+            // Never scale down unless `exact` is set: the higher count may be deliberate.
+            return Ok(Applied::Accepted { evidence: format!("{} replicas are asked for already", state.desired) });
         }
-        self.set(context, &state, self.replicas, until).await
+        self.set_replicas(context, &state, self.replicas, deadline).await
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let diagnose = self.created.elapsed() >= DIAGNOSE_AFTER || context.left() <= DIAGNOSE_WITHIN;
-        let verified = match self.fetch(context, until(context, LOOK)).await {
-            Ok(state) => self.progress(context, &state, diagnose).await.unwrap_or_else(Failure::verified),
-            Err(Halt::Blind(failure)) => {
+        let diagnose = self.created.elapsed() >= DIAGNOSE_AFTER || context.remaining() <= DIAGNOSE_WITHIN;
+        let verified = match self.fetch(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) => self.check_progress(context, &state, diagnose).await.unwrap_or_else(Failure::into_verified),
+            Err(FencedReadError::Blind(failure)) => {
                 let cause = self.last_cause(context).map(|cause| format!("{cause}; then ")).unwrap_or_default();
                 Verified::NotYet { evidence: format!("{cause}{failure}") }
             }
-            Err(halt) => halt.verified(),
+            Err(halt) => halt.into_verified(),
         };
         if let (Verified::Yes { .. }, Some(key)) = (&verified, Self::cause_key(context)) {
             self.clients.forget_change(&key);
@@ -300,24 +307,24 @@ impl Action for Scale {
 
     async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
         let Some(replicas) = before.get("replicas").and_then(Value::as_i64) else {
-            return Ok(Failure::refused("it is not known how many replicas there were before").not_sent());
+            return Ok(Failure::refused("it is not known how many replicas there were before").into_not_sent());
         };
-        let until = until(context, CHANGE);
-        let state = match self.fetch(context, until).await {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = match self.fetch(context, deadline).await {
             Ok(state) => state,
-            Err(halt) => return Ok(halt.not_sent()),
+            Err(halt) => return Ok(halt.into_not_sent()),
         };
-        if state.wanted == replicas {
+        if state.desired == replicas {
             return Ok(Applied::Accepted { evidence: format!("{replicas} replicas, as before") });
         }
-        if state.wanted != self.replicas && before[AUTOSCALED] == true {
-            return Ok(Applied::Accepted { evidence: format!("its autoscaler has set {} replicas", state.wanted) });
+        if state.desired != self.replicas && before[AUTOSCALED] == true {
+            return Ok(Applied::Accepted { evidence: format!("its autoscaler has set {} replicas", state.desired) });
         }
-        if state.wanted != self.replicas {
-            let reason = format!("somebody else has set it to {} replicas; it is left alone", state.wanted);
-            return Ok(Failure::refused(reason).not_sent());
+        if state.desired != self.replicas {
+            let reason = format!("somebody else has set it to {} replicas; it is left alone", state.desired);
+            return Ok(Failure::refused(reason).into_not_sent());
         }
-        self.set(context, &state, replicas, until).await
+        self.set_replicas(context, &state, replicas, deadline).await
     }
 
     fn is_paced(&self) -> bool {

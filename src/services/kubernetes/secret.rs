@@ -10,102 +10,109 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::core::ApiResource;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Place, resource};
+use super::cluster::{Cluster, ObjectRef, resource};
 use super::contended::Versioned;
 use super::{KubernetesSecret, marks};
 use crate::clients::{Clients, Failure, FailureKind, Redactor};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::settings::secret::SecretText;
 use kernel::model::{Applied, Observed, Verified};
 
-/// Writes keys of a Secret. It cannot be undone: what stood before must not be journalled.
+/// Writes keys of a Secret. It cannot be undone, because the previous values must not be written to the journal.
 pub struct WriteSecret {
     cluster: Cluster,
-    place: Place,
+    object_ref: ObjectRef,
     data: BTreeMap<String, SecretText>,
 }
 
-/// What is to stand there, encoded, and what hides it in foreign texts.
-struct Wanted {
+/// The desired values in base64, with a redactor that removes them from external messages.
+struct DesiredData {
     data: BTreeMap<String, String>,
     redactor: Redactor,
 }
 
-impl Wanted {
-    /// A server, or a webhook before it, may quote what it was sent.
-    fn clean(&self, failure: Failure) -> Failure {
+impl DesiredData {
+    /// Redacts a failure, because the server or an admission webhook may quote the request.
+    fn redact(&self, failure: Failure) -> Failure {
         Failure { reason: self.redactor.clean(&failure.reason), ..failure }
     }
 }
 
-/// What stands there: nothing, or an object and which of our keys differ.
-struct Seen {
+/// The live Secret, if it exists, and the keys that differ from the desired values.
+struct SecretState {
     object: Option<DynamicObject>,
-    wrong: Vec<String>,
+    differing_keys: Vec<String>,
 }
 
-fn secrets() -> ApiResource {
+fn secret_resource() -> ApiResource {
     resource("", "v1", "Secret", "secrets")
 }
 
 impl WriteSecret {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where `secret` is not `namespace/name`, or no key is named.
+    /// Fails if `secret` is not `namespace/name`, or no key is given.
     pub fn new(params: KubernetesSecret, clients: Arc<Clients>) -> Result<Self, String> {
         if params.data.is_empty() {
             return Err("`data` names no key".into());
         }
         Ok(Self {
             cluster: Cluster::new(params.cluster(), clients),
-            place: Place::parse(&params.secret)?,
+            object_ref: ObjectRef::parse(&params.secret)?,
             data: params.data,
         })
     }
 
-    fn wanted(&self) -> Result<Wanted, Failure> {
-        let mut wanted = Wanted { data: BTreeMap::new(), redactor: Redactor::default() };
+    fn desired_data(&self) -> Result<DesiredData, Failure> {
+        let mut desired = DesiredData { data: BTreeMap::new(), redactor: Redactor::default() };
         for (key, value) in &self.data {
             let text = value.read().map_err(|error| Failure::new(FailureKind::Denied, error.to_string()))?;
             let encoded = STANDARD.encode(&text);
             if matches!(value, SecretText::Reference(_)) {
-                wanted.redactor.hide(&text);
-                wanted.redactor.hide(&encoded);
+                desired.redactor.hide(&text);
+                desired.redactor.hide(&encoded);
             }
-            wanted.data.insert(key.clone(), encoded);
+            desired.data.insert(key.clone(), encoded);
         }
-        Ok(wanted)
+        Ok(desired)
     }
 
-    async fn seen(&self, context: &ActionContext, wanted: &Wanted, until: Instant) -> Result<Seen, Halt> {
-        let found = self.cluster.find(&secrets(), &self.place, until).await;
-        let object = found.map_err(|failure| wanted.clean(failure))?;
+    async fn fetch_state(
+        &self,
+        context: &ActionContext,
+        desired: &DesiredData,
+        deadline: Instant,
+    ) -> Result<SecretState, FencedReadError> {
+        let result = self.cluster.find(&secret_resource(), &self.object_ref, deadline).await;
+        let object = result.map_err(|failure| desired.redact(failure))?;
         if let Some(object) = &object {
-            marks::ours(context, object)?;
+            marks::check_epoch(context, object)?;
         }
         let data = object.as_ref().map_or(&Value::Null, |object| &object.data["data"]);
         let differs = |(key, value): &(&String, &String)| {
             data.get(key.as_str()).and_then(Value::as_str).unwrap_or_default() != value.as_str()
                 || data.get(key.as_str()).is_none()
         };
-        let wrong = wanted.data.iter().filter(differs).map(|(key, _)| key.clone()).collect();
-        Ok(Seen { object, wrong })
+        let differing_keys = desired.data.iter().filter(differs).map(|(key, _)| key.clone()).collect();
+        Ok(SecretState { object, differing_keys })
     }
 
-    fn evidence(&self, seen: &Seen) -> String {
-        match (&seen.object, &seen.wrong[..]) {
-            (None, _) => format!("Secret {} is not there", self.place),
-            (Some(_), []) => format!("Secret {} has the keys as they should be", self.place),
-            (Some(_), wrong) => format!("Secret {} differs in: {}", self.place, wrong.join(", ")),
+    fn evidence(&self, state: &SecretState) -> String {
+        match (&state.object, &state.differing_keys[..]) {
+            (None, _) => format!("Secret {} is not there", self.object_ref),
+            (Some(_), []) => format!("Secret {} has the keys as they should be", self.object_ref),
+            (Some(_), differing_keys) => {
+                format!("Secret {} differs in: {}", self.object_ref, differing_keys.join(", "))
+            }
         }
     }
 
-    fn new_object(&self, context: &ActionContext, wanted: &Wanted) -> DynamicObject {
-        let mut object = DynamicObject::new(&self.place.name, &secrets())
-            .within(self.place.namespace.as_deref().unwrap_or_default())
-            .data(json!({ "type": "Opaque", "data": wanted.data }));
+    fn build_secret(&self, context: &ActionContext, desired: &DesiredData) -> DynamicObject {
+        let mut object = DynamicObject::new(&self.object_ref.name, &secret_resource())
+            .within(self.object_ref.namespace.as_deref().unwrap_or_default())
+            .data(json!({ "type": "Opaque", "data": desired.data }));
         object.metadata.annotations = Some(marks::annotations(context));
         object
     }
@@ -123,19 +130,19 @@ impl Action for WriteSecret {
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let wanted = match self.wanted() {
-            Ok(wanted) => wanted,
-            Err(failure) => return failure.observed(),
+        let desired = match self.desired_data() {
+            Ok(desired) => desired,
+            Err(failure) => return failure.into_observed(),
         };
-        let seen = match self.seen(context, &wanted, until(context, LOOK)).await {
-            Ok(seen) => seen,
-            Err(halt) => return halt.observed(),
+        let state = match self.fetch_state(context, &desired, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) => state,
+            Err(halt) => return halt.into_observed(),
         };
-        let evidence = self.evidence(&seen);
-        if seen.wrong.is_empty() {
+        let evidence = self.evidence(&state);
+        if state.differing_keys.is_empty() {
             return Observed::Done { evidence };
         }
-        if seen.object.is_some_and(|object| object.data["immutable"] == true) {
+        if state.object.is_some_and(|object| object.data["immutable"] == true) {
             let reason = format!("{evidence}, and it is immutable: delete it first, or write another one");
             return Observed::Impossible { reason };
         }
@@ -143,49 +150,53 @@ impl Action for WriteSecret {
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let wanted = match self.wanted() {
-            Ok(wanted) => wanted,
-            Err(failure) => return Ok(failure.not_sent()),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let desired = match self.desired_data() {
+            Ok(desired) => desired,
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
-        let seen = match self.seen(context, &wanted, until).await {
-            Ok(seen) => seen,
-            Err(halt) => return Ok(halt.not_sent()),
+        let state = match self.fetch_state(context, &desired, deadline).await {
+            Ok(state) => state,
+            Err(halt) => return Ok(halt.into_not_sent()),
         };
-        if seen.wrong.is_empty() {
-            return Ok(Applied::Accepted { evidence: self.evidence(&seen) });
+        if state.differing_keys.is_empty() {
+            return Ok(Applied::Accepted { evidence: self.evidence(&state) });
         }
-        let changed = match &seen.object {
-            // One that somebody makes meanwhile answers 409, and is looked at again.
-            None => self.cluster.create(context, &secrets(), &self.new_object(context, &wanted), until).await?,
+        let result = match &state.object {
+            // A concurrent creation yields 409, after which the Secret is read again.
+            None => {
+                self.cluster
+                    .create(context, &secret_resource(), &self.build_secret(context, &desired), deadline)
+                    .await?
+            }
             Some(object) => {
-                let metadata = match marks::metadata(context, object, &[]) {
+                let metadata = match marks::patch_metadata(context, object, &[]) {
                     Ok(metadata) => metadata,
-                    Err(failure) => return Ok(failure.not_sent()),
+                    Err(failure) => return Ok(failure.into_not_sent()),
                 };
-                let patch = Patch::Merge(json!({ "metadata": metadata, "data": wanted.data }));
+                let patch = Patch::Merge(json!({ "metadata": metadata, "data": desired.data }));
                 let params = PatchParams::default();
-                self.cluster.patch(context, &secrets(), &self.place, &params, &patch, until).await?
+                self.cluster.patch(context, &secret_resource(), &self.object_ref, &params, &patch, deadline).await?
             }
         };
-        Ok(match changed {
+        Ok(match result {
             Ok(_) => {
-                let evidence = format!("Secret {}: wrote {}", self.place, seen.wrong.join(", "));
+                let evidence = format!("Secret {}: wrote {}", self.object_ref, state.differing_keys.join(", "));
                 Applied::Accepted { evidence }
             }
-            Err(failure) => wanted.clean(failure).applied(),
+            Err(failure) => desired.redact(failure).into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let wanted = match self.wanted() {
-            Ok(wanted) => wanted,
-            Err(failure) => return failure.verified(),
+        let desired = match self.desired_data() {
+            Ok(desired) => desired,
+            Err(failure) => return failure.into_verified(),
         };
-        match self.seen(context, &wanted, until(context, LOOK)).await {
-            Err(halt) => halt.verified(),
-            Ok(seen) if seen.wrong.is_empty() => Verified::yes(self.evidence(&seen)),
-            Ok(seen) => Verified::NotYet { evidence: self.evidence(&seen) },
+        match self.fetch_state(context, &desired, call_deadline(context, READ_TIMEOUT)).await {
+            Err(halt) => halt.into_verified(),
+            Ok(state) if state.differing_keys.is_empty() => Verified::yes(self.evidence(&state)),
+            Ok(state) => Verified::NotYet { evidence: self.evidence(&state) },
         }
     }
 }

@@ -6,117 +6,125 @@ use std::time::{Duration, Instant};
 use kube::api::{DynamicObject, Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Place, at, deployments};
+use super::cluster::{Cluster, ObjectRef, deployments, value_at};
 use super::contended::Versioned;
-use super::rollout::{Rollout, rollout};
+use super::rollout::{Rollout, rollout_status};
 use super::{KubernetesSetEnv, marks};
 use crate::clients::{Clients, Failure};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
-/// Sets and removes variables of one container, and waits for the rollout that follows. It cannot be
-/// undone: what stood before would have to be journalled, and may be a secret.
+/// Sets and removes environment variables of one container, and waits for the resulting rollout. It cannot be undone,
+/// because the previous values may be secret and must not be written to the journal.
 pub struct SetEnv {
     cluster: Cluster,
-    place: Place,
+    object_ref: ObjectRef,
     params: KubernetesSetEnv,
 }
 
-/// What is asked of a Deployment.
-struct Seen {
-    /// The container that is meant.
+/// The state of a Deployment compared with the desired variables.
+struct EnvState {
+    /// The name of the target container.
     container: String,
-    /// The variables that are not as they should be.
-    wrong: Vec<String>,
+    /// The variables that differ from the desired state.
+    differing: Vec<String>,
     rollout: Rollout,
     object: DynamicObject,
 }
 
 impl SetEnv {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where `deployment` is not `namespace/name`, or no variable is named.
+    /// Fails if `deployment` is not `namespace/name`, or if no variable is given or one is both set and removed.
     pub fn new(params: KubernetesSetEnv, clients: Arc<Clients>) -> Result<Self, String> {
         if params.env.is_empty() && params.unset.is_empty() {
             return Err("neither `env` nor `unset` names a variable".into());
         }
-        if let Some(both) = params.unset.iter().find(|name| params.env.contains_key(*name)) {
-            return Err(format!("`{both}` is both set and removed"));
+        if let Some(conflicting) = params.unset.iter().find(|name| params.env.contains_key(*name)) {
+            return Err(format!("`{conflicting}` is both set and removed"));
         }
-        Ok(Self { cluster: Cluster::new(params.cluster(), clients), place: Place::parse(&params.deployment)?, params })
+        Ok(Self {
+            cluster: Cluster::new(params.cluster(), clients),
+            object_ref: ObjectRef::parse(&params.deployment)?,
+            params,
+        })
     }
 
-    /// The container that is meant, as it stands.
-    fn container<'o>(&self, object: &'o DynamicObject) -> Result<&'o Value, Failure> {
-        let all = at(object, "/spec/template/spec/containers").as_array().map(Vec::as_slice).unwrap_or_default();
+    /// Returns the spec of the target container.
+    fn target_container<'o>(&self, object: &'o DynamicObject) -> Result<&'o Value, Failure> {
+        let containers =
+            value_at(object, "/spec/template/spec/containers").as_array().map(Vec::as_slice).unwrap_or_default();
         let name = |container: &Value| container["name"].as_str().unwrap_or_default().to_owned();
-        let names = || all.iter().map(name).collect::<Vec<_>>().join(", ");
-        match (&self.params.container, all) {
+        let names = || containers.iter().map(name).collect::<Vec<_>>().join(", ");
+        match (&self.params.container, containers) {
             (None, [only]) => Ok(only),
             (None, _) => Err(Failure::refused(format!(
                 "{} has several containers: write `container` = one of {}",
-                self.place,
+                self.object_ref,
                 names()
             ))),
-            (Some(wanted), _) => all.iter().find(|container| name(container) == *wanted).ok_or_else(|| {
-                Failure::refused(format!("{} has no container {wanted}, it has {}", self.place, names()))
-            }),
+            (Some(configured), _) => {
+                containers.iter().find(|container| name(container) == *configured).ok_or_else(|| {
+                    Failure::refused(format!("{} has no container {configured}, it has {}", self.object_ref, names()))
+                })
+            }
         }
     }
 
-    /// What stands there, unless it was written under a higher epoch than ours.
-    async fn seen(&self, context: &ActionContext, until: Instant) -> Result<Seen, Halt> {
-        let object = self.cluster.get(&deployments(), &self.place, until).await?;
-        marks::ours(context, &object)?;
-        let container = self.container(&object)?;
-        let rollout = rollout(&object);
+    /// Reads the Deployment, and fails if it was written under a higher epoch than this run's.
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<EnvState, FencedReadError> {
+        let object = self.cluster.get(&deployments(), &self.object_ref, deadline).await?;
+        marks::check_epoch(context, &object)?;
+        let container = self.target_container(&object)?;
+        let rollout = rollout_status(&object);
         if self.params.wait && rollout == Rollout::Paused {
-            let reason = format!("{0} is paused: kubectl rollout resume deployment/{1}", self.place, self.place.name);
+            let reason =
+                format!("{0} is paused: kubectl rollout resume deployment/{1}", self.object_ref, self.object_ref.name);
             return Err(Failure::refused(reason).into());
         }
         let variables = container["env"].as_array().map(Vec::as_slice).unwrap_or_default();
-        // Of several with one name, the last one counts.
-        let found = |name: &str| variables.iter().rfind(|variable| variable["name"] == name);
+        // If a name occurs more than once, the last entry wins.
+        let lookup = |name: &str| variables.iter().rfind(|variable| variable["name"] == name);
         let set = self.params.env.iter().filter(|(name, value)| {
-            !found(name).is_some_and(|variable| {
+            !lookup(name).is_some_and(|variable| {
                 variable["value"].as_str().unwrap_or_default() == value.as_str() && variable["valueFrom"].is_null()
             })
         });
-        let unset = self.params.unset.iter().filter(|name| found(name).is_some());
-        let wrong = set.map(|(name, _)| name).chain(unset).cloned().collect();
+        let unset = self.params.unset.iter().filter(|name| lookup(name).is_some());
+        let differing = set.map(|(name, _)| name).chain(unset).cloned().collect();
         let container = container["name"].as_str().unwrap_or_default().to_owned();
-        Ok(Seen { container, wrong, rollout, object })
+        Ok(EnvState { container, differing, rollout, object })
     }
 
-    /// A strategic merge patch: containers and variables are merged by their names.
-    fn patch(&self, context: &ActionContext, seen: &Seen) -> Result<Patch<Value>, Failure> {
+    /// Builds a strategic merge patch, which merges containers and variables by name.
+    fn build_patch(&self, context: &ActionContext, state: &EnvState) -> Result<Patch<Value>, Failure> {
         let set =
             self.params.env.iter().map(|(name, value)| json!({ "name": name, "value": value, "valueFrom": null }));
         let unset = self.params.unset.iter().map(|name| json!({ "name": name, "$patch": "delete" }));
         let variables: Vec<Value> = set.chain(unset).collect();
-        let container = json!({ "name": seen.container, "env": variables });
+        let container = json!({ "name": state.container, "env": variables });
         Ok(Patch::Strategic(json!({
-            "metadata": marks::metadata(context, &seen.object, &[])?,
+            "metadata": marks::patch_metadata(context, &state.object, &[])?,
             "spec": { "template": { "spec": { "containers": [container] } } },
         })))
     }
 
-    fn evidence(&self, seen: &Seen) -> String {
-        let what = if seen.wrong.is_empty() {
-            format!("{} has the variables", self.place)
+    fn evidence(&self, state: &EnvState) -> String {
+        let summary = if state.differing.is_empty() {
+            format!("{} has the variables", self.object_ref)
         } else {
-            format!("{} has not yet: {}", self.place, seen.wrong.join(", "))
+            format!("{} has not yet: {}", self.object_ref, state.differing.join(", "))
         };
-        match &seen.rollout {
-            Rollout::Finished(text) | Rollout::Running(text) if self.params.wait => format!("{what}; {text}"),
-            _ => what,
+        match &state.rollout {
+            Rollout::Finished(text) | Rollout::Running(text) if self.params.wait => format!("{summary}; {text}"),
+            _ => summary,
         }
     }
 
-    fn rolled_out(&self, seen: &Seen) -> bool {
-        !self.params.wait || matches!(seen.rollout, Rollout::Finished(_))
+    fn is_rolled_out(&self, state: &EnvState) -> bool {
+        !self.params.wait || matches!(state.rollout, Rollout::Finished(_))
     }
 }
 
@@ -132,14 +140,14 @@ impl Action for SetEnv {
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let seen = match self.seen(context, until(context, LOOK)).await {
-            Ok(seen) => seen,
-            Err(halt) => return halt.observed(),
+        let state = match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) => state,
+            Err(halt) => return halt.into_observed(),
         };
-        let evidence = self.evidence(&seen);
-        if !seen.wrong.is_empty() {
+        let evidence = self.evidence(&state);
+        if !state.differing.is_empty() {
             Observed::NotDone { evidence, before: Value::Null }
-        } else if self.rolled_out(&seen) {
+        } else if self.is_rolled_out(&state) {
             Observed::Done { evidence }
         } else {
             Observed::InProgress { evidence }
@@ -147,31 +155,35 @@ impl Action for SetEnv {
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let seen = match self.seen(context, until).await {
-            Ok(seen) => seen,
-            Err(halt) => return Ok(halt.not_sent()),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = match self.fetch_state(context, deadline).await {
+            Ok(state) => state,
+            Err(halt) => return Ok(halt.into_not_sent()),
         };
-        if seen.wrong.is_empty() {
-            return Ok(Applied::Accepted { evidence: self.evidence(&seen) });
+        if state.differing.is_empty() {
+            return Ok(Applied::Accepted { evidence: self.evidence(&state) });
         }
-        let patch = match self.patch(context, &seen) {
+        let patch = match self.build_patch(context, &state) {
             Ok(patch) => patch,
-            Err(failure) => return Ok(failure.not_sent()),
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
         let params = PatchParams::default();
-        let patched = self.cluster.patch(context, &deployments(), &self.place, &params, &patch, until).await?;
+        let patched = self.cluster.patch(context, &deployments(), &self.object_ref, &params, &patch, deadline).await?;
         Ok(match patched {
-            Ok(_) => Applied::Accepted { evidence: format!("{}: changed {}", self.place, seen.wrong.join(", ")) },
-            Err(failure) => failure.applied(),
+            Ok(_) => {
+                Applied::Accepted { evidence: format!("{}: changed {}", self.object_ref, state.differing.join(", ")) }
+            }
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.seen(context, until(context, LOOK)).await {
-            Err(halt) => halt.verified(),
-            Ok(seen) if seen.wrong.is_empty() && self.rolled_out(&seen) => Verified::yes(self.evidence(&seen)),
-            Ok(seen) => Verified::NotYet { evidence: self.evidence(&seen) },
+        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Err(halt) => halt.into_verified(),
+            Ok(state) if state.differing.is_empty() && self.is_rolled_out(&state) => {
+                Verified::yes(self.evidence(&state))
+            }
+            Ok(state) => Verified::NotYet { evidence: self.evidence(&state) },
         }
     }
 

@@ -5,66 +5,76 @@ use std::sync::Arc;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Place};
+use super::cluster::{Cluster, ObjectRef};
 use super::contended::Versioned;
-use super::gitops::{SKIP, is_suspended, read, rival};
+use super::gitops::{SKIP_RECONCILE, check_revert, fetch_reconciler, is_suspended};
 use super::settings::Controller;
 use super::{KubernetesSuspend, argo_cd, marks};
 use crate::clients::{Clients, Failure};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, as_verified, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 pub(super) struct Suspend {
     cluster: Cluster,
     kind: Controller,
-    place: Place,
+    object_ref: ObjectRef,
     suspended: bool,
 }
 
 impl Suspend {
     pub(super) fn new(params: &KubernetesSuspend, suspended: bool, clients: Arc<Clients>) -> Result<Self, String> {
-        let (kind, place) = params.object();
-        Ok(Self { cluster: Cluster::new(params.cluster(), clients), kind, place: Place::parse(place)?, suspended })
-    }
-
-    fn told(&self, suspended: bool) -> String {
-        format!("{} is {}", self.kind.named(&self.place.to_string()), if suspended { "suspended" } else { "active" })
-    }
-
-    async fn look(&self, context: &ActionContext) -> Result<Observed, Halt> {
-        let (_, object) = read(&self.cluster, self.kind, &self.place, until(context, LOOK)).await?;
-        marks::ours(context, &object)?;
-        let now = is_suspended(&object);
-        let evidence = self.told(now);
-        Ok(if now == self.suspended {
-            Observed::Done { evidence }
-        } else {
-            Observed::NotDone { evidence, before: json!({ "suspended": now }) }
+        let (kind, name) = params.object();
+        Ok(Self {
+            cluster: Cluster::new(params.cluster(), clients),
+            kind,
+            object_ref: ObjectRef::parse(name)?,
+            suspended,
         })
     }
 
-    async fn set(&self, context: &ActionContext, suspended: bool) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let seen = async {
-            let (resource, object) = read(&self.cluster, self.kind, &self.place, until).await?;
-            marks::ours(context, &object)?;
-            Ok::<_, Halt>((resource, json!({ "metadata": marks::metadata(context, &object, &[])? })))
+    fn describe(&self, suspended: bool) -> String {
+        format!(
+            "{} is {}",
+            self.kind.describe(&self.object_ref.to_string()),
+            if suspended { "suspended" } else { "active" }
+        )
+    }
+
+    async fn observe_state(&self, context: &ActionContext) -> Result<Observed, FencedReadError> {
+        let (_, object) =
+            fetch_reconciler(&self.cluster, self.kind, &self.object_ref, call_deadline(context, READ_TIMEOUT)).await?;
+        marks::check_epoch(context, &object)?;
+        let current = is_suspended(&object);
+        let evidence = self.describe(current);
+        Ok(if current == self.suspended {
+            Observed::Done { evidence }
+        } else {
+            Observed::NotDone { evidence, before: json!({ "suspended": current }) }
+        })
+    }
+
+    async fn set_suspended(&self, context: &ActionContext, suspended: bool) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let prepared = async {
+            let (resource, object) = fetch_reconciler(&self.cluster, self.kind, &self.object_ref, deadline).await?;
+            marks::check_epoch(context, &object)?;
+            Ok::<_, FencedReadError>((resource, json!({ "metadata": marks::patch_metadata(context, &object, &[])? })))
         };
-        let (resource, mut patch) = match seen.await {
-            Ok(seen) => seen,
-            Err(halt) => return Ok(halt.not_sent()),
+        let (resource, mut patch) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(halt) => return Ok(halt.into_not_sent()),
         };
         if self.kind == Controller::APPLICATION {
-            patch["metadata"]["annotations"][SKIP] = json!(suspended.then_some("true"));
+            patch["metadata"]["annotations"][SKIP_RECONCILE] = json!(suspended.then_some("true"));
         } else {
             patch["spec"]["suspend"] = json!(suspended);
         }
         let patched = self
             .cluster
-            .patch(context, &resource, &self.place, &PatchParams::default(), &Patch::Merge(patch), until)
+            .patch(context, &resource, &self.object_ref, &PatchParams::default(), &Patch::Merge(patch), deadline)
             .await?;
-        Ok(patched.map_or_else(Failure::applied, |_| Applied::Accepted { evidence: self.told(suspended) }))
+        Ok(patched.map_or_else(Failure::into_applied, |_| Applied::Accepted { evidence: self.describe(suspended) }))
     }
 }
 
@@ -79,38 +89,38 @@ impl Action for Suspend {
         self.cluster.warm().await;
     }
 
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        let mut findings = vec![Finding::observed(&look.subject, self.observe(&look.context).await)];
-        let until = until(&look.context, LOOK);
-        // If it cannot be read, the first finding says so.
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let mut findings = vec![Finding::from_observed(&context.subject, self.observe(&context.context).await)];
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        // A read failure is already reported by the first finding.
         if self.suspended
-            && let Ok((_, object)) = read(&self.cluster, self.kind, &self.place, until).await
+            && let Ok((_, object)) = fetch_reconciler(&self.cluster, self.kind, &self.object_ref, deadline).await
         {
             findings.extend(if self.kind == Controller::APPLICATION {
-                argo_cd::application_set(&self.cluster, &object, until).await
+                argo_cd::check_application_set(&self.cluster, &object, deadline).await
             } else {
-                rival(&self.cluster, &object, &["suspend"], until).await
+                check_revert(&self.cluster, &object, &["suspend"], deadline).await
             });
         }
         findings
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        self.look(context).await.unwrap_or_else(Halt::observed)
+        self.observe_state(context).await.unwrap_or_else(FencedReadError::into_observed)
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        self.set(context, self.suspended).await
+        self.set_suspended(context, self.suspended).await
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        self.look(context).await.map_or_else(Halt::verified, as_verified)
+        self.observe_state(context).await.map_or_else(FencedReadError::into_verified, as_verified)
     }
 
     async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
         match before["suspended"].as_bool() {
-            Some(stood) => self.set(context, stood).await,
-            None => Ok(Failure::refused("it is not known whether it was suspended before").not_sent()),
+            Some(previous) => self.set_suspended(context, previous).await,
+            None => Ok(Failure::refused("it is not known whether it was suspended before").into_not_sent()),
         }
     }
 }

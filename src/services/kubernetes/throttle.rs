@@ -1,7 +1,7 @@
-//! Waiting as long as an overloaded API server asks, without using up the attempts of a step.
+//! Honours `Retry-After` from an overloaded API server without using up a step's attempts.
 //!
-//! A short `Retry-After` is waited for within the request. If it is longer than the request may take, the whole phase
-//! of the action is repeated afterwards, as long as the step has time.
+//! A short delay is awaited within the request. If it exceeds the request's deadline, the whole phase of the action is
+//! repeated afterwards, as long as the step has time left.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -15,17 +15,17 @@ use kernel::model::{Applied, Finding, Observed, Verified};
 const MIN_TIME_LEFT: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
-    /// Set when a request of the current phase gave up on a 429: the earliest time for the next one.
+    /// The earliest time for the next request, set when a request of the current phase gave up on a 429.
     static RETRY_AT: Cell<Option<Instant>>;
 }
 
-/// Sleeps for `delay` and returns true, if a retry is then possible before `until`.
-pub(super) async fn wait(delay: Duration, until: Instant) -> bool {
+/// Sleeps for `delay` and returns true if a retry is then still possible before the deadline.
+pub(super) async fn wait_for_retry(delay: Duration, deadline: Instant) -> bool {
     let retry_at = Instant::now() + delay;
-    let slept = sleep_until(retry_at, until).await;
+    let slept = sleep_until(retry_at, deadline).await;
     if !slept {
         // Requests outside of an action have no phase to repeat.
-        let _ = RETRY_AT.try_with(|noted| noted.set(noted.get().max(Some(retry_at))));
+        let _ = RETRY_AT.try_with(|earliest| earliest.set(earliest.get().max(Some(retry_at))));
     }
     slept
 }
@@ -38,8 +38,9 @@ async fn sleep_until(retry_at: Instant, deadline: Instant) -> bool {
     fits
 }
 
-/// Runs `phase` until none of its requests gives up on a 429, its result is final, or the step's time is over.
-async fn repeat<T, F: Future<Output = T>>(
+/// Repeats `phase` until none of its requests gives up on a 429, its result is final, or the step's deadline is
+/// reached.
+async fn retry_phase<T, F: Future<Output = T>>(
     context: &ActionContext,
     phase: impl Fn() -> F,
     is_final: fn(&T) -> bool,
@@ -60,7 +61,7 @@ fn is_final_change(applied: &Result<Applied, Denied>) -> bool {
     !matches!(applied, Ok(Applied::Accepted { .. } | Applied::Refused { again: true, .. }))
 }
 
-/// The same action, whose throttled phases are repeated.
+/// Wraps an action so that its throttled phases are repeated.
 pub(crate) fn retrying(action: Box<dyn AnyAction>) -> Box<dyn AnyAction> {
     Box::new(RetryThrottled(action))
 }
@@ -69,23 +70,23 @@ struct RetryThrottled(Box<dyn AnyAction>);
 
 impl Action for RetryThrottled {
     async fn observe(&self, context: &ActionContext) -> Observed {
-        repeat(context, || self.0.observe(context), |_| false).await
+        retry_phase(context, || self.0.observe(context), |_| false).await
     }
 
     async fn apply(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        repeat(context, || self.0.apply(context, before), is_final_change).await
+        retry_phase(context, || self.0.apply(context, before), is_final_change).await
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        repeat(context, || self.0.verify(context), |verified| !matches!(verified, Verified::NotYet { .. })).await
+        retry_phase(context, || self.0.verify(context), |verified| !matches!(verified, Verified::NotYet { .. })).await
     }
 
     async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        repeat(context, || self.0.compensate(context, before), is_final_change).await
+        retry_phase(context, || self.0.compensate(context, before), is_final_change).await
     }
 
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        self.0.ready(look).await
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        self.0.ready(context).await
     }
 
     async fn warm(&self) {

@@ -6,48 +6,48 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::PostgresCompareCounts;
-use super::taken::{Counts, Taken, count, newest};
+use super::taken::{CountSnapshot, Counts, count_rows, newest_snapshot};
 use crate::clients::Failure;
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{LOOK, on_disk, only_looks, output, until};
+use crate::services::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, run_blocking, single_output};
 use kernel::model::{Applied, Observed, Verified};
 
-/// How long all the counting may take: it reads whole tables.
-const COUNTING: Duration = Duration::from_secs(300);
+/// Timeout for counting all tables, which scans each of them completely.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How many characters of evidence: a line for each of some twenty tables.
-const EVIDENCE_CHARS: usize = 1500;
+/// Maximum length of the evidence in characters: enough for about twenty tables.
+const MAX_EVIDENCE_CHARS: usize = 1500;
 
-/// Looks until tables have as many rows as they should.
+/// Polls until tables have the expected row counts.
 pub(super) struct CompareCounts {
     params: PostgresCompareCounts,
 }
 
-/// One line of the table that is the evidence.
-struct Counted {
+/// The expected and actual row count of one table.
+struct TableCount {
     name: String,
-    wanted: u64,
+    expected: u64,
     actual: u64,
 }
 
-impl Counted {
-    /// By how much it differs, in percent of what it should be.
-    fn percent(&self) -> f64 {
-        match self.actual.abs_diff(self.wanted) {
+impl TableCount {
+    /// Returns the difference as a percentage of the expected count.
+    fn deviation_percent(&self) -> f64 {
+        match self.actual.abs_diff(self.expected) {
             0 => 0.0,
-            // Nothing was expected: any row is too much.
-            _ if self.wanted == 0 => f64::INFINITY,
-            off => off as f64 * 100.0 / self.wanted as f64,
+            // If no rows were expected, any row exceeds the tolerance.
+            _ if self.expected == 0 => f64::INFINITY,
+            difference => difference as f64 * 100.0 / self.expected as f64,
         }
     }
 
-    fn line(&self) -> String {
-        let Self { name, wanted, actual } = self;
-        let sign = if actual < wanted { "-" } else { "+" };
-        match self.percent() {
+    fn describe(&self) -> String {
+        let Self { name, expected, actual } = self;
+        let sign = if actual < expected { "-" } else { "+" };
+        match self.deviation_percent() {
             0.0 => format!("{name}: {actual}"),
-            off if off.is_infinite() => format!("{name}: {actual} instead of 0"),
-            off => format!("{name}: {actual} instead of {wanted} ({sign}{off:.2} %)"),
+            percent if percent.is_infinite() => format!("{name}: {actual} instead of 0"),
+            percent => format!("{name}: {actual} instead of {expected} ({sign}{percent:.2} %)"),
         }
     }
 }
@@ -58,53 +58,56 @@ impl CompareCounts {
             return Err("exactly one of `against` and `file` has to be there".into());
         }
         if params.file.is_none() {
-            PostgresCompareCounts::sound(&params.against).map_err(|(message, fix)| format!("{message}; {fix}"))?;
+            PostgresCompareCounts::validate_counts(&params.against)
+                .map_err(|(message, fix)| format!("{message}; {fix}"))?;
         }
         Ok(Self { params })
     }
 
-    /// How many rows there should be, and since when that is known.
-    async fn wanted(&self, context: &ActionContext) -> Result<Taken, Failure> {
+    /// Loads the expected row counts and the time at which they were taken.
+    async fn expected_counts(&self, context: &ActionContext) -> Result<CountSnapshot, Failure> {
         let params = self.params.clone();
-        on_disk(until(context, LOOK), move || wanted(&params)).await?.map_err(Failure::refused)
+        run_blocking(call_deadline(context, READ_TIMEOUT), move || load_expected(&params))
+            .await?
+            .map_err(Failure::refused)
     }
 
-    async fn count(&self, context: &ActionContext, wanted: Counts) -> Result<Vec<Counted>, Failure> {
-        let until = until(context, COUNTING);
-        let rows = count(&self.params.url, self.params.ca_file.as_deref(), wanted.keys(), until).await?;
-        let counted = wanted.into_iter().map(|(name, wanted)| {
+    async fn count_tables(&self, context: &ActionContext, expected: Counts) -> Result<Vec<TableCount>, Failure> {
+        let deadline = call_deadline(context, COUNT_TIMEOUT);
+        let rows = count_rows(&self.params.url, self.params.ca_file.as_deref(), expected.keys(), deadline).await?;
+        let tables = expected.into_iter().map(|(name, expected)| {
             let actual = rows.get(&name).copied().unwrap_or_default();
-            Counted { name, wanted, actual }
+            TableCount { name, expected, actual }
         });
-        Ok(counted.collect())
+        Ok(tables.collect())
     }
 }
 
-fn wanted(params: &PostgresCompareCounts) -> Result<Taken, String> {
+fn load_expected(params: &PostgresCompareCounts) -> Result<CountSnapshot, String> {
     let PostgresCompareCounts { file, before, max_age, .. } = params;
-    let Some(path) = file else { return Ok(Taken { at: None, counts: params.against.clone() }) };
+    let Some(path) = file else { return Ok(CountSnapshot { at: None, counts: params.against.clone() }) };
     let before = match before.as_deref() {
         None | Some("latest") => None,
         Some(text) => Some(text.parse::<Timestamp>().map_err(|_| format!("{text:?} is not a point in time"))?),
     };
-    let taken = newest(path, before)?;
-    if let (Some(at), Some(max_age)) = (taken.at.filter(|_| before.is_none()), max_age) {
+    let snapshot = newest_snapshot(path, before)?;
+    if let (Some(at), Some(max_age)) = (snapshot.at.filter(|_| before.is_none()), max_age) {
         let age = Duration::try_from(Timestamp::now().duration_since(at)).unwrap_or_default();
         if age > max_age.get() {
             return Err(format!("the newest counts in {} are of {at}, older than {max_age}", path.display()));
         }
     }
-    Ok(taken)
+    Ok(snapshot)
 }
 
-/// When the wanted numbers were counted, for people.
-fn of(at: Option<Timestamp>) -> String {
+/// Formats the time at which the expected counts were taken.
+fn format_as_of(at: Option<Timestamp>) -> String {
     at.map(|at| format!(", as of {at}")).unwrap_or_default()
 }
 
-fn lines<'a>(counted: impl Iterator<Item = &'a Counted>) -> String {
-    let text = counted.map(Counted::line).collect::<Vec<_>>().join("; ");
-    match text.char_indices().nth(EVIDENCE_CHARS) {
+fn describe_all<'a>(tables: impl Iterator<Item = &'a TableCount>) -> String {
+    let text = tables.map(TableCount::describe).collect::<Vec<_>>().join("; ");
+    match text.char_indices().nth(MAX_EVIDENCE_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
     }
@@ -112,39 +115,44 @@ fn lines<'a>(counted: impl Iterator<Item = &'a Counted>) -> String {
 
 impl Action for CompareCounts {
     async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.wanted(context).await {
-            Ok(Taken { at, counts }) => {
-                Observed::InProgress { evidence: format!("counting {} tables{}", counts.len(), of(at)) }
+        match self.expected_counts(context).await {
+            Ok(CountSnapshot { at, counts }) => {
+                Observed::InProgress { evidence: format!("counting {} tables{}", counts.len(), format_as_of(at)) }
             }
-            Err(failure) => failure.observed(),
+            Err(failure) => failure.into_observed(),
         }
     }
 
     async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        Ok(only_looks())
+        Ok(refuse_read_only())
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let Taken { at, counts } = match self.wanted(context).await {
-            Ok(wanted) => wanted,
-            Err(failure) => return failure.verified(),
+        let CountSnapshot { at, counts } = match self.expected_counts(context).await {
+            Ok(expected) => expected,
+            Err(failure) => return failure.into_verified(),
         };
-        let counted = match self.count(context, counts).await {
-            Ok(counted) => counted,
-            Err(failure) => return failure.verified(),
+        let tables = match self.count_tables(context, counts).await {
+            Ok(tables) => tables,
+            Err(failure) => return failure.into_verified(),
         };
-        let off = |counted: &&Counted| counted.percent() > self.params.tolerance_percent;
-        if counted.iter().any(|counted| off(&counted)) {
-            let (off, well): (Vec<_>, Vec<_>) = counted.iter().partition(off);
-            let evidence =
-                format!("{} differ{}: {}; {} do not", off.len(), of(at), lines(off.iter().copied()), well.len());
+        let exceeds_tolerance = |tables: &&TableCount| tables.deviation_percent() > self.params.tolerance_percent;
+        if tables.iter().any(|tables| exceeds_tolerance(&tables)) {
+            let (deviating, matching): (Vec<_>, Vec<_>) = tables.iter().partition(exceeds_tolerance);
+            let evidence = format!(
+                "{} differ{}: {}; {} do not",
+                deviating.len(),
+                format_as_of(at),
+                describe_all(deviating.iter().copied()),
+                matching.len()
+            );
             return Verified::NotYet { evidence };
         }
-        let differences = lines(counted.iter().filter(|counted| counted.actual != counted.wanted));
+        let differences = describe_all(tables.iter().filter(|tables| tables.actual != tables.expected));
         let differences = if differences.is_empty() { "none" } else { &differences };
         Verified::Yes {
-            evidence: format!("{}{}", lines(counted.iter()), of(at)),
-            outputs: output("differences", differences),
+            evidence: format!("{}{}", describe_all(tables.iter()), format_as_of(at)),
+            outputs: single_output("differences", differences),
         }
     }
 
@@ -158,8 +166,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_difference_is_told_in_percent_of_what_should_be() {
-        let line = |wanted, actual| Counted { name: "t".into(), wanted, actual }.line();
+    fn difference_is_shown_as_percent_of_expected() {
+        let line = |expected, actual| TableCount { name: "t".into(), expected, actual }.describe();
         assert_eq!(line(1000, 1000), "t: 1000");
         assert_eq!(line(1000, 998), "t: 998 instead of 1000 (-0.20 %)");
         assert_eq!(line(0, 2), "t: 2 instead of 0");

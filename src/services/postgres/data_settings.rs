@@ -1,4 +1,4 @@
-//! PostgreSQL's data: a server brought back as a standby, a dump restored, rows counted.
+//! Parameters of `postgres.follow`, `postgres.restore` and `postgres.compare_counts`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{is_table_name, table_name};
-use crate::services::action::needs::{Endpoint, Need, Needing};
-use crate::services::action::parameters::shown;
+use super::settings::{check_table_name, is_table_name};
+use crate::services::action::needs::{Endpoint, RequiredPermissions, Requirement};
+use crate::services::action::parameters::display_url;
 use crate::services::action::touches::{database, file, server};
 use crate::services::{Output, Parameters};
-use crate::settings::common::{at_least_one, file_is_there, not_empty};
+use crate::settings::common::{validate_at_least_one, validate_file, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
 use crate::settings::secrets;
-use kernel::model::{EffectKind, HumanDuration, Thing, Touch};
+use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
 /// `postgres.follow` brings the old primary back as a standby of the new one, after the failover. Done when it streams
 /// from the new primary.
@@ -86,12 +86,12 @@ pub enum OnDiverged {
     BaseBackup,
 }
 
-impl Needing for PostgresFollow {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::words(
+impl RequiredPermissions for PostgresFollow {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual(
             "PostgreSQL 13 or later, and of `source` a user with REPLICATION and the right to rewind (superuser, or the functions that the page names)",
         ),
-        Need::call(|it| Endpoint::Postgres(it.url.clone())),
+        Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
     ];
 }
 
@@ -105,11 +105,11 @@ impl Parameters for PostgresFollow {
     }
 
     fn target(&self) -> String {
-        format!("{} as a standby of PostgreSQL at {}", self.data_directory.display(), shown(&self.source))
+        format!("{} as a standby of PostgreSQL at {}", self.data_directory.display(), display_url(&self.source))
     }
 
     fn touches(&self) -> Vec<Touch> {
-        vec![server(Thing::Postgres, &self.url), file(&self.data_directory)]
+        vec![server(ResourceKind::Postgres, &self.url), file(&self.data_directory)]
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -117,12 +117,12 @@ impl Parameters for PostgresFollow {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        secrets::address(report, &at.key("source"), &self.source, &["postgresql", "postgres"]);
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
-        let folders = [("data_directory", Some(&self.data_directory)), ("bin_directory", Some(&self.bin_directory))];
-        for (key, folder) in folders.into_iter().chain([("config_directory", self.config_directory.as_ref())]) {
-            absolute(report, &at.key(key), folder);
+        secrets::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
+        secrets::validate_url(report, &at.key("source"), &self.source, &["postgresql", "postgres"]);
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        let dirs = [("data_directory", Some(&self.data_directory)), ("bin_directory", Some(&self.bin_directory))];
+        for (key, dir) in dirs.into_iter().chain([("config_directory", self.config_directory.as_ref())]) {
+            check_absolute(report, &at.key(key), dir);
         }
         let slot = self.slot.as_deref().unwrap_or("x");
         if slot.is_empty() || !slot.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_') {
@@ -130,7 +130,7 @@ impl Parameters for PostgresFollow {
             report.error("bad_slot", &at.key("slot"), message, "write small letters, digits and `_`");
         }
         if let Some(program) = self.start.first() {
-            not_empty(report, &at.key("start").index(0), program);
+            validate_not_empty(report, &at.key("start").index(0), program);
         }
     }
 }
@@ -184,17 +184,17 @@ pub struct PostgresRestore {
 }
 
 impl PostgresRestore {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] =
         &[Output { name: "tables", meaning: "the number of tables in the database after the restore", sample: "12" }];
 }
 
-impl Needing for PostgresRestore {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::words(
+impl RequiredPermissions for PostgresRestore {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual(
             "to own the database, the roles that own the dump's objects (or `no_owner`), and a `pg_restore` (`psql` for a plain dump) that is not older than the `pg_dump` that made the dump",
         ),
-        Need::call(|it| Endpoint::Postgres(it.url.clone())),
+        Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
     ];
 }
 
@@ -216,11 +216,11 @@ impl Parameters for PostgresRestore {
     }
 
     fn target(&self) -> String {
-        format!("{} into PostgreSQL at {}", self.dump.display(), shown(&self.url))
+        format!("{} into PostgreSQL at {}", self.dump.display(), display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
-        vec![database(Thing::Postgres, &self.url)]
+        vec![database(ResourceKind::Postgres, &self.url)]
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -232,13 +232,13 @@ impl Parameters for PostgresRestore {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
-        at_least_one(report, &at.key("jobs"), self.jobs);
-        absolute(report, &at.key("dump"), Some(&self.dump));
-        absolute(report, &at.key("bin_directory"), Some(&self.bin_directory));
-        for (place, table) in self.tables.iter().enumerate() {
-            table_name(report, &at.key("tables").index(place), table);
+        secrets::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_at_least_one(report, &at.key("jobs"), self.jobs);
+        check_absolute(report, &at.key("dump"), Some(&self.dump));
+        check_absolute(report, &at.key("bin_directory"), Some(&self.bin_directory));
+        for (index, table) in self.tables.iter().enumerate() {
+            check_table_name(report, &at.key("tables").index(index), table);
         }
     }
 }
@@ -276,19 +276,19 @@ pub struct PostgresCompareCounts {
     pub ca_file: Option<PathBuf>,
 }
 
-/// How many tables are counted at most.
-pub const MOST_TABLES: usize = 200;
+/// Maximum number of tables that are counted.
+pub const MAX_TABLES: usize = 200;
 
 impl PostgresCompareCounts {
-    /// What is wrong with these counts.
+    /// Validates a set of expected counts.
     ///
     /// # Errors
-    /// The message, and the fix.
-    pub fn sound(counts: &BTreeMap<String, u64>) -> Result<(), (String, &'static str)> {
+    /// Returns the message and the fix.
+    pub fn validate_counts(counts: &BTreeMap<String, u64>) -> Result<(), (String, &'static str)> {
         if counts.is_empty() {
             return Err(("there is no table to count".into(), "name at least one with its rows"));
         }
-        if counts.len() > MOST_TABLES {
+        if counts.len() > MAX_TABLES {
             return Err((format!("{} tables are too many", counts.len()), "name at most 200: those that matter"));
         }
         match counts.keys().find(|name| !is_table_name(name)) {
@@ -301,7 +301,7 @@ impl PostgresCompareCounts {
 }
 
 impl PostgresCompareCounts {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[Output {
         name: "differences",
         meaning: "the tables that differ within the tolerance, with both counts; `none` if all are equal",
@@ -309,9 +309,11 @@ impl PostgresCompareCounts {
     }];
 }
 
-impl Needing for PostgresCompareCounts {
-    const NEEDS: &'static [Need<Self>] =
-        &[Need::words("`SELECT` on the tables"), Need::call(|it| Endpoint::Postgres(it.url.clone()))];
+impl RequiredPermissions for PostgresCompareCounts {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual("`SELECT` on the tables"),
+        Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
+    ];
 }
 
 impl Parameters for PostgresCompareCounts {
@@ -320,7 +322,7 @@ impl Parameters for PostgresCompareCounts {
     }
 
     fn target(&self) -> String {
-        format!("rows at PostgreSQL at {}", shown(&self.url))
+        format!("rows at PostgreSQL at {}", display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
@@ -336,15 +338,15 @@ impl Parameters for PostgresCompareCounts {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
-        if report.touches_broken(&at.key("against")) {
-            // What could not be read of it was told.
+        secrets::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        if report.overlaps_broken(&at.key("against")) {
+            // The parse error in `against` has already been reported.
         } else if self.against.is_empty() == self.file.is_none() {
             let message = "exactly one of `against` and `file` has to be there";
             report.error("not_exactly_one", &at.key("against"), message, "write the one or the other");
         } else if self.file.is_none()
-            && let Err((message, fix)) = Self::sound(&self.against)
+            && let Err((message, fix)) = Self::validate_counts(&self.against)
         {
             report.error("bad_counts", &at.key("against"), message, fix);
         }
@@ -360,8 +362,8 @@ impl Parameters for PostgresCompareCounts {
     }
 }
 
-/// A path from the root: the daemon's own folder is not where the file's owner stood.
-fn absolute(report: &mut Report<'_>, at: &Path, path: Option<&PathBuf>) {
+/// Requires an absolute path, because the daemon's working directory is not that of the configuration's author.
+fn check_absolute(report: &mut Report<'_>, at: &Path, path: Option<&PathBuf>) {
     if let Some(path) = path.filter(|path| !path.is_absolute()) {
         report.error("not_absolute", at, format!("`{}` does not begin at the root", path.display()), "begin with `/`");
     }

@@ -1,154 +1,168 @@
-//! The epoch that last changed a server, kept by the server itself: `failoverd.epoch_7 = 'RUN-…'` in
-//! `postgresql.auto.conf`, which a standby takes too (its tables it does not). Nothing of it has to be
-//! reloaded: `pg_file_settings` reads the file.
+//! Stores the epoch that last changed a server on the server itself, as `failoverd.epoch_7 = 'RUN-…'` in
+//! `postgresql.auto.conf`. Unlike a table, that file is also writable on a standby. No reload is needed, because
+//! `pg_file_settings` reads the file.
 //!
-//! There is a name for each epoch, and the highest counts: one that is late can add its own and not take
-//! away a newer one. The change itself is asked for in the same statement that looks at the names, so
-//! that a call that was held up between its permit and the server is refused by the server.
+//! Each epoch has its own setting and the highest one counts, so a late writer can add its own but cannot remove a
+//! newer one. A change runs in the same statement that checks the settings, so the server itself rejects a call that
+//! was delayed after its permit.
 //!
-//! What it cannot stop: a role that is no superuser may neither read nor write these names, nor does a server with
-//! `allow_alter_system = off` take them, and the change goes without them (its evidence says so). `ALTER SYSTEM` takes no condition: one that was on its way
-//! is done, and what makes it count (the reload, the end of sessions) is refused.
+//! Limits: only a superuser may read or write these settings, and a server with `allow_alter_system = off` rejects
+//! them. The change then proceeds unguarded, and its evidence says so. `ALTER SYSTEM` cannot be conditional: one that
+//! is in flight is executed, but the calls that put it into effect (the reload, the termination of sessions) are
+//! rejected.
 
 use std::time::Instant;
 
-use super::literal;
+use super::quote_literal;
 use crate::clients::postgres::Session;
 use crate::clients::{Failure, FailureKind};
 use crate::ports::{ActionContext, Denied};
-use crate::services::action::phases::{Halt, fenced};
+use crate::services::action::phases::{FencedReadError, fenced_message};
 use kernel::model::Applied;
 
-/// The highest epoch that is written down; 0 where there is none.
-const NEWEST: &str = "SELECT coalesce(max(substring(name from '^failoverd\\.epoch_([0-9]{1,18})$')::bigint), 0) AS newest \
+/// Selects the highest recorded epoch, or 0 if there is none.
+const NEWEST_EPOCH_QUERY: &str = "SELECT coalesce(max(substring(name from '^failoverd\\.epoch_([0-9]{1,18})$')::bigint), 0) AS newest \
                       FROM pg_file_settings";
 
-/// What the server answers instead of the change.
-const OVERTAKEN: &str = "overtaken by ";
+/// The prefix of the result that the server returns instead of making the change.
+const OVERTAKEN_PREFIX: &str = "overtaken by ";
 
-/// How many older names are taken away at once.
-const OLDER: usize = 10;
+/// Maximum number of older epoch settings that are removed at once.
+const MAX_CLEANUP_EPOCHS: usize = 10;
 
-/// Whether the server keeps an older epoch away from what comes next.
-pub(super) enum Guard {
-    /// Ours is written down, and the next call is conditional on it.
-    Held,
-    /// It cannot be: why.
-    Without(String),
+/// The state of epoch fencing on a server.
+pub(super) enum EpochGuard {
+    /// This run's epoch is recorded, and the next call is conditional on it.
+    Active,
+    /// The epoch cannot be recorded, for this reason.
+    Unavailable(String),
 }
 
-/// Why a change was given up.
-pub(super) enum Stopped {
-    /// The look or the mark failed, or a newer epoch was there.
-    Halted(Halt),
+/// The reason why a change was abandoned.
+pub(super) enum GuardError {
+    /// Reading or recording the epoch failed, or a newer epoch exists.
+    Halted(FencedReadError),
     /// The permit was refused.
     Denied(Denied),
 }
 
-impl Stopped {
-    /// As the outcome of an action that has changed nothing yet.
+impl GuardError {
+    /// Converts the error into the outcome of an action that has changed nothing yet.
     pub(super) fn not_sent(self) -> Result<Applied, Denied> {
         match self {
-            Self::Halted(halt) => Ok(halt.not_sent()),
+            Self::Halted(halt) => Ok(halt.into_not_sent()),
             Self::Denied(denied) => Err(denied),
         }
     }
 }
 
-impl From<Failure> for Stopped {
+impl From<Failure> for GuardError {
     fn from(failure: Failure) -> Self {
-        Self::Halted(Halt::Blind(failure))
+        Self::Halted(FencedReadError::Blind(failure))
     }
 }
 
-/// Refuses a server that a higher epoch has changed. A role that may not look is told nothing.
-pub(super) async fn ours(context: &ActionContext, session: &Session, until: Instant) -> Result<Guard, Halt> {
-    match session.value(&format!("SELECT newest::text FROM ({NEWEST}) AS marks"), until).await {
-        Ok(newest) => judged(context, &newest).map(|()| Guard::Held),
-        Err(failure) if failure.kind == FailureKind::Denied => Ok(Guard::Without(failure.reason)),
+/// Fails if a higher epoch has changed the server. A role that may not read the settings goes unguarded.
+pub(super) async fn check(
+    context: &ActionContext,
+    session: &Session,
+    deadline: Instant,
+) -> Result<EpochGuard, FencedReadError> {
+    match session.query_value(&format!("SELECT newest::text FROM ({NEWEST_EPOCH_QUERY}) AS marks"), deadline).await {
+        Ok(newest) => check_not_overtaken(context, &newest).map(|()| EpochGuard::Active),
+        Err(failure) if failure.kind == FailureKind::Denied => Ok(EpochGuard::Unavailable(failure.reason)),
         Err(failure) => Err(failure.into()),
     }
 }
 
-/// Writes our epoch down, unless a higher one is there.
-pub(super) async fn mark(context: &ActionContext, session: &Session, until: Instant) -> Result<Guard, Stopped> {
+/// Records this run's epoch, unless a higher one exists.
+pub(super) async fn record(
+    context: &ActionContext,
+    session: &Session,
+    deadline: Instant,
+) -> Result<EpochGuard, GuardError> {
     let name = format!("failoverd.epoch_{}", context.epoch);
-    let run = literal(context.run.as_ref().map_or("none", |run| run.as_str()));
-    // Before PostgreSQL 17 only a name that the session knows can be written down. In one go with the look:
-    // each way to the server is on the way of the failover.
+    let run = quote_literal(context.run.as_ref().map_or("none", |run| run.as_str()));
+    // Before PostgreSQL 17, `ALTER SYSTEM` accepts only a setting that the session knows, hence the `SET`. It is sent
+    // with the read, because every round trip delays the failover.
     let sql = format!(
         "SET {name} = {run}; SELECT coalesce(max(epoch), 0)::text, \
          coalesce(string_agg(epoch::text, ' ') FILTER (WHERE epoch < {}), '') FROM (SELECT DISTINCT \
          substring(name from '^failoverd\\.epoch_([0-9]{{1,18}})$')::bigint AS epoch FROM pg_file_settings) AS marks",
         context.epoch
     );
-    let seen = match session.run(&sql, until).await {
-        Ok(answer) => answer.first.unwrap_or_default(),
-        Err(failure) if failure.kind == FailureKind::Denied => return Ok(Guard::Without(failure.reason)),
+    let row = match session.run(&sql, deadline).await {
+        Ok(result) => result.first.unwrap_or_default(),
+        Err(failure) if failure.kind == FailureKind::Denied => return Ok(EpochGuard::Unavailable(failure.reason)),
         Err(failure) => return Err(failure.into()),
     };
-    let mut seen = seen.into_iter().flatten();
-    judged(context, &seen.next().unwrap_or_default()).map_err(Stopped::Halted)?;
-    context.permit().map_err(Stopped::Denied)?;
-    match session.run(&format!("ALTER SYSTEM SET {name} = {run}"), until).await {
+    let mut columns = row.into_iter().flatten();
+    check_not_overtaken(context, &columns.next().unwrap_or_default()).map_err(GuardError::Halted)?;
+    context.permit().map_err(GuardError::Denied)?;
+    match session.run(&format!("ALTER SYSTEM SET {name} = {run}"), deadline).await {
         Ok(_) => {}
-        // Refused: `allow_alter_system = off`, since PostgreSQL 17, where something else looks after the settings.
+        // `Refused` means `allow_alter_system = off` (PostgreSQL 17 or later), used where another tool manages the
+        // settings.
         Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => {
-            return Ok(Guard::Without(failure.reason));
+            return Ok(EpochGuard::Unavailable(failure.reason));
         }
         Err(failure) => return Err(failure.into()),
     }
-    // One name, and not one for each run.
-    let older = seen.next().unwrap_or_default();
-    for epoch in older.split_ascii_whitespace().take(OLDER).filter_map(|text| text.parse::<u64>().ok()) {
-        session.run(&format!("SET failoverd.epoch_{epoch} = ''"), until).await?;
-        context.permit().map_err(Stopped::Denied)?;
-        session.run(&format!("ALTER SYSTEM RESET failoverd.epoch_{epoch}"), until).await?;
+    // Remove older settings so that they do not accumulate with each run.
+    let older = columns.next().unwrap_or_default();
+    for epoch in older.split_ascii_whitespace().take(MAX_CLEANUP_EPOCHS).filter_map(|text| text.parse::<u64>().ok()) {
+        session.run(&format!("SET failoverd.epoch_{epoch} = ''"), deadline).await?;
+        context.permit().map_err(GuardError::Denied)?;
+        session.run(&format!("ALTER SYSTEM RESET failoverd.epoch_{epoch}"), deadline).await?;
     }
-    Ok(Guard::Held)
+    Ok(EpochGuard::Active)
 }
 
-/// Refuses where the highest epoch is above ours.
-fn judged(context: &ActionContext, newest: &str) -> Result<(), Halt> {
+/// Fails if the highest recorded epoch is above this run's.
+fn check_not_overtaken(context: &ActionContext, newest: &str) -> Result<(), FencedReadError> {
     let newest = newest.parse().map_err(|_| Failure::unknown("postgres: an epoch that is not a number"))?;
     // A dry run has no epoch of its own yet.
     if context.run.is_some() && newest > context.epoch.0 {
-        return Err(Halt::Overtaken(fenced("the server", newest, context.epoch.0)));
+        return Err(FencedReadError::Overtaken(fenced_message("the server", newest, context.epoch.0)));
     }
     Ok(())
 }
 
-impl Guard {
-    /// Asks the server for `expression`, which changes something, in the statement that looks at the
-    /// epochs. Its value as text; the permit is asked for immediately before.
-    pub(super) async fn call(
+impl EpochGuard {
+    /// Evaluates the mutating `expression` in the same statement that checks the epochs, and returns its value as a
+    /// string. The permit is checked immediately before.
+    pub(super) async fn call_guarded(
         &self,
         context: &ActionContext,
         session: &Session,
         expression: &str,
-        until: Instant,
-    ) -> Result<String, Stopped> {
+        deadline: Instant,
+    ) -> Result<String, GuardError> {
         let sql = match self {
-            Self::Held => format!(
-                "SELECT CASE WHEN newest > {} THEN '{OVERTAKEN}' || newest ELSE ({expression})::text END \
-                 FROM ({NEWEST}) AS marks",
+            Self::Active => format!(
+                "SELECT CASE WHEN newest > {} THEN '{OVERTAKEN_PREFIX}' || newest ELSE ({expression})::text END \
+                 FROM ({NEWEST_EPOCH_QUERY}) AS marks",
                 context.epoch
             ),
-            Self::Without(_) => format!("SELECT ({expression})::text"),
+            Self::Unavailable(_) => format!("SELECT ({expression})::text"),
         };
-        context.permit().map_err(Stopped::Denied)?;
-        let answer = session.value(&sql, until).await?;
-        match answer.strip_prefix(OVERTAKEN).and_then(|newest| newest.parse().ok()) {
-            Some(newest) => Err(Stopped::Halted(Halt::Overtaken(fenced("the server", newest, context.epoch.0)))),
-            None => Ok(answer),
+        context.permit().map_err(GuardError::Denied)?;
+        let result = session.query_value(&sql, deadline).await?;
+        match result.strip_prefix(OVERTAKEN_PREFIX).and_then(|newest| newest.parse().ok()) {
+            Some(newest) => Err(GuardError::Halted(FencedReadError::Overtaken(fenced_message(
+                "the server",
+                newest,
+                context.epoch.0,
+            )))),
+            None => Ok(result),
         }
     }
 
-    /// What the evidence says of it.
-    pub(super) fn told(&self) -> String {
+    /// Returns the note to append to the evidence, which is empty if the guard is active.
+    pub(super) fn evidence_suffix(&self) -> String {
         match self {
-            Self::Held => String::new(),
-            Self::Without(reason) => format!("; an older epoch is not kept away: {reason}"),
+            Self::Active => String::new(),
+            Self::Unavailable(reason) => format!("; an older epoch is not kept away: {reason}"),
         }
     }
 }

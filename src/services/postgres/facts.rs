@@ -1,4 +1,4 @@
-//! What a PostgreSQL server says of its role and replication, in one round trip.
+//! Reads a PostgreSQL server's role and replication state in one round trip.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,38 +6,38 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio_postgres::SimpleQueryRow;
 
-use super::senders::{Sender, Senders};
+use super::senders::{WalSender, WalSenderCache};
 use super::timeline::is_shortfall;
-use crate::probing::classify::Fault;
+use crate::probing::classify::ProbeError;
 use kernel::model::{CauseKind, Facts, Follower, Lag, Role, WallTime};
 
-/// One row. Functions that a primary or a replica refuses stand behind `CASE`, which evaluates
-/// only the branch it takes.
+/// Returns one row. Functions that fail on a primary or on a replica are wrapped in `CASE`, which evaluates only the
+/// branch that it takes.
 ///
-/// - `receiver` is `silent` where the stream has said nothing for longer than the half of
-///   `wal_receiver_timeout` after which the receiver asks for a sign of life: until the whole of
-///   it has passed (60 s by default) `status` goes on saying `streaming` across a partition.
-/// - `hidden`: these views show nothing to a user without `pg_read_all_stats` (in `pg_monitor`).
-/// - The age of the stream's last message is by one clock, the replica's own. An idle primary need say
-///   nothing for the half of `wal_receiver_timeout`, after which the receiver asks it to.
-/// - `latest_end_lsn` is how far the primary's own log reached at its last message, so that what
-///   was not even received counts as lag.
-/// - A primary that was promoted since its server was started goes on telling how far it had received and
-///   replayed, and the commit time of the last transaction that it took over. One that only recovered from a
-///   crash has replayed too, and has received nothing: it was promoted nowhere that it knows of.
-/// - A server that was started has forgotten which transaction was committed last, and still knows when each
-///   was: the newest sixteen are asked, of which some may have been rolled back.
-/// - `followers` are looked at once (what is read twice is kept, whatever the version): a primary that is just being
-///   killed would else tell that commits wait, and then for nobody.
-/// - `waits_for` are the standbys without which no commit is acknowledged: no other can stand in for them now
-///   (`potential`), or a quorum takes all that there are.
-/// - `completed` counts the transactions that are over; one that waits for a standby is not.
-/// - What a receiver connects with is told as `name=value`, without quotes.
-/// - `txid_current_snapshot` gives out no transaction number, and a replica answers it too. Its newer name,
-///   `pg_current_snapshot`, is not known to PostgreSQL 12.
-/// - A replica that has replayed no transaction since it started has at least what its checkpoint
-///   holds, so that the checkpoint's time bounds the lag from above.
-pub(super) const FACTS: &str = "
+/// - The receiver is `silent` if the stream has been quiet for more than half of
+///   `wal_receiver_timeout`, after which the receiver requests a keepalive. Across a partition,
+///   `status` stays `streaming` until the full timeout (60 s by default) has passed.
+/// - `hidden`: these views show nothing to a user without `pg_read_all_stats` (part of `pg_monitor`).
+/// - The age of the stream's last message uses only the replica's clock. An idle primary may send
+///   nothing for half of `wal_receiver_timeout`, until the receiver requests a keepalive.
+/// - `latest_end_lsn` is the end of the primary's WAL as of its last message, so WAL that has not
+///   even been received counts as lag.
+/// - A primary that was promoted since it started still reports how far it had received and
+///   replayed, and the commit time of the last replayed transaction. One that only recovered from a
+///   crash has also replayed but has received nothing, so it reports no promotion point.
+/// - After a restart a server no longer knows its last committed transaction, but still knows each
+///   commit time. The newest sixteen are queried, since some may have been rolled back.
+/// - `followers` is read only once (a CTE that is referenced twice is materialized in every version).
+///   Otherwise a dying primary could report that commits wait, but for no standby.
+/// - `waits_for` lists the standbys without which no commit is acknowledged: there is currently no
+///   `potential` replacement, or the quorum needs all of them.
+/// - `completed` counts finished transactions. One that waits for a standby is not finished.
+/// - The receiver's connection string has the form `name=value`, without quotes.
+/// - `txid_current_snapshot` allocates no transaction ID and also works on a replica. PostgreSQL 12
+///   lacks its newer name, `pg_current_snapshot`.
+/// - A replica that has replayed no transaction since it started has at least the data of its
+///   checkpoint, so the checkpoint's time gives an upper bound on the lag.
+pub(super) const FACTS_QUERY: &str = "
 WITH followers AS (SELECT pid, backend_start, application_name, state, sync_state FROM pg_stat_replication)
 SELECT r,
   CASE WHEN r THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'::pg_lsn
@@ -105,58 +105,70 @@ SELECT r,
     FROM (SELECT txid_current_snapshot() AS s) snapshot) END
 FROM (SELECT pg_is_in_recovery() AS r) recovery";
 
-/// For a server that has no log of this kind.
-pub(super) const ROLE: &str = "SELECT pg_is_in_recovery()";
+/// Reads only the role, for servers that have no WAL positions.
+pub(super) const ROLE_QUERY: &str = "SELECT pg_is_in_recovery()";
 
-/// What it says of its role alone.
-pub(super) fn role(recovery: Option<&str>) -> Result<Facts, Fault> {
+/// Parses the result of `pg_is_in_recovery()` into facts that contain only the role.
+pub(super) fn parse_role(recovery: Option<&str>) -> Result<Facts, ProbeError> {
     let role = match recovery {
         Some("t") => Role::Replica,
         Some("f") => Role::Primary,
-        _ => return Err(Fault::theirs(CauseKind::Protocol, "pg_is_in_recovery() gave neither true nor false")),
+        _ => return Err(ProbeError::target(CauseKind::Protocol, "pg_is_in_recovery() gave neither true nor false")),
     };
     Ok(Facts { role: Some(role), ..Facts::default() })
 }
 
-/// The last column.
+/// The JSON object in the last column.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct More {
+struct Details {
     history: Option<String>,
     name: Option<String>,
     slot: Option<String>,
     source: Option<String>,
-    /// For so many milliseconds a replica keeps back on purpose what it has received.
+    /// The intentional apply delay of a replica, in milliseconds.
     kept_back: Option<f64>,
-    /// A promoted primary: where its replay ended.
+    /// The position at which a promoted primary's replay ended.
     replayed: Option<u64>,
     completed: Option<u64>,
     read_only: Option<bool>,
-    /// In seconds.
+    /// The longest time that a commit has waited for a synchronous standby, in seconds.
     hang: Option<f64>,
-    waits_for: Option<Vec<Sender>>,
+    waits_for: Option<Vec<WalSender>>,
     limits: Option<BTreeMap<String, u64>>,
 }
 
-/// Its columns.
-const COLUMNS: usize = 12;
+/// The number of columns in the row.
+const COLUMN_COUNT: usize = 12;
 
-/// Reads the row of [`FACTS`]. `cluster` is left open.
-pub(super) fn read(row: &SimpleQueryRow, senders: &Senders) -> Result<Facts, Fault> {
+/// Parses the row of [`FACTS_QUERY`]. Leaves `cluster` unset.
+pub(super) fn parse_row(row: &SimpleQueryRow, senders: &WalSenderCache) -> Result<Facts, ProbeError> {
     let text =
-        |column: usize| row.try_get(column).map_err(|_| Fault::theirs(CauseKind::Protocol, "a column is missing"));
-    let mut columns = [None; COLUMNS];
+        |column: usize| row.try_get(column).map_err(|_| ProbeError::target(CauseKind::Protocol, "a column is missing"));
+    let mut columns = [None; COLUMN_COUNT];
     for (index, column) in columns.iter_mut().enumerate() {
         *column = text(index)?;
     }
     interpret(columns, senders)
 }
 
-pub(crate) fn interpret(columns: [Option<&str>; COLUMNS], senders: &Senders) -> Result<Facts, Fault> {
-    let [recovery, position, replayed, primary_end, age, stream, synchronous, silence, next, promoted, commit, more] =
-        columns;
-    let told = role(recovery)?;
-    let more: More = more.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+pub(crate) fn interpret(columns: [Option<&str>; COLUMN_COUNT], senders: &WalSenderCache) -> Result<Facts, ProbeError> {
+    let [
+        recovery,
+        position,
+        replayed,
+        primary_end,
+        age,
+        stream,
+        synchronous,
+        silence,
+        next_xid,
+        promoted,
+        commit,
+        details,
+    ] = columns;
+    let base = parse_role(recovery)?;
+    let details: Details = details.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
     let number = |text: Option<&str>| text.and_then(|text| text.parse::<u64>().ok());
     let (position, replayed) = (number(position), number(replayed));
     let streaming = match stream {
@@ -166,65 +178,67 @@ pub(crate) fn interpret(columns: [Option<&str>; COLUMNS], senders: &Senders) -> 
     let mut facts = Facts {
         streaming,
         offset: position,
-        transaction: number(next),
+        transaction: number(next_xid),
         promoted_at: number(promoted),
-        replay_ended_at: more.replayed.filter(|end| number(promoted).is_some_and(|had| is_shortfall(had, *end))),
+        replay_ended_at: details
+            .replayed
+            .filter(|end| number(promoted).is_some_and(|received| is_shortfall(received, *end))),
         last_commit: commit.and_then(|text| text.parse().ok()).map(WallTime),
-        history: more.history,
-        completed: more.completed,
-        read_only: more.read_only,
-        commits_hang: more.hang.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
-        limits: more.limits.unwrap_or_default(),
-        ..told
+        history: details.history,
+        completed: details.completed,
+        read_only: details.read_only,
+        commits_hang: details.hang.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
+        limits: details.limits.unwrap_or_default(),
+        ..base
     };
     match facts.role {
-        // Where the view is hidden from us, `false` would only mean that we cannot see. And while no
-        // standby is there to be waited for (NULL), commits hang: nothing is acknowledged, and what
-        // was known before still holds. A primary that is being killed may look like that.
+        // If the view is hidden, `false` would only reflect the missing permission. While there is no standby to wait
+        // for (NULL), commits hang: nothing is acknowledged, so the previous value remains valid. A dying primary can
+        // appear that way.
         Some(Role::Primary) if streaming.is_some() => {
             facts.synchronous = synchronous.map(|text| text == "t");
-            let waited_for = more.waits_for.filter(|_| facts.synchronous == Some(true));
+            let waited_for = details.waits_for.filter(|_| facts.synchronous == Some(true));
             facts.waits_for = senders.followers(waited_for.unwrap_or_default());
         }
         Some(Role::Primary) | None => {}
         Some(Role::Replica) => {
-            facts.follower =
-                Some(Follower { name: more.name, slot: more.slot }).filter(|one| *one != Follower::default());
-            facts.source = more.source.filter(|source| !source.is_empty());
+            facts.follower = Some(Follower { name: details.name, slot: details.slot })
+                .filter(|follower| *follower != Follower::default());
+            facts.source = details.source.filter(|source| !source.is_empty());
             facts.last_message = silence.and_then(message_age);
-            // While it does not stream, nobody here knows what it has not received.
+            // While the replica is not streaming, it cannot know how much it has not received.
             let age = age.and_then(|age| age.parse().ok());
             if streaming == Some(true) {
-                let kept_back = more.kept_back.unwrap_or_default();
-                facts.missing = lag(position.max(number(primary_end)), position.max(replayed), age);
-                facts.lag = if kept_back > 0.0 {
-                    // That it keeps something back is no lag; that it keeps more than it should is.
-                    let late = age.map(|age| (age - kept_back).max(0.0));
-                    let visible = lag(position.max(number(primary_end)), replayed, late);
+                let apply_delay = details.kept_back.unwrap_or_default();
+                facts.missing = lag_between(position.max(number(primary_end)), position.max(replayed), age);
+                facts.lag = if apply_delay > 0.0 {
+                    // The intentional delay is not lag; only the excess over it is.
+                    let excess = age.map(|age| (age - apply_delay).max(0.0));
+                    let visible = lag_between(position.max(number(primary_end)), replayed, excess);
                     visible.map(|lag| Lag { bytes: facts.missing.and_then(|missing| missing.bytes), ..lag })
                 } else {
-                    lag(position.max(number(primary_end)), replayed, age)
+                    lag_between(position.max(number(primary_end)), replayed, age)
                 };
             }
-            facts.to_replay = lag(position, replayed, age).filter(|lag| lag.bytes > Some(0));
+            facts.to_replay = lag_between(position, replayed, age).filter(|lag| lag.bytes > Some(0));
         }
     }
     Ok(facts)
 }
 
-/// In whole milliseconds, rounded up: it must never look fresher than it is. A clock that was set back
-/// since would make it negative, and tells nothing.
+/// Parses an age in milliseconds, rounding up so that a message never appears fresher than it is. A negative age,
+/// caused by a clock that was set back, yields `None`.
 fn message_age(milliseconds: &str) -> Option<Duration> {
     milliseconds.parse().ok().map(|age: u64| Duration::from_millis(age.saturating_add(1)))
 }
 
-/// From `has` to `end`, by the age in milliseconds of the newest transaction that is had.
-fn lag(end: Option<u64>, has: Option<u64>, age: Option<f64>) -> Option<Lag> {
-    let bytes = end?.saturating_sub(has?);
+/// Returns the lag from `position` to `end`. Its time is the age, in milliseconds, of the newest replayed transaction.
+fn lag_between(end: Option<u64>, position: Option<u64>, age: Option<f64>) -> Option<Lag> {
+    let bytes = end?.saturating_sub(position?);
     let time = if bytes == 0 {
         Duration::ZERO
     } else {
-        // Clocks that differ can make it negative.
+        // Clock skew can make the age negative.
         Duration::try_from_secs_f64(age?.max(0.0) / 1000.0).ok()?
     };
     Some(Lag { time, bytes: Some(bytes) })
@@ -234,8 +248,8 @@ fn lag(end: Option<u64>, has: Option<u64>, age: Option<f64>) -> Option<Lag> {
 mod tests {
     use super::*;
 
-    fn interpret(columns: [Option<&str>; COLUMNS]) -> Result<Facts, Fault> {
-        super::interpret(columns, &Senders::default())
+    fn interpret(columns: [Option<&str>; COLUMN_COUNT]) -> Result<Facts, ProbeError> {
+        super::interpret(columns, &WalSenderCache::default())
     }
 
     fn replica(replayed: &'static str, end: &'static str, stream: &'static str) -> Facts {
@@ -256,36 +270,36 @@ mod tests {
         .unwrap_or_else(|fault| panic!("{fault}"))
     }
 
-    /// Two looks at who follows could contradict each other while the primary dies.
+    /// Two reads of the followers could contradict each other while the primary is dying.
     #[test]
-    fn who_follows_is_asked_once() {
-        assert_eq!(FACTS.matches("FROM pg_stat_replication").count(), 1);
+    fn followers_are_read_once() {
+        assert_eq!(FACTS_QUERY.matches("FROM pg_stat_replication").count(), 1);
     }
 
     #[test]
-    fn a_replica_that_has_everything_has_no_lag() {
+    fn caught_up_replica_has_no_lag() {
         let facts = replica("100", "100", "streaming");
         assert_eq!(facts.lag, Some(Lag { time: Duration::ZERO, bytes: Some(0) }));
         assert_eq!((facts.role, facts.streaming, facts.offset), (Some(Role::Replica), Some(true), Some(100)));
     }
 
     #[test]
-    fn a_message_is_never_younger_than_it_was_and_a_clock_that_was_set_back_tells_nothing() {
+    fn message_age_rounds_up_and_rejects_negative() {
         assert_eq!(replica("100", "100", "silent").last_message, Some(Duration::from_millis(40_001)));
-        for told in ["-1", "-5000", "", "NaN"] {
-            assert_eq!(message_age(told), None, "{told}");
+        for input in ["-1", "-5000", "", "NaN"] {
+            assert_eq!(message_age(input), None, "{input}");
         }
     }
 
     #[test]
-    fn lag_counts_what_is_not_replayed_or_not_even_received() {
+    fn lag_includes_unreplayed_and_unreceived_wal() {
         let lag = |ms, bytes| Some(Lag { time: Duration::from_millis(ms), bytes: Some(bytes) });
         assert_eq!(replica("60", "100", "streaming").lag, lag(2500, 40));
         assert_eq!(replica("100", "140", "streaming").lag, lag(2500, 40));
     }
 
     #[test]
-    fn lag_is_unknown_while_it_does_not_stream() {
+    fn lag_is_unknown_while_not_streaming() {
         for (stream, streaming) in
             [("none", Some(false)), ("waiting", Some(false)), ("silent", Some(false)), ("hidden", None)]
         {
@@ -295,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_without_the_right_to_look_does_not_say_that_it_is_not_synchronous() {
+    fn hidden_view_leaves_synchronous_unknown() {
         let primary = |stream, sync| {
             let waits = r#"{"waits_for":[{"name":"back"}],"completed":700}"#;
             interpret([
@@ -320,6 +334,6 @@ mod tests {
         let waiting =
             interpret([Some("f"), Some("7"), None, None, None, Some("none"), None, None, None, None, None, None]);
         assert_eq!(waiting.map(|facts| facts.synchronous).ok(), Some(None), "commits hang: nothing new is known");
-        assert!(interpret([None; COLUMNS]).is_err());
+        assert!(interpret([None; COLUMN_COUNT]).is_err());
     }
 }

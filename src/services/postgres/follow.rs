@@ -1,9 +1,8 @@
 //! `postgres.follow`.
 //!
-//! Several changes, in an order in which a look tells what is left after a crash at any point: the
-//! data is rewound (which writes `standby.signal` as its last, and is not done again where that is
-//! there), the server is started, its settings are put right. A server is never started without
-//! `standby.signal`: it would be a second primary.
+//! Rewinds the data directory, starts the server, and corrects its settings, in that order, so that an observation
+//! shows what remains after a crash at any point. The rewind writes `standby.signal` last, and is skipped if that file
+//! exists. A server is never started without `standby.signal`, because it would be a second primary.
 
 mod data;
 mod diverged;
@@ -14,51 +13,51 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use self::data::{Data, Place, Process};
-use self::diverged::diverged;
-use self::leader::Leader;
-use self::settings::Settings;
-use super::{OnDiverged, PostgresFollow, literal};
+use self::data::{DataDir, DirState, ServerProcess};
+use self::diverged::detect_divergence;
+use self::leader::PrimaryState;
+use self::settings::ConfigBackup;
+use super::{OnDiverged, PostgresFollow, quote_literal};
 use crate::clients::Failure;
 use crate::clients::postgres::{Session, connect};
-use crate::clients::postgres_program::{Ended, Program, Target};
+use crate::clients::postgres_program::{ProcessOutput, Program, Target};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{LOOK, until};
+use crate::services::action::phases::{READ_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
-/// How long a look waits for the standby to receive what the new primary had when it began.
-const ADVANCE: Duration = Duration::from_secs(2);
+/// Maximum time that an observation waits for the standby to reach the position that the new primary had at its start.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a server that was just started gets to stream, or to show that it cannot.
-const FIRST_STREAM: Duration = Duration::from_secs(6);
+/// Time allowed for a newly started server to begin streaming, or to show that it cannot.
+const FIRST_STREAM_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How long the start may take: it replays what the rewind left.
-const START: Duration = Duration::from_secs(120);
+/// Timeout for starting the server, which replays the WAL left by the rewind.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Brings an old primary back as a standby.
+/// Rejoins an old primary as a standby.
 pub(super) struct Follow {
     params: PostgresFollow,
-    data: Data,
+    data_dir: DataDir,
 }
 
-/// How the standby stands.
-struct Standby {
-    /// It streams from the new primary, on its timeline, and has all that it had a moment ago.
-    streams: bool,
-    /// Its slot is the one that was said, and it would take writes once it is promoted.
-    settled: bool,
-    told: String,
+/// The state of the running standby.
+struct StandbyState {
+    /// True if it streams from the new primary, on its timeline, and has reached its recent position.
+    is_streaming: bool,
+    /// True if it uses the configured slot and would accept writes after a promotion.
+    is_configured: bool,
+    evidence: String,
 }
 
-/// Why there is nothing to go on with.
-enum Stopped {
+/// The reason why the rejoin cannot continue.
+enum FollowError {
     Failed(Failure),
     Denied(Denied),
-    /// A program ended with an error: for a person.
-    Said(String),
+    /// A permanent error, such as a failed program, that needs an operator.
+    Refused(String),
 }
 
-impl From<Failure> for Stopped {
+impl From<Failure> for FollowError {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
@@ -66,100 +65,108 @@ impl From<Failure> for Stopped {
 
 impl Follow {
     pub(super) fn new(params: PostgresFollow) -> Self {
-        Self { data: Data::new(&params.data_directory), params }
+        Self { data_dir: DataDir::new(&params.data_directory), params }
     }
 
-    async fn standby(
+    async fn standby_state(
         &self,
         target: &Target,
-        leader: &Leader,
+        primary: &PrimaryState,
         session: &Session,
-        until: Instant,
-    ) -> Result<Standby, Failure> {
-        let slot = literal(self.params.slot.as_deref().unwrap_or_default());
+        deadline: Instant,
+    ) -> Result<StandbyState, Failure> {
+        let slot = quote_literal(self.params.slot.as_deref().unwrap_or_default());
         let sql = format!(
             "SELECT (current_setting('primary_slot_name') = {slot} AND NOT EXISTS (SELECT 1 FROM pg_settings WHERE \
              name = 'default_transaction_read_only' AND setting = 'on' AND source = 'configuration file') \
              AND NOT EXISTS (SELECT 1 FROM pg_replication_slots WHERE {}))::text",
-            stale_slot(leader)
+            stale_slot_condition(primary)
         );
-        let settled = session.value(&sql, until).await? == "true" && would_hang(session, until).await?.is_none();
+        let is_configured = session.query_value(&sql, deadline).await? == "true"
+            && blocking_standby_names(session, deadline).await?.is_none();
         let sql = "SELECT coalesce(status, ''), coalesce(sender_host, ''), coalesce(sender_port::text, ''), \
                    coalesce(slot_name, ''), coalesce(received_tli::text, '') FROM pg_stat_wal_receiver";
-        let Some(row) = session.run(sql, until).await?.first else {
-            let told = "in recovery; receives nothing yet".into();
-            return Ok(Standby { streams: false, settled, told });
+        let Some(row) = session.run(sql, deadline).await?.first else {
+            let evidence = "in recovery; receives nothing yet".into();
+            return Ok(StandbyState { is_streaming: false, is_configured, evidence });
         };
         let row: Vec<String> = row.into_iter().flatten().collect();
         let [status, host, port, slot, timeline] = row.as_slice() else {
             return Err(Failure::unknown("postgres: the receiver of WAL is not told whole"));
         };
         let slot = if slot.is_empty() { String::new() } else { format!(" through the slot {slot}") };
-        let mut told = format!("in recovery; {status} from {host}:{port}{slot} on timeline {timeline}");
-        let mut streams = status == "streaming" && target.is_at(host, port);
-        if streams && *timeline != leader.timeline {
-            (streams, told) = (false, format!("{told}; the source is on {}", leader.timeline));
+        let mut evidence = format!("in recovery; {status} from {host}:{port}{slot} on timeline {timeline}");
+        let mut is_streaming = status == "streaming" && target.is_at(host, port);
+        if is_streaming && *timeline != primary.timeline {
+            (is_streaming, evidence) = (false, format!("{evidence}; the source is on {}", primary.timeline));
         }
-        if streams && !self.advances(leader, session, until).await? {
-            (streams, told) = (false, format!("{told}; it has not received yet what the source had"));
+        if is_streaming && !self.wait_for_catch_up(primary, session, deadline).await? {
+            (is_streaming, evidence) = (false, format!("{evidence}; it has not received yet what the source had"));
         }
-        let waiting = session.run(UNREAD_SLOTS, until).await?.first.into_iter().flatten().flatten().next();
-        if let Some(slots) = waiting.filter(|slots| !slots.is_empty()) {
-            told = format!("{told}; nobody reads its slots {slots}, which hold back its log: drop what is not needed");
+        let inactive = session.run(INACTIVE_SLOTS_QUERY, deadline).await?.first.into_iter().flatten().flatten().next();
+        if let Some(slots) = inactive.filter(|slots| !slots.is_empty()) {
+            evidence =
+                format!("{evidence}; nobody reads its slots {slots}, which hold back its log: drop what is not needed");
         }
-        Ok(Standby { streams, settled, told })
+        Ok(StandbyState { is_streaming, is_configured, evidence })
     }
 
-    /// Does it come to have what the source had?
-    async fn advances(&self, leader: &Leader, session: &Session, until: Instant) -> Result<bool, Failure> {
+    /// True if the standby reaches the source's recorded position in time.
+    async fn wait_for_catch_up(
+        &self,
+        primary: &PrimaryState,
+        session: &Session,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
         let sql = "SELECT (greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'::pg_lsn)::text";
-        let wait = until.min(Instant::now() + ADVANCE);
+        let wait_until = deadline.min(Instant::now() + CATCH_UP_TIMEOUT);
         loop {
-            let has: u64 = session.value(sql, until).await?.parse().unwrap_or_default();
-            if has >= leader.position || Instant::now() >= wait {
-                return Ok(has >= leader.position);
+            let position: u64 = session.query_value(sql, deadline).await?.parse().unwrap_or_default();
+            if position >= primary.position || Instant::now() >= wait_until {
+                return Ok(position >= primary.position);
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    async fn look(&self, context: &ActionContext) -> Result<Standby, Failure> {
-        let until = until(context, LOOK);
+    async fn fetch_state(&self, context: &ActionContext) -> Result<StandbyState, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
         let target = Target::read(&self.params.source)?;
-        let session = connect(&self.params.url, self.params.ca_file.as_deref(), until).await?;
-        if session.value("SELECT pg_is_in_recovery()::text", until).await? != "true" {
+        let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
+        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? != "true" {
             return Err(Failure::refused("it takes writes: it runs as a primary; stop it first"));
         }
-        let leader = Leader::look(&self.params, until).await?;
-        self.standby(&target, &leader, &session, until).await
+        let primary = PrimaryState::fetch(&self.params, deadline).await?;
+        self.standby_state(&target, &primary, &session, deadline).await
     }
 
-    /// The new primary takes writes, is of the same cluster, and has the slot.
-    async fn source(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), Failure> {
-        let until = until(context, LOOK);
-        let session = connect(&self.params.source, self.params.ca_file.as_deref(), until).await?;
-        if session.value("SELECT pg_is_in_recovery()::text", until).await? == "true" {
+    /// Checks that the new primary accepts writes, belongs to the same cluster, and has the slot.
+    async fn check_source(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let session = connect(&self.params.source, self.params.ca_file.as_deref(), deadline).await?;
+        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
             return Err(Failure::refused("the source is in recovery: it is no primary to follow"));
         }
-        let theirs = session.value("SELECT system_identifier::text FROM pg_control_system()", until).await?;
-        let told = self.control_data(owner, until).await?;
-        let ours = self.data.identifier(&told.output).ok_or_else(|| {
+        let source_id =
+            session.query_value("SELECT system_identifier::text FROM pg_control_system()", deadline).await?;
+        let control = self.control_data(owner, deadline).await?;
+        let local_id = self.data_dir.parse_system_identifier(&control.output).ok_or_else(|| {
             Failure::refused(format!(
                 "the system identifier of the data directory is not known: {}: {}",
-                told.how, told.said
+                control.how, control.said
             ))
         })?;
-        if ours != theirs {
+        if local_id != source_id {
             return Err(Failure::refused(format!(
-                "another cluster: the system identifier of the source is {theirs}, that of the data directory {ours}"
+                "another cluster: the system identifier of the source is {source_id}, that of the data directory {local_id}"
             )));
         }
         let Some(slot) = &self.params.slot else { return Ok(()) };
         let sql = format!(
             "SELECT count(*)::text FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name = {}",
-            literal(slot)
+            quote_literal(slot)
         );
-        match session.value(&sql, until).await?.as_str() {
+        match session.query_value(&sql, deadline).await?.as_str() {
             "1" => Ok(()),
             _ => Err(Failure::refused(format!(
                 "the source has no slot {slot}; make it with SELECT pg_create_physical_replication_slot('{slot}', true)"
@@ -176,161 +183,175 @@ impl Follow {
         }
     }
 
-    /// Is there anything that can be done? Of a stopped server, with what it needs.
-    async fn ready(&self, context: &ActionContext) -> Result<Place, Failure> {
-        let place = self.data.place()?;
-        match self.data.process() {
-            Process::Primary { pid } => Err(Failure::refused(format!(
+    /// Checks that the rejoin is possible, and returns the state of the data directory. For a stopped server, also
+    /// checks the source.
+    async fn precheck(&self, context: &ActionContext) -> Result<DirState, Failure> {
+        let layout = self.data_dir.state()?;
+        match self.data_dir.process() {
+            ServerProcess::Primary { pid } => Err(Failure::refused(format!(
                 "the old server runs (process {pid} of {}), and is no standby: stop it first",
-                self.data.path().display()
+                self.data_dir.path().display()
             ))),
-            Process::Standby { .. } => Ok(place),
-            Process::None => {
-                if let Place::Whole { owner } = place {
-                    self.source(context, owner).await?;
+            ServerProcess::Standby { .. } => Ok(layout),
+            ServerProcess::None => {
+                if let DirState::Present { owner } = layout {
+                    self.check_source(context, owner).await?;
                 }
-                Ok(place)
+                Ok(layout)
             }
         }
     }
 
-    /// All that is left to do.
-    async fn bring_back(&self, context: &ActionContext) -> Result<String, Stopped> {
+    /// Performs all remaining work.
+    async fn rejoin(&self, context: &ActionContext) -> Result<String, FollowError> {
         let target = Target::read(&self.params.source)?;
-        let place = self.ready(context).await?;
-        let mut told = String::from("it runs");
-        if let Process::None = self.data.process() {
-            told = match place {
-                // The rewind writes it as its last; a second one would refuse what is a standby already.
-                Place::Whole { .. } if self.data.has_signal() => "it was rewound already".into(),
-                Place::Whole { owner } if self.is_twin(context, owner).await? => {
-                    let why = "it and the source are primaries on timelines of the same number";
-                    format!("{why}: {}", self.replace(context, &target, owner).await?)
+        let layout = self.precheck(context).await?;
+        let mut evidence = String::from("it runs");
+        if let ServerProcess::None = self.data_dir.process() {
+            evidence = match layout {
+                // The rewind writes the signal file last. A second rewind would refuse a directory that is already a
+                // standby.
+                DirState::Present { .. } if self.data_dir.has_standby_signal() => "it was rewound already".into(),
+                DirState::Present { owner } if self.has_twin_timeline(context, owner).await? => {
+                    let reason = "it and the source are primaries on timelines of the same number";
+                    format!("{reason}: {}", self.replace_data(context, &target, owner).await?)
                 }
-                Place::Whole { owner } => self.rewind(context, &target, owner).await?,
-                Place::Swapping { .. } => self.swap(context).await?,
+                DirState::Present { owner } => self.rewind(context, &target, owner).await?,
+                DirState::Swapping { .. } => self.swap(context).await?,
             };
-            Settings::of(self.data.path()).give_back(place.owner()).await?;
-            self.start(context, place.owner()).await?;
+            ConfigBackup::new(self.data_dir.path()).restore(layout.owner()).await?;
+            self.start(context, layout.owner()).await?;
         }
-        if let Some(why) = self.cannot_stream(context).await? {
-            self.stop(context, place.owner()).await?;
-            told = format!("{why}: {}", self.replace(context, &target, place.owner()).await?);
-            Settings::of(self.data.path()).give_back(place.owner()).await?;
-            self.start(context, place.owner()).await?;
+        if let Some(reason) = self.wait_for_streaming(context).await? {
+            self.stop(context, layout.owner()).await?;
+            evidence = format!("{reason}: {}", self.replace_data(context, &target, layout.owner()).await?);
+            ConfigBackup::new(self.data_dir.path()).restore(layout.owner()).await?;
+            self.start(context, layout.owner()).await?;
         }
-        if let Some(names) = self.settle(context, &target).await? {
-            told =
-                format!("{told}; synchronous_standby_names was '{names}' and is cleared: no such standby follows it");
+        if let Some(names) = self.fix_settings(context, &target).await? {
+            evidence = format!(
+                "{evidence}; synchronous_standby_names was '{names}' and is cleared: no such standby follows it"
+            );
         }
-        Ok(told)
+        Ok(evidence)
     }
 
-    /// Waits until the running standby streams. Returns why it never will, if that shows meanwhile.
-    async fn cannot_stream(&self, context: &ActionContext) -> Result<Option<String>, Failure> {
-        let end = until(context, FIRST_STREAM);
+    /// Waits until the running standby streams. Returns the reason if it turns out that it never will.
+    async fn wait_for_streaming(&self, context: &ActionContext) -> Result<Option<String>, Failure> {
+        let deadline = call_deadline(context, FIRST_STREAM_TIMEOUT);
         loop {
-            let why = diverged(&self.params, until(context, LOOK)).await?;
-            if why.is_some() || Instant::now() >= end || self.look(context).await?.streams {
-                return Ok(why);
+            let reason = detect_divergence(&self.params, call_deadline(context, READ_TIMEOUT)).await?;
+            if reason.is_some() || Instant::now() >= deadline || self.fetch_state(context).await?.is_streaming {
+                return Ok(reason);
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
 
     /// Stops a standby that has to be replaced.
-    async fn stop(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), Stopped> {
+    async fn stop(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), FollowError> {
         let mut program = self.program("pg_ctl", owner);
         program.arguments = ["stop", "-w", "-m", "fast", "-D"].map(Into::into).into();
-        program.arguments.push(self.data.path().into());
-        context.permit().map_err(Stopped::Denied)?;
-        let ended = program.run(until(context, START), None).await?;
-        if ended.well { Ok(()) } else { Err(Failure::unknown(format!("{}: {}", ended.how, ended.said)).into()) }
+        program.arguments.push(self.data_dir.path().into());
+        context.permit().map_err(FollowError::Denied)?;
+        let process = program.run(call_deadline(context, START_TIMEOUT), None).await?;
+        if process.well { Ok(()) } else { Err(Failure::unknown(format!("{}: {}", process.how, process.said)).into()) }
     }
 
-    /// Puts a new copy of the source in the place of the stopped server's data, which is kept.
-    async fn replace(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> Result<String, Stopped> {
-        Settings::of(self.data.path()).keep().await?;
-        self.copy(context, target, owner).await?;
+    /// Replaces the stopped server's data with a new copy of the source. The old data is retained.
+    async fn replace_data(
+        &self,
+        context: &ActionContext,
+        target: &Target,
+        owner: (u32, u32),
+    ) -> Result<String, FollowError> {
+        ConfigBackup::new(self.data_dir.path()).save().await?;
+        self.base_backup(context, target, owner).await?;
         self.swap(context).await
     }
 
-    /// What `pg_controldata` prints for the data directory.
-    async fn control_data(&self, owner: (u32, u32), until: Instant) -> Result<Ended, Failure> {
+    /// Runs `pg_controldata` on the data directory.
+    async fn control_data(&self, owner: (u32, u32), deadline: Instant) -> Result<ProcessOutput, Failure> {
         let mut control = self.program("pg_controldata", owner);
-        control.arguments = vec!["-D".into(), self.data.path().into()];
-        control.run(until, None).await
+        control.arguments = vec!["-D".into(), self.data_dir.path().into()];
+        control.run(deadline, None).await
     }
 
-    /// True if the stopped primary is on a timeline of the same number as the source, which `pg_rewind` would take
-    /// for one that needs no rewind.
-    async fn is_twin(&self, context: &ActionContext, owner: (u32, u32)) -> Result<bool, Failure> {
-        let until = until(context, LOOK);
-        let control = self.control_data(owner, until).await?;
-        Ok(self.data.timeline(&control.output) == Some(Leader::look(&self.params, until).await?.timeline))
+    /// True if the stopped primary's timeline has the same number as the source's. `pg_rewind` would wrongly conclude
+    /// that no rewind is needed.
+    async fn has_twin_timeline(&self, context: &ActionContext, owner: (u32, u32)) -> Result<bool, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let control = self.control_data(owner, deadline).await?;
+        Ok(self.data_dir.parse_timeline(&control.output)
+            == Some(PrimaryState::fetch(&self.params, deadline).await?.timeline))
     }
 
-    async fn rewind(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> Result<String, Stopped> {
+    async fn rewind(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> Result<String, FollowError> {
         let mut program = self.program("pg_rewind", owner);
-        program.arguments = vec!["--target-pgdata".into(), self.data.path().into(), "--source-server".into()];
+        program.arguments = vec!["--target-pgdata".into(), self.data_dir.path().into(), "--source-server".into()];
         program.arguments.extend([target.url.clone().into(), "--write-recovery-conf".into()]);
-        if let Some(folder) = &self.params.config_directory {
+        if let Some(dir) = &self.params.config_directory {
             let mut option = std::ffi::OsString::from("--config-file=");
-            option.push(folder.join("postgresql.conf"));
+            option.push(dir.join("postgresql.conf"));
             program.arguments.push(option);
         }
         program.environment = target.environment();
-        context.permit().map_err(Stopped::Denied)?;
-        let by = until(context, context.left());
-        let source = connect(&self.params.source, self.params.ca_file.as_deref(), by).await?;
-        let had = leader::checkpoint(context, &source, by).await.map_err(Stopped::Denied)?;
-        had.map_err(|failure| Failure { kind: failure.kind.before_sending(), ..failure })?;
-        Settings::of(self.data.path()).keep().await?;
-        context.permit().map_err(Stopped::Denied)?;
-        let ended = program.run(until(context, context.left()), Some(target)).await?;
-        if ended.well && self.data.has_signal() {
-            return Ok(ended.said);
+        context.permit().map_err(FollowError::Denied)?;
+        let deadline = call_deadline(context, context.remaining());
+        let source = connect(&self.params.source, self.params.ca_file.as_deref(), deadline).await?;
+        let checkpointed = leader::ensure_checkpoint(context, &source, deadline).await.map_err(FollowError::Denied)?;
+        checkpointed.map_err(|failure| Failure { kind: failure.kind.before_sending(), ..failure })?;
+        ConfigBackup::new(self.data_dir.path()).save().await?;
+        context.permit().map_err(FollowError::Denied)?;
+        let process = program.run(call_deadline(context, context.remaining()), Some(target)).await?;
+        if process.well && self.data_dir.has_standby_signal() {
+            return Ok(process.said);
         }
-        let reason = format!("{}: {}", ended.how, ended.said);
+        let reason = format!("{}: {}", process.how, process.said);
         match self.params.on_diverged {
-            OnDiverged::Refuse => Err(Stopped::Said(format!(
+            OnDiverged::Refuse => Err(FollowError::Refused(format!(
                 "it cannot be rewound; `on_diverged = \"base_backup\"` would make a new copy in its place: {reason}"
             ))),
-            OnDiverged::BaseBackup => self.replace(context, target, owner).await,
+            OnDiverged::BaseBackup => self.replace_data(context, target, owner).await,
         }
     }
 
-    /// Makes a copy of the new primary beside the data directory.
-    async fn copy(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> Result<(), Stopped> {
-        context.permit().map_err(Stopped::Denied)?;
-        let folder = self.data.new_folder(owner).await?;
+    /// Makes a base backup of the new primary next to the data directory.
+    async fn base_backup(
+        &self,
+        context: &ActionContext,
+        target: &Target,
+        owner: (u32, u32),
+    ) -> Result<(), FollowError> {
+        context.permit().map_err(FollowError::Denied)?;
+        let dir = self.data_dir.create_copy_dir(owner).await?;
         let mut program = self.program("pg_basebackup", owner);
         program.arguments = ["--write-recovery-conf", "--wal-method=stream", "--checkpoint=fast", "--no-password"]
             .map(Into::into)
             .into();
-        program.arguments.extend(["--pgdata".into(), folder.into(), "--dbname".into(), target.url.clone().into()]);
+        program.arguments.extend(["--pgdata".into(), dir.into(), "--dbname".into(), target.url.clone().into()]);
         if let Some(slot) = &self.params.slot {
             program.arguments.extend(["--slot".into(), slot.into()]);
         }
         program.environment = target.environment();
-        context.permit().map_err(Stopped::Denied)?;
-        let ended = program.run(until(context, context.left()), Some(target)).await?;
-        if !ended.well {
-            return Err(Stopped::Said(format!("{}: {}", ended.how, ended.said)));
+        context.permit().map_err(FollowError::Denied)?;
+        let process = program.run(call_deadline(context, context.remaining()), Some(target)).await?;
+        if !process.well {
+            return Err(FollowError::Refused(format!("{}: {}", process.how, process.said)));
         }
-        Ok(self.data.is_ready().await?)
+        Ok(self.data_dir.mark_copy_ready().await?)
     }
 
-    /// Puts the copy in the place of the data directory, which is kept.
-    async fn swap(&self, context: &ActionContext) -> Result<String, Stopped> {
-        context.permit().map_err(Stopped::Denied)?;
-        let aside = self.data.swap().await?;
-        Ok(format!("a new copy of the source is in its place; what was there is in {}", aside.display()))
+    /// Replaces the data directory with the copy. The old directory is retained.
+    async fn swap(&self, context: &ActionContext) -> Result<String, FollowError> {
+        context.permit().map_err(FollowError::Denied)?;
+        let old_dir = self.data_dir.swap().await?;
+        Ok(format!("a new copy of the source is in its place; what was there is in {}", old_dir.display()))
     }
 
-    async fn start(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), Stopped> {
-        if !self.data.has_signal() {
-            return Err(Stopped::Said("it has no standby.signal, and would start as a primary".into()));
+    async fn start(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), FollowError> {
+        if !self.data_dir.has_standby_signal() {
+            return Err(FollowError::Refused("it has no standby.signal, and would start as a primary".into()));
         }
         let program = match self.params.start.split_first() {
             Some((path, arguments)) => Program {
@@ -340,95 +361,97 @@ impl Follow {
                 owner: None,
             },
             None => {
-                let folder = self.params.config_directory.as_deref().unwrap_or(self.data.path());
-                let seconds = START.min(context.left() / 2).as_secs().max(1).to_string();
-                let log = self.data.path().join("failoverd-start.log");
+                let dir = self.params.config_directory.as_deref().unwrap_or(self.data_dir.path());
+                let seconds = START_TIMEOUT.min(context.remaining() / 2).as_secs().max(1).to_string();
+                let log = self.data_dir.path().join("failoverd-start.log");
                 let mut program = self.program("pg_ctl", owner);
                 program.arguments = vec!["start".into(), "-w".into(), "-t".into(), seconds.into(), "-D".into()];
-                program.arguments.extend([folder.into(), "-l".into(), log.into()]);
+                program.arguments.extend([dir.into(), "-l".into(), log.into()]);
                 program
             }
         };
-        context.permit().map_err(Stopped::Denied)?;
-        let ended = program.run(until(context, START), None).await?;
-        if ended.well {
+        context.permit().map_err(FollowError::Denied)?;
+        let process = program.run(call_deadline(context, START_TIMEOUT), None).await?;
+        if process.well {
             return Ok(());
         }
-        // It may be on its way all the same.
-        Err(Failure::unknown(format!("{}: {}", ended.how, ended.said)).into())
+        // The server may still be starting.
+        Err(Failure::unknown(format!("{}: {}", process.how, process.said)).into())
     }
 
-    /// The rewind copies the new primary's own settings: its slot from when it was a standby. And an
-    /// old fence would still hold when this server is promoted some day, and its commits would wait for the standby
-    /// that is the primary now. Returns the `synchronous_standby_names` that it cleared.
-    async fn settle(&self, context: &ActionContext, target: &Target) -> Result<Option<String>, Stopped> {
-        let by = until(context, LOOK);
-        let session = connect(&self.params.url, self.params.ca_file.as_deref(), by).await?;
-        let leader = Leader::look(&self.params, by).await?;
-        if self.standby(target, &leader, &session, by).await?.settled {
+    /// Corrects the standby's settings, and returns the `synchronous_standby_names` that it cleared. The rewind copies
+    /// the new primary's settings, including the slot from its time as a standby. Also, after a future promotion, an
+    /// old fence would still apply, and commits would wait for the standby that is now the primary.
+    async fn fix_settings(&self, context: &ActionContext, target: &Target) -> Result<Option<String>, FollowError> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
+        let primary = PrimaryState::fetch(&self.params, deadline).await?;
+        if self.standby_state(target, &primary, &session, deadline).await?.is_configured {
             return Ok(None);
         }
-        // It was for the standby that is the primary now, and would hold back log for ever.
+        // This slot served the standby that is now the primary, and would retain WAL forever.
         let sql = format!(
             "SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots WHERE {}",
-            stale_slot(&leader)
+            stale_slot_condition(&primary)
         );
-        context.permit().map_err(Stopped::Denied)?;
-        session.run(&sql, by).await?;
+        context.permit().map_err(FollowError::Denied)?;
+        session.run(&sql, deadline).await?;
         let slot = match &self.params.slot {
-            Some(slot) => format!("ALTER SYSTEM SET primary_slot_name = {}", literal(slot)),
+            Some(slot) => format!("ALTER SYSTEM SET primary_slot_name = {}", quote_literal(slot)),
             None => "ALTER SYSTEM SET primary_slot_name = ''".to_owned(),
         };
-        let names = would_hang(&session, by).await?;
+        let names = blocking_standby_names(&session, deadline).await?;
         let clear = names.as_ref().map(|_| "ALTER SYSTEM SET synchronous_standby_names = ''");
-        let rest = [slot.as_str(), "ALTER SYSTEM RESET default_transaction_read_only", "SELECT pg_reload_conf()"];
-        for sql in clear.into_iter().chain(rest) {
-            context.permit().map_err(Stopped::Denied)?;
-            session.run(sql, by).await?;
+        let statements = [slot.as_str(), "ALTER SYSTEM RESET default_transaction_read_only", "SELECT pg_reload_conf()"];
+        for sql in clear.into_iter().chain(statements) {
+            context.permit().map_err(FollowError::Denied)?;
+            session.run(sql, deadline).await?;
         }
         Ok(names)
     }
 }
 
-/// The standby's `synchronous_standby_names`, if every commit would wait for ever after its promotion.
-async fn would_hang(session: &Session, until: Instant) -> Result<Option<String>, Failure> {
+/// Returns the standby's `synchronous_standby_names` if every commit would hang after its promotion.
+async fn blocking_standby_names(session: &Session, deadline: Instant) -> Result<Option<String>, Failure> {
     let sql = "SELECT current_setting('synchronous_standby_names'), \
                (SELECT coalesce(string_agg(application_name, ','), '') FROM pg_stat_replication)";
-    let mut row = session.row(sql, until).await?.into_iter().map(Option::unwrap_or_default);
+    let mut row = session.query_row(sql, deadline).await?.into_iter().map(Option::unwrap_or_default);
     let (names, followers) = (row.next().unwrap_or_default(), row.next().unwrap_or_default());
-    Ok(super::standby::hangs(&names, &followers).map(|_| names))
+    Ok(super::standby::commit_hang_reason(&names, &followers).map(|_| names))
 }
 
-/// The slots that hold back log and that nobody reads.
-const UNREAD_SLOTS: &str = "SELECT coalesce(string_agg(slot_name, ', '), '') FROM pg_replication_slots \
+/// Selects the inactive slots that retain WAL.
+const INACTIVE_SLOTS_QUERY: &str = "SELECT coalesce(string_agg(slot_name, ', '), '') FROM pg_replication_slots \
                             WHERE NOT active AND restart_lsn IS NOT NULL";
 
-/// The slot here that the new primary read from while it was a standby of this server.
-fn stale_slot(leader: &Leader) -> String {
-    format!("NOT active AND slot_type = 'physical' AND slot_name = {}", literal(&leader.former_slot))
+/// Returns the SQL condition for the local slot that the new primary used while it was this server's standby.
+fn stale_slot_condition(primary: &PrimaryState) -> String {
+    format!("NOT active AND slot_type = 'physical' AND slot_name = {}", quote_literal(&primary.former_slot))
 }
 
 impl Action for Follow {
     async fn observe(&self, context: &ActionContext) -> Observed {
         let not_done = |evidence: String| Observed::NotDone { evidence, before: Value::Null };
-        if let Err(failure) = self.ready(context).await {
-            return failure.observed();
+        if let Err(failure) = self.precheck(context).await {
+            return failure.into_observed();
         }
-        let Process::Standby { pid } = self.data.process() else {
+        let ServerProcess::Standby { pid } = self.data_dir.process() else {
             return not_done("the server is stopped".into());
         };
-        match self.look(context).await {
-            Ok(Standby { streams: true, settled: true, told }) => Observed::Done { evidence: told },
-            Ok(Standby { settled: false, told, .. }) => {
-                not_done(format!("{told}; its settings are not as they should be"))
+        match self.fetch_state(context).await {
+            Ok(StandbyState { is_streaming: true, is_configured: true, evidence }) => Observed::Done { evidence },
+            Ok(StandbyState { is_configured: false, evidence, .. }) => {
+                not_done(format!("{evidence}; its settings are not as they should be"))
             }
-            Ok(Standby { told, .. }) => match diverged(&self.params, until(context, LOOK)).await {
-                Ok(Some(why)) => not_done(format!("{told}; {why}")),
-                Ok(None) => Observed::InProgress { evidence: told },
-                Err(failure) => failure.observed(),
-            },
+            Ok(StandbyState { evidence, .. }) => {
+                match detect_divergence(&self.params, call_deadline(context, READ_TIMEOUT)).await {
+                    Ok(Some(reason)) => not_done(format!("{evidence}; {reason}")),
+                    Ok(None) => Observed::InProgress { evidence },
+                    Err(failure) => failure.into_observed(),
+                }
+            }
             Err(Failure { kind: crate::clients::FailureKind::Refused, reason, .. }) => Observed::Impossible { reason },
-            // It may well be on its way.
+            // The server may still be starting.
             Err(failure) => {
                 Observed::Unknown { reason: format!("the server runs (process {pid}): {}", failure.reason) }
             }
@@ -436,19 +459,19 @@ impl Action for Follow {
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        match self.bring_back(context).await {
-            Ok(told) => Ok(Applied::Accepted { evidence: told }),
-            Err(Stopped::Denied(denied)) => Err(denied),
-            Err(Stopped::Said(reason)) => Ok(Applied::Refused { reason, again: false }),
-            Err(Stopped::Failed(failure)) => Ok(failure.applied()),
+        match self.rejoin(context).await {
+            Ok(evidence) => Ok(Applied::Accepted { evidence }),
+            Err(FollowError::Denied(denied)) => Err(denied),
+            Err(FollowError::Refused(reason)) => Ok(Applied::Refused { reason, again: false }),
+            Err(FollowError::Failed(failure)) => Ok(failure.into_applied()),
         }
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.look(context).await {
-            Ok(Standby { streams: true, settled: true, told }) => Verified::yes(told),
-            Ok(Standby { told, .. }) => Verified::NotYet { evidence: told },
-            Err(failure) => failure.verified(),
+        match self.fetch_state(context).await {
+            Ok(StandbyState { is_streaming: true, is_configured: true, evidence }) => Verified::yes(evidence),
+            Ok(StandbyState { evidence, .. }) => Verified::NotYet { evidence },
+            Err(failure) => failure.into_verified(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! `postgres.promote`, and what all actions of PostgreSQL share.
+//! PostgreSQL actions and probe: `postgres.promote`, and the helpers that all actions share.
 
 mod aurora;
 mod data_settings;
@@ -15,13 +15,13 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use self::epoch::Stopped;
+use self::epoch::GuardError;
 use crate::clients::postgres::{Session, connect};
 use crate::clients::{Clients, Failure};
 use crate::ports::{Action, ActionContext, AnyAction, Denied, ReadyContext};
 use crate::services::action::family::actions;
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
-use crate::services::ready::failed;
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::services::ready::finding_from_failure;
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 pub use data_settings::{OnDiverged, PostgresCompareCounts, PostgresFollow, PostgresRestore};
@@ -42,11 +42,11 @@ mod timeline;
 mod write;
 
 actions! {
-    /// PostgreSQL, asked directly.
+    /// Actions that connect directly to PostgreSQL.
     PostgresAction {
         /// Promotes a standby.
         Promote(PostgresPromote) = "postgres.promote",
-        /// Runs SQL statements, or waits until a query has the expected answer.
+        /// Runs SQL statements, or waits until a query returns the expected result.
         Sql(PostgresSql) = "postgres.sql",
         /// Waits until the server accepts writes.
         VerifyWrite(PostgresVerifyWrite) = "postgres.verify_write",
@@ -61,10 +61,10 @@ actions! {
     }
 }
 
-/// Builds the action of this family.
+/// Builds a `postgres.*` action.
 ///
 /// # Errors
-/// What is wrong with its parameters.
+/// Fails if the parameters are invalid.
 pub fn build(action: PostgresAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     Ok(match action {
         PostgresAction::Promote(params) => Box::new(Promote::new(params)),
@@ -77,162 +77,163 @@ pub fn build(action: PostgresAction, _clients: Arc<Clients>) -> Result<Box<dyn A
     })
 }
 
-/// Refuses a server of another cluster, since an address may have come to lead elsewhere.
-async fn same_cluster(session: &Session, wanted: Option<&str>, until: Instant) -> Result<(), Failure> {
-    let Some(wanted) = wanted else { return Ok(()) };
+/// Rejects a server of another cluster, since an address may have been repointed.
+async fn check_cluster(session: &Session, expected: Option<&str>, deadline: Instant) -> Result<(), Failure> {
+    let Some(expected) = expected else { return Ok(()) };
     let sql = "SELECT system_identifier::text FROM pg_control_system()";
-    let actual = session.value(sql, until).await?;
-    if actual == wanted {
+    let actual = session.query_value(sql, deadline).await?;
+    if actual == expected {
         Ok(())
     } else {
-        Err(Failure::refused(format!("another cluster: its system identifier is {actual}, not {wanted}")))
+        Err(Failure::refused(format!("another cluster: its system identifier is {actual}, not {expected}")))
     }
 }
 
-/// A name as SQL reads it, with its capitals.
-fn identifier(name: &str) -> String {
+/// Quotes an SQL identifier, preserving its case.
+fn quote_identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// `table` or `schema.table` as SQL reads it.
-fn table(name: &str) -> String {
-    name.split('.').map(identifier).collect::<Vec<_>>().join(".")
+/// Quotes `table` or `schema.table`.
+fn quote_table(name: &str) -> String {
+    name.split('.').map(quote_identifier).collect::<Vec<_>>().join(".")
 }
 
-/// A text as SQL reads it, whatever `standard_conforming_strings` says.
-fn literal(text: &str) -> String {
+/// Quotes an SQL string literal, independently of `standard_conforming_strings`.
+fn quote_literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
 }
 
-/// Makes a standby writable. Needs PostgreSQL 12 or later.
+/// Makes a standby writable. Requires PostgreSQL 12 or later.
 ///
-/// Without `system_identifier` a server that is not in recovery is taken for promoted, whichever
-/// cluster it belongs to.
+/// Without `system_identifier`, any server that is not in recovery counts as promoted, whichever cluster it belongs to.
 /// <https://www.postgresql.org/docs/current/functions-admin.html#FUNCTIONS-RECOVERY-CONTROL>
 pub struct Promote {
     params: PostgresPromote,
 }
 
-/// What is asked of a server.
-struct Server {
-    recovering: bool,
-    /// Of what it says about itself, for the journal.
-    told: String,
+/// A server's recovery state.
+struct RecoveryState {
+    in_recovery: bool,
+    /// A description of the state, for the journal.
+    evidence: String,
 }
 
 impl Promote {
-    /// The action for these parameters.
+    /// Creates the action.
     pub fn new(params: PostgresPromote) -> Self {
         Self { params }
     }
 
-    async fn session(&self, until: Instant) -> Result<Session, Failure> {
-        connect(&self.params.url, self.params.ca_file.as_deref(), until).await
+    async fn connect(&self, deadline: Instant) -> Result<Session, Failure> {
+        connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await
     }
 
-    /// Looks at the server; a server of another cluster is refused, since an address may have come
-    /// to lead elsewhere.
-    async fn look(&self, session: &Session, until: Instant) -> Result<Server, Failure> {
-        same_cluster(session, self.params.system_identifier.as_deref(), until).await?;
-        let recovering = session.value("SELECT pg_is_in_recovery()::text", until).await? == "true";
-        let told = if recovering {
-            standby::not_managed(session, until).await?;
+    /// Reads the recovery state, and rejects a server of another cluster.
+    async fn fetch_state(&self, session: &Session, deadline: Instant) -> Result<RecoveryState, Failure> {
+        check_cluster(session, self.params.system_identifier.as_deref(), deadline).await?;
+        let in_recovery = session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true";
+        let evidence = if in_recovery {
+            standby::check_not_managed(session, deadline).await?;
             let sql = "SELECT coalesce(pg_last_wal_receive_lsn()::text, 'nothing'), \
                        coalesce(pg_last_wal_replay_lsn()::text, 'nothing')";
-            let mut row = session.row(sql, until).await?.into_iter().flatten();
+            let mut row = session.query_row(sql, deadline).await?.into_iter().flatten();
             let mut next = || row.next().unwrap_or_else(|| "nothing".into());
             let (received, replayed) = (next(), next());
-            let held_up = standby::held_up(session, until).await.unwrap_or_default();
-            format!("in recovery; received up to {received}, replayed up to {replayed}{held_up}")
+            let blockers = standby::describe_blocker(session, deadline).await.unwrap_or_default();
+            format!("in recovery; received up to {received}, replayed up to {replayed}{blockers}")
         } else {
             "not in recovery".into()
         };
-        Ok(Server { recovering, told })
+        Ok(RecoveryState { in_recovery, evidence })
     }
 }
 
 impl Action for Promote {
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        let until = until(&look.context, LOOK);
-        let session = match self.session(until).await {
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        let session = match self.connect(deadline).await {
             Ok(session) => session,
-            Err(failure) => return vec![failed("PostgreSQL standby", failure)],
+            Err(failure) => return vec![finding_from_failure("PostgreSQL standby", failure)],
         };
         let names = self.params.synchronous_standby_names.as_deref();
-        standby::ready(&session, self.params.system_identifier.as_deref(), names, until).await
+        standby::check_readiness(&session, self.params.system_identifier.as_deref(), names, deadline).await
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let until = until(context, LOOK);
-        let looked = async {
-            let session = self.session(until).await?;
-            let server = self.look(&session, until).await?;
-            if server.recovering {
-                epoch::ours(context, &session, until).await?;
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let fetch = async {
+            let session = self.connect(deadline).await?;
+            let state = self.fetch_state(&session, deadline).await?;
+            if state.in_recovery {
+                epoch::check(context, &session, deadline).await?;
             }
-            Ok::<_, Halt>(server)
+            Ok::<_, FencedReadError>(state)
         };
-        match looked.await {
-            Ok(Server { recovering: false, told }) => Observed::Done { evidence: told },
-            Ok(Server { recovering: true, told }) => Observed::NotDone { evidence: told, before: Value::Null },
-            Err(halt) => halt.observed(),
+        match fetch.await {
+            Ok(RecoveryState { in_recovery: false, evidence }) => Observed::Done { evidence },
+            Ok(RecoveryState { in_recovery: true, evidence }) => Observed::NotDone { evidence, before: Value::Null },
+            Err(halt) => halt.into_observed(),
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let ready = async {
-            let session = self.session(until).await?;
-            let server = self.look(&session, until).await?;
-            if server.recovering { Ok(session) } else { Err(Failure::again("not in recovery any more")) }
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let prepared = async {
+            let session = self.connect(deadline).await?;
+            let state = self.fetch_state(&session, deadline).await?;
+            if state.in_recovery { Ok(session) } else { Err(Failure::retryable("not in recovery any more")) }
         };
-        let session = match ready.await {
+        let session = match prepared.await {
             Ok(session) => session,
-            Err(failure) => return Ok(failure.not_sent()),
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
-        let guard = match epoch::mark(context, &session, until).await {
+        let guard = match epoch::record(context, &session, deadline).await {
             Ok(guard) => guard,
-            Err(stopped) => return stopped.not_sent(),
+            Err(error) => return error.not_sent(),
         };
         if let Some(names) = &self.params.synchronous_standby_names {
-            let setting = format!("ALTER SYSTEM SET synchronous_standby_names = {}", literal(names));
+            let setting = format!("ALTER SYSTEM SET synchronous_standby_names = {}", quote_literal(names));
             for sql in [setting.as_str(), "SELECT pg_reload_conf()"] {
                 context.permit()?;
-                if let Err(failure) = session.run(sql, until).await {
-                    // It takes no writes yet, so that nothing has come of it.
-                    return Ok(failure.not_sent());
+                if let Err(failure) = session.run(sql, deadline).await {
+                    // The server accepts no writes yet, so the setting has had no effect.
+                    return Ok(failure.into_not_sent());
                 }
             }
         }
-        // Without waiting: verify does that, and an answer in time keeps the outcome known.
-        match guard.call(context, &session, "pg_promote(false)", until).await {
-            Ok(asked) if asked == "true" => {
-                // Without a permit nobody is ended; the promotion is under way all the same.
-                let ended = match standby::clear(context, &session, until).await.unwrap_or_default() {
-                    0 => String::new(),
-                    ended => format!("; {ended} sessions that held up its replay were ended"),
-                };
-                Ok(Applied::Accepted { evidence: format!("PostgreSQL took the promotion{ended}{}", guard.told()) })
+        // Do not wait for the promotion: `verify` does that, and a prompt response keeps the outcome known.
+        match guard.call_guarded(context, &session, "pg_promote(false)", deadline).await {
+            Ok(accepted) if accepted == "true" => {
+                // Without a permit no session is terminated, but the promotion is already under way.
+                let terminated =
+                    match standby::terminate_blockers(context, &session, deadline).await.unwrap_or_default() {
+                        0 => String::new(),
+                        terminated => format!("; {terminated} sessions that held up its replay were ended"),
+                    };
+                Ok(Applied::Accepted {
+                    evidence: format!("PostgreSQL took the promotion{terminated}{}", guard.evidence_suffix()),
+                })
             }
             Ok(_) => Ok(Applied::Unknown { reason: "pg_promote answered false".into() }),
-            Err(Stopped::Halted(Halt::Blind(failure))) => Ok(failure.applied()),
-            Err(stopped) => stopped.not_sent(),
+            Err(GuardError::Halted(FencedReadError::Blind(failure))) => Ok(failure.into_applied()),
+            Err(error) => error.not_sent(),
         }
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let until = until(context, LOOK);
-        let session = match self.session(until).await {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let session = match self.connect(deadline).await {
             Ok(session) => session,
-            Err(failure) => return failure.verified(),
+            Err(failure) => return failure.into_verified(),
         };
-        match self.look(&session, until).await {
-            Ok(Server { recovering: false, .. }) => {
-                let place = write::Place { url: &self.params.url, ca_file: self.params.ca_file.as_deref() };
-                write::proven(context, place, &session, until).await
+        match self.fetch_state(&session, deadline).await {
+            Ok(RecoveryState { in_recovery: false, .. }) => {
+                let endpoint = write::ConnectParams { url: &self.params.url, ca_file: self.params.ca_file.as_deref() };
+                write::prove_writable(context, endpoint, &session, deadline).await
             }
-            Ok(Server { told, .. }) => Verified::NotYet { evidence: told },
-            Err(failure) => failure.verified(),
+            Ok(RecoveryState { evidence, .. }) => Verified::NotYet { evidence },
+            Err(failure) => failure.into_verified(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A PostgreSQL server.
+//! Parameters of the PostgreSQL probe.
 
 use std::path::PathBuf;
 
@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{CONNECTION, OURS, degraded, down, unknown};
+use crate::services::probe::causes::{CONNECTION, LOCAL, degraded, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::{file_is_there, lag_of_primary, not_empty};
+use crate::settings::common::{validate_file, validate_not_empty, warn_lag_on_primary};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::{SecretText, secrets};
@@ -46,7 +46,7 @@ pub struct PostgresProbe {
     pub ca_file: Option<PathBuf>,
 }
 
-const POSTGRES: &[CauseRow] = &[
+const POSTGRES_CAUSES: &[CauseRow] = &[
     degraded(
         CauseKind::CommitsHang,
         "a commit has waited for a synchronous standby for more than 3 s: writes are blocked",
@@ -67,21 +67,21 @@ const POSTGRES: &[CauseRow] = &[
 
 impl ProbeParameters for PostgresProbe {
     const ABOUT: &'static str = "Checks a PostgreSQL server, its role and its replication lag.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[POSTGRES, CONNECTION, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[POSTGRES_CAUSES, CONNECTION, LOCAL];
 
     fn url(&self) -> Option<&SecretText> {
         Some(&self.url)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        secrets::address(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
+        secrets::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
         if let Some(query) = &self.query {
-            not_empty(report, &at.key("query"), query);
+            validate_not_empty(report, &at.key("query"), query);
         }
         if self.expect == Some(Role::Primary) && (self.max_lag.is_some() || self.max_lag_bytes.is_some()) {
-            lag_of_primary(report, &at.key(if self.max_lag.is_some() { "max_lag" } else { "max_lag_bytes" }));
+            warn_lag_on_primary(report, &at.key(if self.max_lag.is_some() { "max_lag" } else { "max_lag_bytes" }));
         }
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {

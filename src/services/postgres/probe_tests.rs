@@ -2,7 +2,7 @@ use serde_json::json;
 
 use crate::services::probe::tests::*;
 
-/// A PostgreSQL server that refuses every session with this SQLSTATE.
+/// Starts a fake PostgreSQL server that rejects every session with this SQLSTATE.
 async fn refusing_postgres(code: &'static str) -> Server {
     Server::start(move |_, mut stream| async move {
         let Ok(length) = stream.read_u32().await else { return };
@@ -20,7 +20,7 @@ async fn refusing_postgres(code: &'static str) -> Server {
 }
 
 #[tokio::test]
-async fn a_refused_postgres_session_is_down_unless_it_is_for_who_we_are() {
+async fn rejected_login_is_down_unless_client_specific() {
     for (code, health, kind) in [
         ("57P03", Health::Down, CauseKind::ConnectionRefused),
         ("53300", Health::Unknown, CauseKind::Full),
@@ -32,8 +32,8 @@ async fn a_refused_postgres_session_is_down_unless_it_is_for_who_we_are() {
     ] {
         let server = refusing_postgres(code).await;
         let url = format!("postgres://u:hunter2@{}/d?sslmode=disable", server.address);
-        let seen = attempt(&*probe(json!({ "postgres": { "url": url } })), LONG).await;
-        assert_saw(&seen, health, kind);
-        assert!(seen.cause().unwrap().detail.contains(code), "{seen:?}");
+        let observation = attempt(&*probe(json!({ "postgres": { "url": url } })), LONG_TIMEOUT).await;
+        assert_observed(&observation, health, kind);
+        assert!(observation.cause().unwrap().detail.contains(code), "{observation:?}");
     }
 }

@@ -1,8 +1,9 @@
 //! `postgres.restore`.
 //!
-//! Three changes, in this order: the line of this step is begun, `pg_restore` or `psql` runs, the line is ended. Whatever
-//! is between them after a crash, the line tells what to do: see [`Standing`]. Nothing can drop what a plain dump has made,
-//! so `psql` ends the line itself, in the transaction of the restore.
+//! Makes three changes in order: it writes this step's progress marker, runs `pg_restore` or `psql`, and marks the
+//! restore as finished. After a crash at any point, the marker determines what to do: see [`RestoreState`]. The objects
+//! of a plain dump cannot be dropped automatically, so `psql` finishes the marker itself, inside the restore's
+//! transaction.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -10,18 +11,18 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::restore_line::Line;
-use super::{PostgresRestore, identifier, literal};
+use super::restore_line::RestoreMarker;
+use super::{PostgresRestore, quote_identifier, quote_literal};
 use crate::clients::Failure;
-use crate::clients::dump::{Dump, Form, Unpacked, unpack};
+use crate::clients::dump::{Dump, DumpFormat, Unpacked, unpack};
 use crate::clients::postgres::{Session, connect};
 use crate::clients::postgres_program::{Program, Target};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{LOOK, fenced, on_disk, output, until};
+use crate::services::action::phases::{READ_TIMEOUT, call_deadline, fenced_message, run_blocking, single_output};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
-/// What was made by users.
-const TABLES: &str = "SELECT count(*)::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+/// Counts the user tables.
+const USER_TABLES_QUERY: &str = "SELECT count(*)::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
     WHERE c.relkind IN ('r', 'p') AND n.nspname NOT IN ('pg_catalog', 'information_schema') \
     AND n.nspname NOT LIKE 'pg\\_toast%' AND n.nspname NOT LIKE 'pg\\_temp%' AND NOT EXISTS \
     (SELECT 1 FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')";
@@ -31,21 +32,21 @@ pub(super) struct Restore {
     params: PostgresRestore,
 }
 
-/// What the line of this step tells.
-enum Standing {
-    /// It was not begun: the target has so many tables of users.
-    New { tables: u64 },
-    /// It was begun and has not ended; what is there is ours. `told` is how the last try ended.
-    Begun { told: String, tables: u64 },
-    /// A session of it is still at work.
-    Working { sessions: u64 },
-    /// It ended well.
-    Ended { at: String, tables: u64 },
+/// The state of the restore according to this step's marker.
+enum RestoreState {
+    /// The restore has not started. The target has this many user tables.
+    NotStarted { tables: u64 },
+    /// The restore started but did not finish, so any tables are its own. `last_error` describes the last attempt.
+    Interrupted { last_error: String, tables: u64 },
+    /// A session of the restore is still active.
+    Running { sessions: u64 },
+    /// The restore succeeded.
+    Finished { at: String, tables: u64 },
 }
 
-/// One transaction, which ends with the first error. Somebody's `.psqlrc` has no say.
+/// Returns the `psql` arguments for one transaction that stops at the first error and ignores `.psqlrc`.
 /// <https://www.postgresql.org/docs/current/app-psql.html>
-fn for_psql() -> Vec<OsString> {
+fn psql_arguments() -> Vec<OsString> {
     ["--no-psqlrc", "--quiet", "--output=/dev/null", "--single-transaction", "--set=ON_ERROR_STOP=1"]
         .map(Into::into)
         .into()
@@ -53,57 +54,59 @@ fn for_psql() -> Vec<OsString> {
 
 impl Restore {
     pub(super) fn new(params: PostgresRestore) -> Result<Self, String> {
-        let named = |name: &String| super::settings::is_table_name(name);
-        match params.tables.iter().find(|name| !named(name)) {
+        let is_valid = |name: &String| super::settings::is_table_name(name);
+        match params.tables.iter().find(|name| !is_valid(name)) {
             Some(name) => Err(format!("`{name}` is not the name of a table")),
             None if params.jobs == Some(0) => Err("`jobs` must be at least 1".into()),
             None => Ok(Self { params }),
         }
     }
 
-    /// What this step of this run is called in the target.
-    fn key(context: &ActionContext) -> String {
+    /// Returns the key that identifies this run and step in the target database.
+    fn marker_key(context: &ActionContext) -> String {
         let run = context.run.as_ref().map_or("dry-run", |run| run.as_str());
         format!("{run}/{}", context.step)
     }
 
-    /// The name that its sessions bear; PostgreSQL cuts it at 63 bytes.
+    /// Returns the `application_name` of the restore's sessions. PostgreSQL truncates it to 63 bytes.
     fn session_name(context: &ActionContext) -> String {
-        let key: String = Self::key(context).chars().filter(char::is_ascii_graphic).collect();
+        let key: String = Self::marker_key(context).chars().filter(char::is_ascii_graphic).collect();
         format!("failoverd {key}").chars().take(63).collect()
     }
 
-    async fn session(&self, context: &ActionContext) -> Result<Session, Failure> {
-        connect(&self.params.url, self.params.ca_file.as_deref(), until(context, LOOK)).await
+    async fn connect(&self, context: &ActionContext) -> Result<Session, Failure> {
+        connect(&self.params.url, self.params.ca_file.as_deref(), call_deadline(context, READ_TIMEOUT)).await
     }
 
-    async fn look(&self, context: &ActionContext, session: &Session) -> Result<Standing, Failure> {
-        let until = until(context, LOOK);
-        if session.value("SELECT pg_is_in_recovery()::text", until).await? == "true" {
+    async fn fetch_state(&self, context: &ActionContext, session: &Session) -> Result<RestoreState, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
             return Err(Failure::refused("in recovery: a standby takes no restore"));
         }
         let count = |text: String| text.parse().map_err(|_| Failure::unknown("postgres: a count that is not a number"));
-        let tables: u64 = count(session.value(TABLES, until).await?)?;
-        let (comment, _) = comment(session, until).await?;
-        let Some(line) = Line::of(&comment, &Self::key(context)) else { return Ok(Standing::New { tables }) };
-        if line.epoch > context.epoch.0 {
-            return Err(Failure::refused(fenced("this restore", line.epoch, context.epoch.0)));
+        let tables: u64 = count(session.query_value(USER_TABLES_QUERY, deadline).await?)?;
+        let (comment, _) = fetch_comment(session, deadline).await?;
+        let Some(marker) = RestoreMarker::parse(&comment, &Self::marker_key(context)) else {
+            return Ok(RestoreState::NotStarted { tables });
+        };
+        if marker.epoch > context.epoch.0 {
+            return Err(Failure::refused(fenced_message("this restore", marker.epoch, context.epoch.0)));
         }
-        if let Some(at) = line.ended {
-            return Ok(Standing::Ended { at, tables });
+        if let Some(at) = marker.finished_at {
+            return Ok(RestoreState::Finished { at, tables });
         }
-        let name = literal(&Self::session_name(context));
+        let name = quote_literal(&Self::session_name(context));
         let sql = format!("SELECT count(*)::text FROM pg_stat_activity WHERE application_name = {name}");
-        match count(session.value(&sql, until).await?)? {
-            0 => Ok(Standing::Begun { told: line.told, tables }),
-            sessions => Ok(Standing::Working { sessions }),
+        match count(session.query_value(&sql, deadline).await?)? {
+            0 => Ok(RestoreState::Interrupted { last_error: marker.last_error, tables }),
+            sessions => Ok(RestoreState::Running { sessions }),
         }
     }
 
-    /// What the dump is, where it can be restored as the step says.
-    fn dump(&self) -> Result<Dump, Failure> {
-        let (params, dump) = (&self.params, Dump::in_file(&self.params.dump)?);
-        if dump.form == Form::Plain && (params.clean || params.no_owner || !params.tables.is_empty()) {
+    /// Inspects the dump, and fails if its format does not support the step's options.
+    fn inspect_dump(&self) -> Result<Dump, Failure> {
+        let (params, dump) = (&self.params, Dump::detect_file(&self.params.dump)?);
+        if dump.form == DumpFormat::Plain && (params.clean || params.no_owner || !params.tables.is_empty()) {
             return Err(Failure::refused(format!(
                 "the dump {} is a plain one, of which `clean`, `no_owner` and `tables` can leave out or drop nothing: make \
                  it with `pg_dump --format=custom`, or restore all of it into an empty database",
@@ -113,46 +116,61 @@ impl Restore {
         Ok(dump)
     }
 
-    /// May it begin? Drops first where that was said, or where all that is there is ours.
-    fn may_begin(&self, form: Form, standing: &Standing) -> Result<bool, Failure> {
-        match standing {
-            Standing::New { tables: 0 } => Ok(self.params.clean),
-            Standing::New { .. } if self.params.clean => Ok(true),
-            Standing::New { tables } => Err(Failure::refused(format!(
+    /// Checks that the restore may start. Returns true if it must drop objects first: with `clean`, or after its own
+    /// earlier attempt.
+    fn check_can_start(&self, form: DumpFormat, state: &RestoreState) -> Result<bool, Failure> {
+        match state {
+            RestoreState::NotStarted { tables: 0 } => Ok(self.params.clean),
+            RestoreState::NotStarted { .. } if self.params.clean => Ok(true),
+            RestoreState::NotStarted { tables } => Err(Failure::refused(format!(
                 "restore target exists already: it has {tables} tables; restore into an empty database{}",
-                if form == Form::Custom { ", or say `clean = true` to drop what the dump holds first" } else { "" }
+                if form == DumpFormat::Custom {
+                    ", or say `clean = true` to drop what the dump holds first"
+                } else {
+                    ""
+                }
             ))),
-            // Rolled back, but for a dump with large objects, which ends the transaction in its midst.
-            Standing::Begun { tables: 1.., told } if form == Form::Plain => Err(Failure::refused(format!(
-                "a part of the dump was restored, and a plain one cannot be restored over it: empty the database, then \
-                 try again{}{told}",
-                if told.is_empty() { "" } else { "; the last try: " }
-            ))),
-            Standing::Begun { .. } => Ok(true),
-            Standing::Working { sessions } => {
-                Err(Failure::again(format!("{sessions} sessions of an earlier restore are still at work")))
+            // A failed plain restore is rolled back, unless the dump has large objects, which commit the transaction
+            // midway.
+            RestoreState::Interrupted { tables: 1.., last_error } if form == DumpFormat::Plain => {
+                Err(Failure::refused(format!(
+                    "a part of the dump was restored, and a plain one cannot be restored over it: empty the database, then \
+                 try again{}{last_error}",
+                    if last_error.is_empty() { "" } else { "; the last try: " }
+                )))
             }
-            Standing::Ended { at, .. } => Err(Failure::again(format!("it ended at {at} already"))),
+            RestoreState::Interrupted { .. } => Ok(true),
+            RestoreState::Running { sessions } => {
+                Err(Failure::retryable(format!("{sessions} sessions of an earlier restore are still at work")))
+            }
+            RestoreState::Finished { at, .. } => Err(Failure::retryable(format!("it ended at {at} already"))),
         }
     }
 
-    /// Neither program reads a packed file, and `pg_restore` needs a file for several connections.
-    async fn unpacked(&self, context: &ActionContext) -> Result<Unpacked, Failure> {
-        let (path, until) = (self.params.dump.clone(), until(context, Duration::MAX));
-        on_disk(until, move || unpack(&path, until)).await?
+    /// Decompresses the dump. Neither program reads a compressed file, and `pg_restore` needs a file for parallel jobs.
+    async fn decompress(&self, context: &ActionContext) -> Result<Unpacked, Failure> {
+        let (path, deadline) = (self.params.dump.clone(), call_deadline(context, Duration::MAX));
+        run_blocking(deadline, move || unpack(&path, deadline)).await?
     }
 
-    fn program(&self, context: &ActionContext, target: &Target, form: Form, clean: bool, dump: PathBuf) -> Program {
+    fn program(
+        &self,
+        context: &ActionContext,
+        target: &Target,
+        form: DumpFormat,
+        clean: bool,
+        dump: PathBuf,
+    ) -> Program {
         let (name, mut arguments) = match form {
-            Form::Custom => ("pg_restore", self.for_pg_restore(clean)),
-            Form::Plain => ("psql", for_psql()),
+            DumpFormat::Custom => ("pg_restore", self.pg_restore_arguments(clean)),
+            DumpFormat::Plain => ("psql", psql_arguments()),
         };
         arguments.extend(["--no-password".into(), "--dbname".into(), target.url.clone().into()]);
         match form {
-            Form::Custom => arguments.extend(["--".into(), dump.into_os_string()]),
-            Form::Plain => {
-                let ending = Line::ending(&Self::key(context), context.epoch.0);
-                arguments.extend(["--file".into(), dump.into_os_string(), "--command".into(), ending.into()]);
+            DumpFormat::Custom => arguments.extend(["--".into(), dump.into_os_string()]),
+            DumpFormat::Plain => {
+                let finish_sql = RestoreMarker::finish_statement(&Self::marker_key(context), context.epoch.0);
+                arguments.extend(["--file".into(), dump.into_os_string(), "--command".into(), finish_sql.into()]);
             }
         }
         let mut environment = target.environment();
@@ -160,7 +178,7 @@ impl Restore {
         Program { path: self.params.bin_directory.join(name), arguments, environment, owner: None }
     }
 
-    fn for_pg_restore(&self, clean: bool) -> Vec<OsString> {
+    fn pg_restore_arguments(&self, clean: bool) -> Vec<OsString> {
         let mut arguments: Vec<OsString> = vec!["--exit-on-error".into()];
         if clean {
             arguments.extend(["--clean", "--if-exists"].map(Into::into));
@@ -173,7 +191,7 @@ impl Restore {
             arguments.extend(["--no-owner", "--no-privileges"].map(Into::into));
         }
         for name in &self.params.tables {
-            // A pattern would be a surprise; pg_restore takes names here, and schemas on their own.
+            // `pg_restore` takes literal names here, not patterns, and takes the schema separately.
             if let Some((schema, table)) = name.split_once('.') {
                 arguments.extend(["--schema".into(), schema.into(), "--table".into(), table.into()]);
             } else {
@@ -183,110 +201,113 @@ impl Restore {
         arguments
     }
 
-    /// Writes the line of this step.
-    async fn write(
+    /// Writes this step's marker.
+    async fn write_marker(
         &self,
         context: &ActionContext,
         session: &Session,
-        ended: bool,
-        told: &str,
+        finished: bool,
+        last_error: &str,
     ) -> Result<Result<(), Failure>, Denied> {
-        let until = until(context, LOOK);
-        let statement = match self.statement(context, session, ended, told).await {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let statement = match self.marker_statement(context, session, finished, last_error).await {
             Ok(statement) => statement,
             Err(failure) => return Ok(Err(Failure { kind: failure.kind.before_sending(), ..failure })),
         };
         context.permit()?;
-        Ok(session.run(&statement, until).await.map(drop))
+        Ok(session.run(&statement, deadline).await.map(drop))
     }
 
-    async fn statement(
+    async fn marker_statement(
         &self,
         context: &ActionContext,
         session: &Session,
-        ended: bool,
-        told: &str,
+        finished: bool,
+        last_error: &str,
     ) -> Result<String, Failure> {
-        let until = until(context, LOOK);
-        let (comment, database) = comment(session, until).await?;
-        let ended = match ended {
-            true => Some(session.value("SELECT date_trunc('second', now())::text", until).await?),
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let (comment, database) = fetch_comment(session, deadline).await?;
+        let finished = match finished {
+            true => Some(session.query_value("SELECT date_trunc('second', now())::text", deadline).await?),
             false => None,
         };
-        let line = Line { epoch: context.epoch.0, ended, told: told.to_owned() };
-        let text = literal(&line.put(&comment, &Self::key(context)));
-        Ok(format!("COMMENT ON DATABASE {} IS {text}", identifier(&database)))
+        let marker = RestoreMarker { epoch: context.epoch.0, finished_at: finished, last_error: last_error.to_owned() };
+        let text = quote_literal(&marker.merge_into(&comment, &Self::marker_key(context)));
+        Ok(format!("COMMENT ON DATABASE {} IS {text}", quote_identifier(&database)))
     }
 
-    /// Writes down how it ended, on a session of its own: the restore may have taken hours.
-    async fn end(&self, context: &ActionContext, how: Result<(), &str>) -> Result<(), Failure> {
+    /// Records the result in a new session, because the restore may have taken hours.
+    async fn record_result(&self, context: &ActionContext, result: Result<(), &str>) -> Result<(), Failure> {
         let refused = |denied: Denied| Failure::unknown(format!("restored, and not written down: {denied}"));
-        let session = self.session(context).await?;
-        let line = Line::of(&comment(&session, until(context, LOOK)).await?.0, &Self::key(context));
-        if line.is_none_or(|line| line.epoch != context.epoch.0) {
+        let session = self.connect(context).await?;
+        let marker = RestoreMarker::parse(
+            &fetch_comment(&session, call_deadline(context, READ_TIMEOUT)).await?.0,
+            &Self::marker_key(context),
+        );
+        if marker.is_none_or(|marker| marker.epoch != context.epoch.0) {
             return Err(Failure::unknown("the line of this restore in the comment of the database is another one"));
         }
-        self.write(context, &session, how.is_ok(), how.err().unwrap_or_default()).await.map_err(refused)?
+        self.write_marker(context, &session, result.is_ok(), result.err().unwrap_or_default()).await.map_err(refused)?
     }
 
-    /// Does the line say so? `false` also where it cannot be read.
-    async fn has_ended(&self, context: &ActionContext) -> bool {
-        let looked = async { self.look(context, &self.session(context).await?).await };
-        matches!(looked.await, Ok(Standing::Ended { .. }))
+    /// True if the marker shows a finished restore; false if it does not or cannot be read.
+    async fn has_finished(&self, context: &ActionContext) -> bool {
+        let fetch = async { self.fetch_state(context, &self.connect(context).await?).await };
+        matches!(fetch.await, Ok(RestoreState::Finished { .. }))
     }
 
     async fn restore(&self, context: &ActionContext) -> Result<Applied, Denied> {
-        let ready = async {
-            let dump = self.dump()?;
+        let prepared = async {
+            let dump = self.inspect_dump()?;
             let target = Target::read(&self.params.url)?;
-            let session = self.session(context).await?;
-            let clean = self.may_begin(dump.form, &self.look(context, &session).await?)?;
-            let unpacked = if dump.is_packed { Some(self.unpacked(context).await?) } else { None };
+            let session = self.connect(context).await?;
+            let clean = self.check_can_start(dump.form, &self.fetch_state(context, &session).await?)?;
+            let unpacked = if dump.is_packed { Some(self.decompress(context).await?) } else { None };
             Ok((target, session, (dump.form, clean), unpacked))
         };
-        let (target, session, (form, clean), unpacked) = match ready.await {
-            Ok(ready) => ready,
-            Err(failure) => return Ok(Failure::not_sent(failure)),
+        let (target, session, (form, clean), unpacked) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(Failure::into_not_sent(failure)),
         };
-        if let Err(failure) = self.write(context, &session, false, "").await? {
-            return Ok(failure.applied());
+        if let Err(failure) = self.write_marker(context, &session, false, "").await? {
+            return Ok(failure.into_applied());
         }
         drop(session);
         context.permit()?;
-        // A little is left to write down how it ended.
-        let left = context.left();
-        let by = until(context, left.saturating_sub((left / 10).min(Duration::from_secs(5))));
+        // Reserve some time to record the result.
+        let remaining = context.remaining();
+        let deadline = call_deadline(context, remaining.saturating_sub((remaining / 10).min(Duration::from_secs(5))));
         let dump = unpacked.as_ref().map_or_else(|| self.params.dump.clone(), |unpacked| unpacked.0.clone());
-        let ended = match self.program(context, &target, form, clean, dump).run(by, Some(&target)).await {
-            Ok(ended) => ended,
-            Err(failure) => return Ok(failure.applied()),
+        let process = match self.program(context, &target, form, clean, dump).run(deadline, Some(&target)).await {
+            Ok(process) => process,
+            Err(failure) => return Ok(failure.into_applied()),
         };
-        if form == Form::Plain && self.has_ended(context).await {
-            // Also where psql lost the connection after that.
-            return Ok(Applied::Accepted { evidence: format!("{}, and the restore is written down", ended.how) });
+        if form == DumpFormat::Plain && self.has_finished(context).await {
+            // This also covers a psql that lost its connection after the commit.
+            return Ok(Applied::Accepted { evidence: format!("{}, and the restore is written down", process.how) });
         }
-        if !ended.well {
-            let reason = format!("{}: {}", ended.how, ended.said);
-            // Where even this fails, the reason is in the answer.
-            let _ = self.end(context, Err(&reason)).await;
-            return Ok(match self.params.jobs.filter(|_| form == Form::Custom) {
+        if !process.well {
+            let reason = format!("{}: {}", process.how, process.said);
+            // If recording fails too, the outcome still carries the reason.
+            let _ = self.record_result(context, Err(&reason)).await;
+            return Ok(match self.params.jobs.filter(|_| form == DumpFormat::Custom) {
                 None => Applied::Refused { reason, again: false },
-                // Not one transaction: a part of it may be there.
+                // A parallel restore is not one transaction, so it may be partly applied.
                 Some(_) => Applied::Unknown { reason },
             });
         }
-        Ok(match self.end(context, Ok(())).await {
-            Ok(()) => Applied::Accepted { evidence: format!("{}, without an error", ended.how) },
+        Ok(match self.record_result(context, Ok(())).await {
+            Ok(()) => Applied::Accepted { evidence: format!("{}, without an error", process.how) },
             Err(failure) => Applied::Unknown { reason: failure.reason },
         })
     }
 }
 
-/// The comment of the database, and the database's name.
-async fn comment(session: &Session, until: Instant) -> Result<(String, String), Failure> {
+/// Returns the database's comment and name.
+async fn fetch_comment(session: &Session, deadline: Instant) -> Result<(String, String), Failure> {
     let sql = "SELECT coalesce(shobj_description(oid, 'pg_database'), ''), datname FROM pg_database \
                WHERE datname = current_database()";
-    let mut row = session.row(sql, until).await?.into_iter().flatten();
+    let mut row = session.query_row(sql, deadline).await?.into_iter().flatten();
     match (row.next(), row.next()) {
         (Some(comment), Some(database)) => Ok((comment, database)),
         _ => Err(Failure::unknown("postgres: the comment of the database is not told")),
@@ -295,29 +316,29 @@ async fn comment(session: &Session, until: Instant) -> Result<(String, String), 
 
 impl Action for Restore {
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let looked = async {
-            let standing = self.look(context, &self.session(context).await?).await?;
-            if let Standing::New { .. } | Standing::Begun { .. } = standing {
-                self.may_begin(self.dump()?.form, &standing)?;
+        let fetch = async {
+            let state = self.fetch_state(context, &self.connect(context).await?).await?;
+            if let RestoreState::NotStarted { .. } | RestoreState::Interrupted { .. } = state {
+                self.check_can_start(self.inspect_dump()?.form, &state)?;
             }
-            Ok::<_, Failure>(standing)
+            Ok::<_, Failure>(state)
         };
         let before = Value::Null;
-        match looked.await {
-            Ok(Standing::Ended { at, .. }) => Observed::Done { evidence: format!("restored; it ended at {at}") },
-            Ok(Standing::Working { sessions }) => Observed::Unknown {
+        match fetch.await {
+            Ok(RestoreState::Finished { at, .. }) => Observed::Done { evidence: format!("restored; it ended at {at}") },
+            Ok(RestoreState::Running { sessions }) => Observed::Unknown {
                 reason: format!(
                     "{sessions} sessions of an earlier restore are still at work, and nobody waits for them"
                 ),
             },
-            Ok(Standing::Begun { told, .. }) if told.is_empty() => {
+            Ok(RestoreState::Interrupted { last_error, .. }) if last_error.is_empty() => {
                 Observed::NotDone { evidence: "it was begun and did not end".into(), before }
             }
-            Ok(Standing::Begun { told, .. }) => Observed::NotDone { evidence: told, before },
-            Ok(Standing::New { tables }) => {
+            Ok(RestoreState::Interrupted { last_error, .. }) => Observed::NotDone { evidence: last_error, before },
+            Ok(RestoreState::NotStarted { tables }) => {
                 Observed::NotDone { evidence: format!("not restored; the target has {tables} tables"), before }
             }
-            Err(failure) => failure.observed(),
+            Err(failure) => failure.into_observed(),
         }
     }
 
@@ -326,15 +347,17 @@ impl Action for Restore {
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let looked = async { self.look(context, &self.session(context).await?).await };
-        match looked.await {
-            Ok(Standing::Ended { at, tables }) => {
-                let outputs: Outputs = output("tables", &tables.to_string());
+        let fetch = async { self.fetch_state(context, &self.connect(context).await?).await };
+        match fetch.await {
+            Ok(RestoreState::Finished { at, tables }) => {
+                let outputs: Outputs = single_output("tables", &tables.to_string());
                 Verified::Yes { evidence: format!("restored without an error at {at}; {tables} tables"), outputs }
             }
-            Ok(Standing::Working { sessions }) => Verified::NotYet { evidence: format!("{sessions} sessions at work") },
+            Ok(RestoreState::Running { sessions }) => {
+                Verified::NotYet { evidence: format!("{sessions} sessions at work") }
+            }
             Ok(_) => Verified::NotYet { evidence: "the database's comment does not say that it ended".into() },
-            Err(failure) => failure.verified(),
+            Err(failure) => failure.into_verified(),
         }
     }
 

@@ -1,53 +1,54 @@
-//! The line of a restore in the comment of the database: whether it has begun, and how it ended.
+//! The progress marker of a restore: a line in the database's comment that records its start and its result.
 //!
-//! Of all that the owner of a database may write there, its comment alone is in no dump (but one with `--create`), and a
-//! table of ours in a later dump would be in the way of its restore.
+//! The comment is the only place that the database's owner can write and that dumps omit (except with `--create`). A
+//! marker table would end up in later dumps and conflict with their restore.
 
-use super::literal;
+use super::quote_literal;
 use crate::clients::failure::one_line;
 
-/// The line of one step in the comment of the database.
+/// One step's marker line in the database's comment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Line {
+pub(super) struct RestoreMarker {
     pub(super) epoch: u64,
-    /// When it ended well.
-    pub(super) ended: Option<String>,
-    /// How the last try ended.
-    pub(super) told: String,
+    /// The time at which the restore succeeded.
+    pub(super) finished_at: Option<String>,
+    /// The error of the last attempt.
+    pub(super) last_error: String,
 }
 
-impl Line {
-    pub(super) fn of(comment: &str, key: &str) -> Option<Self> {
-        let head = format!("[failoverd restore {key} epoch ");
-        let line = comment.lines().find_map(|line| line.strip_prefix(&head))?;
-        let (state, told) = line.split_once(']')?;
+impl RestoreMarker {
+    pub(super) fn parse(comment: &str, key: &str) -> Option<Self> {
+        let prefix = format!("[failoverd restore {key} epoch ");
+        let line = comment.lines().find_map(|line| line.strip_prefix(&prefix))?;
+        let (state, last_error) = line.split_once(']')?;
         let (epoch, state) = state.split_once(' ')?;
-        let ended = state.strip_prefix("ended ").map(str::to_owned);
-        // As it would be written again: it may have been edited.
-        Some(Self { epoch: epoch.parse().ok()?, ended, told: one_line(told) })
+        let finished_at = state.strip_prefix("ended ").map(str::to_owned);
+        // Normalize as when writing, because the line may have been edited.
+        Some(Self { epoch: epoch.parse().ok()?, finished_at, last_error: one_line(last_error) })
     }
 
-    /// The comment with this line in place of the step's former one, and without those of other runs.
-    /// What people wrote stays.
-    pub(super) fn put(&self, comment: &str, key: &str) -> String {
+    /// Returns the comment with this marker replacing the step's previous one. Markers of other runs are removed, and
+    /// all other text is preserved.
+    pub(super) fn merge_into(&self, comment: &str, key: &str) -> String {
         let run = key.split_once('/').map_or(key, |(run, _)| run);
-        let (ours, own) = (format!("[failoverd restore {run}/"), format!("[failoverd restore {key} "));
-        let stays = |line: &&str| {
-            !line.starts_with("[failoverd restore ") || (line.starts_with(&ours) && !line.starts_with(&own))
+        let (run_prefix, step_prefix) = (format!("[failoverd restore {run}/"), format!("[failoverd restore {key} "));
+        let is_retained = |line: &&str| {
+            !line.starts_with("[failoverd restore ")
+                || (line.starts_with(&run_prefix) && !line.starts_with(&step_prefix))
         };
-        let mut lines: Vec<String> = comment.lines().filter(stays).map(str::to_owned).collect();
-        let state = self.ended.as_ref().map_or_else(|| "begun".to_owned(), |at| format!("ended {at}"));
-        let told = one_line(&self.told);
+        let mut lines: Vec<String> = comment.lines().filter(is_retained).map(str::to_owned).collect();
+        let state = self.finished_at.as_ref().map_or_else(|| "begun".to_owned(), |at| format!("ended {at}"));
+        let last_error = one_line(&self.last_error);
         let epoch = self.epoch;
-        lines.push(format!("[failoverd restore {key} epoch {epoch} {state}] {told}").trim_end().to_owned());
+        lines.push(format!("[failoverd restore {key} epoch {epoch} {state}] {last_error}").trim_end().to_owned());
         lines.join("\n")
     }
 
-    /// The statement that writes down, within the transaction of a restore, that it has ended: with that it is kept, or
-    /// neither is. It fails where another restore, or a later run, has taken the place of this one.
-    pub(super) fn ending(key: &str, epoch: u64) -> String {
-        let head = format!("[failoverd restore {key} epoch {epoch} ");
-        let (begun, ended) = (literal(&format!("{head}begun]")), literal(&format!("{head}ended ")));
+    /// Returns the statement that marks the restore as finished inside its own transaction, so that both commit or
+    /// neither does. It fails if another restore or a later run has replaced this marker.
+    pub(super) fn finish_statement(key: &str, epoch: u64) -> String {
+        let prefix = format!("[failoverd restore {key} epoch {epoch} ");
+        let (begun, ended) = (quote_literal(&format!("{prefix}begun]")), quote_literal(&format!("{prefix}ended ")));
         format!(
             "DO $failoverd$ DECLARE said text := (SELECT shobj_description(oid, 'pg_database') FROM pg_database \
              WHERE datname = current_database()); \
@@ -59,13 +60,13 @@ impl Line {
     }
 }
 
-/// The comment of a database, read and written again.
+/// Fuzzing entry point: checks that a parsed marker survives a round trip.
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) fn read_and_write(comment: &str) {
+pub(crate) fn fuzz_round_trip(comment: &str) {
     let key = "RUN-20260730-001/load";
-    if let Some(line) = Line::of(comment, key) {
-        let put = line.put(comment, key);
-        assert_eq!(Line::of(&put, key), Some(line), "it does not read what it wrote");
+    if let Some(line) = RestoreMarker::parse(comment, key) {
+        let merged = line.merge_into(comment, key);
+        assert_eq!(RestoreMarker::parse(&merged, key), Some(line), "it does not read what it wrote");
     }
 }
 
@@ -74,16 +75,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_read_back_and_leaves_the_others_alone() {
-        let begun = Line { epoch: 7, ended: None, told: "it\nfailed".into() };
-        let comment = begun.put("Of the shop.\n[failoverd restore RUN-0/a epoch 1 begun]\nAsk Ada.", "RUN-1/a");
+    fn marker_round_trips_and_preserves_other_lines() {
+        let begun = RestoreMarker { epoch: 7, finished_at: None, last_error: "it\nfailed".into() };
+        let comment = begun.merge_into("Of the shop.\n[failoverd restore RUN-0/a epoch 1 begun]\nAsk Ada.", "RUN-1/a");
         assert_eq!(comment, "Of the shop.\nAsk Ada.\n[failoverd restore RUN-1/a epoch 7 begun] it failed");
-        assert_eq!(Line::of(&comment, "RUN-1/a"), Some(Line { told: "it failed".into(), ..begun.clone() }));
-        assert_eq!(Line::of(&comment, "RUN-1/ab"), None);
-        let ended = Line { epoch: 8, ended: Some("2026-11-21 15:00:00+00".into()), told: String::new() };
-        let comment = ended.put(&begun.put(&comment, "RUN-1/b"), "RUN-1/a");
-        assert_eq!(Line::of(&comment, "RUN-1/a"), Some(ended));
-        assert_eq!(Line::of(&comment, "RUN-1/b").map(|line| line.epoch), Some(7));
+        assert_eq!(
+            RestoreMarker::parse(&comment, "RUN-1/a"),
+            Some(RestoreMarker { last_error: "it failed".into(), ..begun.clone() })
+        );
+        assert_eq!(RestoreMarker::parse(&comment, "RUN-1/ab"), None);
+        let ended =
+            RestoreMarker { epoch: 8, finished_at: Some("2026-11-21 15:00:00+00".into()), last_error: String::new() };
+        let comment = ended.merge_into(&begun.merge_into(&comment, "RUN-1/b"), "RUN-1/a");
+        assert_eq!(RestoreMarker::parse(&comment, "RUN-1/a"), Some(ended));
+        assert_eq!(RestoreMarker::parse(&comment, "RUN-1/b").map(|line| line.epoch), Some(7));
         assert_eq!(comment.lines().count(), 4, "{comment}");
     }
 }

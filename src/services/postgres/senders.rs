@@ -1,7 +1,7 @@
-//! Which slot a WAL sender reads from.
+//! Remembers the replication slot of each WAL sender.
 //!
-//! A sender that exits releases its slot while `pg_stat_replication` still lists it as streaming. The last answer of a
-//! dying primary would so name another standby than the one that its commits waited for.
+//! An exiting sender releases its slot while `pg_stat_replication` still lists it as streaming. Without this cache, the
+//! last response of a dying primary would identify a different standby than the one that its commits waited for.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -9,31 +9,31 @@ use serde::Deserialize;
 
 use kernel::model::Follower;
 
-/// A sender that commits wait for.
+/// A WAL sender that commits wait for.
 #[derive(Deserialize)]
-pub(super) struct Sender {
-    /// Its pid and when it started. A standby's name would not do: two may have the same.
+pub(super) struct WalSender {
+    /// The sender's PID and start time. The standby's name is not unique.
     process: Option<String>,
     #[serde(flatten)]
     follower: Follower,
 }
 
-/// Those that were seen last.
+/// The most recently observed WAL senders.
 #[derive(Default)]
-pub(crate) struct Senders(Mutex<Vec<Sender>>);
+pub(crate) struct WalSenderCache(Mutex<Vec<WalSender>>);
 
-impl Senders {
-    /// Whom these send to; one that had a slot keeps it.
-    pub(super) fn followers(&self, mut seen: Vec<Sender>) -> Vec<Follower> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for sender in seen.iter_mut().filter(|sender| sender.process.is_some() && sender.follower.slot.is_none()) {
-            let before = known.iter().find(|before| before.process == sender.process);
-            sender.follower.slot = before.and_then(|before| before.follower.slot.clone());
+impl WalSenderCache {
+    /// Returns the standbys of these senders, filling in a missing slot from the cache.
+    pub(super) fn followers(&self, mut current: Vec<WalSender>) -> Vec<Follower> {
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for sender in current.iter_mut().filter(|sender| sender.process.is_some() && sender.follower.slot.is_none()) {
+            let previous = cached.iter().find(|previous| previous.process == sender.process);
+            sender.follower.slot = previous.and_then(|previous| previous.follower.slot.clone());
         }
-        let followers = seen.iter().map(|sender| sender.follower.clone()).collect();
-        // Attempts overlap: an older answer may come after the one in which the sender is gone.
-        if !seen.is_empty() {
-            *known = seen;
+        let followers = current.iter().map(|sender| sender.follower.clone()).collect();
+        // Attempts overlap, so an older response may arrive after the one in which the sender is gone.
+        if !current.is_empty() {
+            *cached = current;
         }
         followers
     }
@@ -44,11 +44,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_stays_with_its_process_and_not_with_its_name() {
-        let senders = Senders::default();
+    fn slot_is_cached_by_process_not_name() {
+        let senders = WalSenderCache::default();
         let slot = |process: &str, slot: Option<&str>| {
-            let told = serde_json::json!([{ "process": process, "name": "west", "slot": slot }]);
-            senders.followers(serde_json::from_value(told).expect("senders")).remove(0).slot
+            let rows = serde_json::json!([{ "process": process, "name": "west", "slot": slot }]);
+            senders.followers(serde_json::from_value(rows).expect("senders")).remove(0).slot
         };
         assert_eq!(slot("7 100", Some("a")).as_deref(), Some("a"));
         assert_eq!(senders.followers(Vec::new()), []);

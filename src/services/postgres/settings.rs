@@ -1,20 +1,20 @@
-//! PostgreSQL, asked directly.
+//! Parameters of `postgres.promote`, `postgres.sql`, `postgres.verify_write` and `postgres.fence`.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::services::action::needs::{Endpoint, Need, Needing};
-use crate::services::action::parameters::{service, shown};
+use crate::services::action::needs::{Endpoint, RequiredPermissions, Requirement};
+use crate::services::action::parameters::{display_url, validate_service};
 use crate::services::action::touches::{database, server};
 use crate::services::{Output, Parameters};
-use crate::settings::common::{file_is_there, not_zero};
+use crate::settings::common::{validate_file, validate_nonzero};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
 use crate::settings::secrets;
-use kernel::model::{EffectKind, HumanDuration, Repeat, Syntax, Thing, Touch};
+use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
 
 /// `postgres.promote` promotes a standby. Done when the server is not in recovery and has committed a write.
 ///
@@ -47,12 +47,12 @@ pub struct PostgresPromote {
     pub ca_file: Option<std::path::PathBuf>,
 }
 
-impl Needing for PostgresPromote {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::words(
+impl RequiredPermissions for PostgresPromote {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual(
             "`EXECUTE` on `pg_promote(boolean, integer)`, and on `pg_control_system()` with `system_identifier`",
         ),
-        Need::call(|it| Endpoint::Postgres(it.url.clone())),
+        Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
     ];
 }
 
@@ -66,11 +66,11 @@ impl Parameters for PostgresPromote {
     }
 
     fn target(&self) -> String {
-        format!("PostgreSQL at {}", shown(&self.url))
+        format!("PostgreSQL at {}", display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
-        vec![server(Thing::Postgres, &self.url)]
+        vec![server(ResourceKind::Postgres, &self.url)]
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -78,9 +78,9 @@ impl Parameters for PostgresPromote {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        service(report, at, self.service.as_deref());
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
+        secrets::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
+        validate_service(report, at, self.service.as_deref());
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
     }
 }
 
@@ -152,7 +152,7 @@ pub enum Statements {
 }
 
 impl Statements {
-    /// Each of them.
+    /// Returns the statements as a slice.
     pub fn all(&self) -> &[String] {
         match self {
             Self::One(statement) => std::slice::from_ref(statement),
@@ -161,8 +161,8 @@ impl Statements {
     }
 }
 
-/// The first word of a statement, in capitals; comments before it are passed over.
-fn first_word(statement: &str) -> String {
+/// Returns the first keyword of a statement in upper case, skipping leading comments.
+fn first_keyword(statement: &str) -> String {
     let mut rest = statement.trim_start_matches(|c: char| c.is_whitespace() || c == '(' || c == ';');
     loop {
         let after = if let Some(comment) = rest.strip_prefix("--") {
@@ -176,8 +176,8 @@ fn first_word(statement: &str) -> String {
     }
 }
 
-/// What a READ ONLY transaction may do, and what changes the server or other sessions all the same.
-const CHANGES_ALL_THE_SAME: [&str; 24] = [
+/// Functions that a READ ONLY transaction allows although they change the server or other sessions.
+const SIDE_EFFECT_FUNCTIONS: [&str; 24] = [
     "pg_promote",
     "pg_terminate_backend",
     "pg_cancel_backend",
@@ -205,38 +205,38 @@ const CHANGES_ALL_THE_SAME: [&str; 24] = [
 ];
 
 impl PostgresSql {
-    /// What is wrong with its statements, with what to do: also asked before it is built, since
-    /// nothing else keeps a look from changing something.
+    /// Validates the statements. Also called when the action is built, since nothing else prevents a read-only step
+    /// from making changes.
     ///
     /// # Errors
-    /// The message, and the fix.
-    pub fn sound(&self) -> Result<(), (String, &'static str)> {
+    /// Returns the message and the fix.
+    pub fn validate(&self) -> Result<(), (String, &'static str)> {
         let statements = self.statement.all();
         if statements.is_empty() {
             return Err(("there is no statement".into(), "write one"));
         }
         for statement in statements {
-            let word = first_word(statement);
-            match word.as_str() {
+            let keyword = first_keyword(statement);
+            match keyword.as_str() {
                 "" => return Err(("a statement is empty".into(), "write it, or take it out")),
                 "BEGIN" | "START" | "COMMIT" | "END" | "ROLLBACK" | "ABORT" | "SAVEPOINT" | "RELEASE" => {
                     return Err((
-                        format!("{word} controls the transaction, and that is ours: all statements run in one"),
+                        format!("{keyword} controls the transaction, and that is ours: all statements run in one"),
                         "take it out",
                     ));
                 }
                 "SELECT" | "WITH" | "VALUES" | "TABLE" | "SHOW" | "EXPLAIN" => {}
                 _ if self.read_only => {
                     return Err((
-                        format!("{word} does not only look"),
+                        format!("{keyword} does not only look"),
                         "say `read_only = false`, and `done_when` or `idempotent` where it may be repeated",
                     ));
                 }
                 _ => {}
             }
             let text = statement.to_lowercase();
-            let found = CHANGES_ALL_THE_SAME.iter().find(|name| text.contains(**name));
-            if let Some(name) = found.filter(|_| self.read_only) {
+            let side_effect = SIDE_EFFECT_FUNCTIONS.iter().find(|name| text.contains(**name));
+            if let Some(name) = side_effect.filter(|_| self.read_only) {
                 return Err((
                     format!("`{name}` changes the server, also in a transaction that is READ ONLY"),
                     "say `read_only = false`, and `done_when` or `idempotent` where it may be repeated",
@@ -252,7 +252,7 @@ impl PostgresSql {
                 "leave them out, or say `read_only = false`",
             ));
         }
-        if self.done_when.as_deref().is_some_and(|query| !matches!(first_word(query).as_str(), "SELECT" | "WITH")) {
+        if self.done_when.as_deref().is_some_and(|query| !matches!(first_keyword(query).as_str(), "SELECT" | "WITH")) {
             return Err(("`done_when` is not a query".into(), "write it as `SELECT …`"));
         }
         Ok(())
@@ -260,7 +260,7 @@ impl PostgresSql {
 }
 
 impl PostgresSql {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[Output {
         name: "value",
         meaning: "the first column of the first row with `read_only = true`, at most 1,000 characters; empty if there is no row",
@@ -268,9 +268,11 @@ impl PostgresSql {
     }];
 }
 
-impl Needing for PostgresSql {
-    const NEEDS: &'static [Need<Self>] =
-        &[Need::words("what the statements need"), Need::call(|it| Endpoint::Postgres(it.url.clone()))];
+impl RequiredPermissions for PostgresSql {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual("what the statements need"),
+        Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
+    ];
 }
 
 impl Parameters for PostgresSql {
@@ -287,16 +289,16 @@ impl Parameters for PostgresSql {
     }
 
     fn target(&self) -> String {
-        let how = if self.read_only { "asked of" } else { "run at" };
-        let mut words = self.statement.all().iter().map(|statement| first_word(statement));
-        let first = words.next().unwrap_or_default();
-        let more = words.count();
-        let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-        format!("{first}{more}, {how} PostgreSQL at {}", shown(&self.url))
+        let verb = if self.read_only { "asked of" } else { "run at" };
+        let mut keywords = self.statement.all().iter().map(|statement| first_keyword(statement));
+        let first = keywords.next().unwrap_or_default();
+        let others = keywords.count();
+        let others = if others == 0 { String::new() } else { format!(" and {others} more") };
+        format!("{first}{others}, {verb} PostgreSQL at {}", display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
-        if self.read_only { Vec::new() } else { vec![database(Thing::Postgres, &self.url)] }
+        if self.read_only { Vec::new() } else { vec![database(ResourceKind::Postgres, &self.url)] }
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -304,7 +306,7 @@ impl Parameters for PostgresSql {
     }
 
     fn outputs(&self) -> &'static [Output] {
-        // What a change answered is known to nobody after a crash.
+        // The result of a mutating statement is lost after a crash.
         if self.read_only { Self::OUTPUTS } else { &[] }
     }
 
@@ -317,11 +319,11 @@ impl Parameters for PostgresSql {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
-        not_zero(report, &at.key("statement_timeout"), Some(self.statement_timeout));
-        not_zero(report, &at.key("lock_timeout"), Some(self.lock_timeout));
-        if let Err((message, fix)) = self.sound() {
+        secrets::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_nonzero(report, &at.key("statement_timeout"), Some(self.statement_timeout));
+        validate_nonzero(report, &at.key("lock_timeout"), Some(self.lock_timeout));
+        if let Err((message, fix)) = self.validate() {
             report.error("bad_statement", &at.key("statement"), message, fix);
         }
     }
@@ -353,10 +355,10 @@ pub struct PostgresVerifyWrite {
     pub ca_file: Option<std::path::PathBuf>,
 }
 
-impl Needing for PostgresVerifyWrite {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::words("`EXECUTE` on `pg_logical_emit_message`, and `INSERT` and `SELECT` on the table"),
-        Need::call(|it| Endpoint::Postgres(it.url.clone())),
+impl RequiredPermissions for PostgresVerifyWrite {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual("`EXECUTE` on `pg_logical_emit_message`, and `INSERT` and `SELECT` on the table"),
+        Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
     ];
 }
 
@@ -366,7 +368,7 @@ impl Parameters for PostgresVerifyWrite {
     }
 
     fn target(&self) -> String {
-        format!("writes at PostgreSQL at {}", shown(&self.url))
+        format!("writes at PostgreSQL at {}", display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
@@ -378,10 +380,10 @@ impl Parameters for PostgresVerifyWrite {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
+        secrets::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
         if let Some(table) = &self.table {
-            table_name(report, &at.key("table"), table);
+            check_table_name(report, &at.key("table"), table);
         } else if !self.row.is_empty() {
             report.error("empty", &at.key("row"), "there is a row and no table for it", "write `table`, too");
         }
@@ -423,12 +425,12 @@ pub struct PostgresFence {
     pub ca_file: Option<std::path::PathBuf>,
 }
 
-impl Needing for PostgresFence {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::words(
+impl RequiredPermissions for PostgresFence {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual(
             "a superuser; or, from PostgreSQL 15, `GRANT ALTER SYSTEM ON PARAMETER default_transaction_read_only`, `EXECUTE` on `pg_reload_conf()`, `pg_signal_backend` and `pg_read_all_stats`",
         ),
-        Need::call(|it| Endpoint::Postgres(it.url.clone())),
+        Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
     ];
 }
 
@@ -438,11 +440,11 @@ impl Parameters for PostgresFence {
     }
 
     fn target(&self) -> String {
-        format!("PostgreSQL at {}", shown(&self.url))
+        format!("PostgreSQL at {}", display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
-        vec![server(Thing::Postgres, &self.url)]
+        vec![server(ResourceKind::Postgres, &self.url)]
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -450,13 +452,13 @@ impl Parameters for PostgresFence {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
+        secrets::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
     }
 }
 
-/// `table` or `schema.table`.
-pub(super) fn table_name(report: &mut Report<'_>, at: &Path, name: &str) {
+/// Validates a name of the form `table` or `schema.table`.
+pub(super) fn check_table_name(report: &mut Report<'_>, at: &Path, name: &str) {
     if !is_table_name(name) {
         report.error(
             "bad_table",
@@ -467,13 +469,13 @@ pub(super) fn table_name(report: &mut Report<'_>, at: &Path, name: &str) {
     }
 }
 
-/// Is it one name, or two with a dot between them?
+/// True if the name is one identifier, or two separated by a dot.
 pub fn is_table_name(name: &str) -> bool {
     let parts: Vec<&str> = name.split('.').collect();
-    let well = |part: &&str| {
+    let is_valid = |part: &&str| {
         !part.is_empty() && part.len() <= 63 && !part.contains(|c: char| c.is_control() || c == '"' || c == '\'')
     };
-    parts.len() <= 2 && parts.iter().all(well)
+    parts.len() <= 2 && parts.iter().all(is_valid)
 }
 
 fn yes() -> bool {

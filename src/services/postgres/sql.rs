@@ -5,140 +5,151 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::PostgresSql;
-use crate::clients::postgres::{Answer, Session, connect};
+use crate::clients::postgres::{QueryResult, Session, connect};
 use crate::clients::{Failure, FailureKind};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{LOOK, only_looks, output, until, value};
-use kernel::model::reference::shown;
+use crate::services::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, sanitize_output, single_output};
+use kernel::model::reference::format_value;
 use kernel::model::{Applied, Observed, Verified, sql_literal};
 
-/// How much longer than a statement may take at the server its answer is waited for, so that the
-/// server's own word comes first.
-const ANSWER: Duration = Duration::from_secs(2);
+/// Extra time to wait beyond the statement timeout, so that the server's own timeout error arrives first.
+const RESPONSE_GRACE: Duration = Duration::from_secs(2);
 
-/// The server's code for what is not a statement, or names more values than there are: no look makes it right.
+/// The SQLSTATE of a syntax error, also used for a missing parameter value. Retrying cannot fix either.
 /// <https://www.postgresql.org/docs/current/errcodes-appendix.html>
-const WRONG_STATEMENT: &str = "42601";
+const SYNTAX_ERROR: &str = "42601";
 
-/// How much of a value is told as evidence, in characters.
-const TOLD_CHARS: usize = 120;
+/// Maximum length of a value in the evidence, in characters.
+const MAX_VALUE_CHARS: usize = 120;
 
-/// Statements in one transaction.
+/// Runs statements in one transaction.
 pub(super) struct Sql {
     params: PostgresSql,
 }
 
 impl Sql {
     pub(super) fn new(params: PostgresSql) -> Result<Self, String> {
-        params.sound().map_err(|(message, fix)| format!("{message}; {fix}"))?;
+        params.validate().map_err(|(message, fix)| format!("{message}; {fix}"))?;
         Ok(Self { params })
     }
 
     async fn begin(&self, context: &ActionContext, mode: &str) -> Result<Session, Failure> {
-        let until = until(context, LOOK);
-        let session = connect(&self.params.url, self.params.ca_file.as_deref(), until).await?;
-        // No longer than the phase: given up by us, it would still be at work over there.
-        let statement = self.params.statement_timeout.get().min(context.left()).as_millis().max(1);
-        let lock = self.params.lock_timeout.get().as_millis().max(1);
-        let begin =
-            format!("BEGIN {mode}; SET LOCAL statement_timeout = '{statement}ms'; SET LOCAL lock_timeout = '{lock}ms'");
-        session.run(&begin, until).await?;
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
+        // Cap the timeout at the phase's remaining time, or an abandoned statement would keep running on the server.
+        let statement_ms = self.params.statement_timeout.get().min(context.remaining()).as_millis().max(1);
+        let lock_ms = self.params.lock_timeout.get().as_millis().max(1);
+        let begin = format!(
+            "BEGIN {mode}; SET LOCAL statement_timeout = '{statement_ms}ms'; SET LOCAL lock_timeout = '{lock_ms}ms'"
+        );
+        session.run(&begin, deadline).await?;
         Ok(session)
     }
 
-    fn until(&self, context: &ActionContext) -> Instant {
-        until(context, self.params.statement_timeout.get() + ANSWER)
+    fn statement_deadline(&self, context: &ActionContext) -> Instant {
+        call_deadline(context, self.params.statement_timeout.get() + RESPONSE_GRACE)
     }
 
-    /// Runs one statement; the server refuses a text that holds several.
-    async fn one(&self, context: &ActionContext, session: &Session, statement: &str) -> Result<Answer, Failure> {
-        let takes = session.parse(statement, self.until(context)).await?;
-        let given = &self.params.parameters;
-        if takes == 0 {
-            return session.run(statement, self.until(context)).await;
+    /// Runs one statement. The server rejects a string that contains several.
+    async fn run_statement(
+        &self,
+        context: &ActionContext,
+        session: &Session,
+        statement: &str,
+    ) -> Result<QueryResult, Failure> {
+        let parameter_count = session.parse(statement, self.statement_deadline(context)).await?;
+        let parameters = &self.params.parameters;
+        if parameter_count == 0 {
+            return session.run(statement, self.statement_deadline(context)).await;
         }
-        if takes > given.len() {
-            let why = format!("postgres: the statement names ${takes}, and `parameters` has {} values", given.len());
-            return Err(Failure::refused(why).with_code(Some(WRONG_STATEMENT)));
+        if parameter_count > parameters.len() {
+            let reason = format!(
+                "postgres: the statement names ${parameter_count}, and `parameters` has {} values",
+                parameters.len()
+            );
+            return Err(Failure::refused(reason).with_code(Some(SYNTAX_ERROR)));
         }
-        // Prepared by name, since only then the answer comes as text, whatever its type is.
-        let values: Vec<String> = given[..takes].iter().map(|value| sql_literal(&shown(value))).collect();
-        session.run(&format!("PREPARE failoverd AS {statement}"), self.until(context)).await?;
-        let answer = session.run(&format!("EXECUTE failoverd({})", values.join(", ")), self.until(context)).await?;
-        session.run("DEALLOCATE failoverd", self.until(context)).await?;
-        Ok(answer)
+        // Use `PREPARE` and `EXECUTE`, because only then is the result returned as text regardless of its type.
+        let values: Vec<String> =
+            parameters[..parameter_count].iter().map(|value| sql_literal(&format_value(value))).collect();
+        session.run(&format!("PREPARE failoverd AS {statement}"), self.statement_deadline(context)).await?;
+        let result =
+            session.run(&format!("EXECUTE failoverd({})", values.join(", ")), self.statement_deadline(context)).await?;
+        session.run("DEALLOCATE failoverd", self.statement_deadline(context)).await?;
+        Ok(result)
     }
 
-    /// The answer to the last of the statements.
-    async fn all(&self, context: &ActionContext, session: &Session) -> Result<Answer, Failure> {
-        let mut answer = Answer::default();
+    /// Runs all statements and returns the result of the last one.
+    async fn run_statements(&self, context: &ActionContext, session: &Session) -> Result<QueryResult, Failure> {
+        let mut result = QueryResult::default();
         for statement in self.params.statement.all() {
-            answer = self.one(context, session, statement).await?;
+            result = self.run_statement(context, session, statement).await?;
         }
-        Ok(answer)
+        Ok(result)
     }
 
-    /// Asks in a transaction that is READ ONLY.
-    async fn ask(&self, context: &ActionContext) -> Result<Answer, Failure> {
+    /// Runs the statements in a READ ONLY transaction.
+    async fn query_read_only(&self, context: &ActionContext) -> Result<QueryResult, Failure> {
         let session = self.begin(context, "READ ONLY").await?;
-        self.all(context, &session).await
+        self.run_statements(context, &session).await
     }
 
-    /// Is it done, as `done_when` says? `None` where there is no such query.
-    async fn is_done(&self, context: &ActionContext) -> Option<Result<(bool, String), Failure>> {
+    /// Evaluates `done_when`. Returns `None` if there is no such query.
+    async fn check_done_when(&self, context: &ActionContext) -> Option<Result<(bool, String), Failure>> {
         let query = self.params.done_when.as_deref()?;
-        let asked = async {
+        let check = async {
             let session = self.begin(context, "READ ONLY").await?;
-            let answer = self.one(context, &session, query).await?;
-            let first = first(&answer).unwrap_or_default();
-            Ok((matches!(first, "t" | "true" | "1" | "on"), format!("`done_when` answered {}", told(&answer))))
+            let result = self.run_statement(context, &session, query).await?;
+            let first = first_value(&result).unwrap_or_default();
+            Ok((matches!(first, "t" | "true" | "1" | "on"), format!("`done_when` answered {}", summarize(&result))))
         };
-        Some(asked.await)
+        Some(check.await)
     }
 
-    /// What is not as expected.
-    fn unmet(&self, answer: &Answer) -> Option<String> {
+    /// Describes the first expectation that the result does not meet.
+    fn unmet_expectation(&self, result: &QueryResult) -> Option<String> {
         let params = &self.params;
-        let value = first(answer);
-        if let Some(wanted) = params.expect.as_deref().filter(|wanted| value != Some(*wanted)) {
-            return Some(format!("it answered {}, and not {wanted:?}", told(answer)));
+        let value = first_value(result);
+        if let Some(expected) = params.expect.as_deref().filter(|expected| value != Some(*expected)) {
+            return Some(format!("it answered {}, and not {expected:?}", summarize(result)));
         }
         let number = value.and_then(|text| text.trim().parse::<f64>().ok()).filter(|number| !number.is_nan());
-        for (bound, low) in [(params.at_least, true), (params.at_most, false)] {
+        for (bound, is_minimum) in [(params.at_least, true), (params.at_most, false)] {
             let Some(bound) = bound else { continue };
             match number {
-                None => return Some(format!("it answered {}, which is no number", told(answer))),
-                Some(number) if low && number < bound => return Some(format!("{number} is less than {bound}")),
-                Some(number) if !low && number > bound => return Some(format!("{number} is more than {bound}")),
+                None => return Some(format!("it answered {}, which is no number", summarize(result))),
+                Some(number) if is_minimum && number < bound => return Some(format!("{number} is less than {bound}")),
+                Some(number) if !is_minimum && number > bound => return Some(format!("{number} is more than {bound}")),
                 Some(_) => {}
             }
         }
-        let rows = if answer.first.is_some() { answer.returned } else { answer.counted };
-        let wanted = params.rows.filter(|wanted| rows != *wanted)?;
-        Some(format!("{rows} rows, and not {wanted}"))
+        let rows = if result.first.is_some() { result.returned } else { result.counted };
+        let expected = params.rows.filter(|expected| rows != *expected)?;
+        Some(format!("{rows} rows, and not {expected}"))
     }
 
-    /// Commits. `Err` holds what became of it; the permit is asked for before each change.
-    async fn change(&self, context: &ActionContext) -> Result<Result<String, Failure>, Denied> {
+    /// Runs the statements and commits. The inner `Err` describes the failure. The permit is checked before the
+    /// statements and before the commit.
+    async fn run_and_commit(&self, context: &ActionContext) -> Result<Result<String, Failure>, Denied> {
         let session = match self.begin(context, "").await {
             Ok(session) => session,
             Err(failure) => return Ok(Err(Failure { kind: failure.kind.before_sending(), ..failure })),
         };
         context.permit()?;
-        // What a function changes outside of the transaction may be done when its answer is lost.
-        let answer = match self.all(context, &session).await {
-            Ok(answer) => answer,
-            Err(failure) => return Ok(Err(rolled_back(failure))),
+        // If the response is lost, a function's side effects outside the transaction may still have occurred.
+        let result = match self.run_statements(context, &session).await {
+            Ok(result) => result,
+            Err(failure) => return Ok(Err(classify_rollback(failure))),
         };
-        if let Some(unmet) = self.unmet(&answer) {
+        if let Some(unmet) = self.unmet_expectation(&result) {
             return Ok(Err(Failure::refused(format!("rolled back: {unmet}"))));
         }
-        // The statements may have taken long. Denied now, all is rolled back.
+        // The statements may have taken long. If the permit is denied now, everything is rolled back.
         context.permit()?;
-        let committed = session.run("COMMIT", until(context, LOOK)).await;
-        Ok(committed.map(|_| format!("committed; {}", told(&answer))).map_err(|failure| {
+        let committed = session.run("COMMIT", call_deadline(context, READ_TIMEOUT)).await;
+        Ok(committed.map(|_| format!("committed; {}", summarize(&result))).map_err(|failure| {
             match failure.code.as_deref() {
-                // Serialization, or a constraint that is looked at now: not committed.
+                // A serialization failure or a deferred constraint: the transaction was not committed.
                 Some(code) if code.starts_with("40") => Failure { kind: FailureKind::Again, ..failure },
                 _ => failure,
             }
@@ -146,8 +157,8 @@ impl Sql {
     }
 }
 
-/// An error of the server before COMMIT: it rolls back. Some are worth another try.
-fn rolled_back(failure: Failure) -> Failure {
+/// Classifies a server error before COMMIT, which rolls the transaction back. Some errors are retryable.
+fn classify_rollback(failure: Failure) -> Failure {
     match failure.code.as_deref() {
         // Cancelled by a timeout, a deadlock, a serialization failure.
         Some(code) if code == "57014" || code.starts_with("40") => Failure { kind: FailureKind::Again, ..failure },
@@ -155,21 +166,21 @@ fn rolled_back(failure: Failure) -> Failure {
     }
 }
 
-fn first(answer: &Answer) -> Option<&str> {
-    answer.first.as_ref()?.first()?.as_deref()
+fn first_value(result: &QueryResult) -> Option<&str> {
+    result.first.as_ref()?.first()?.as_deref()
 }
 
-/// The answer in a few words.
-fn told(answer: &Answer) -> String {
-    match &answer.first {
-        None => format!("{} rows changed", answer.counted),
+/// Summarizes a result for the evidence.
+fn summarize(result: &QueryResult) -> String {
+    match &result.first {
+        None => format!("{} rows changed", result.counted),
         Some(row) => {
             let text: String = match row.first().and_then(Option::as_deref) {
                 None => "null".into(),
-                Some(text) => format!("{:?}", value(text).chars().take(TOLD_CHARS).collect::<String>()),
+                Some(text) => format!("{:?}", sanitize_output(text).chars().take(MAX_VALUE_CHARS).collect::<String>()),
             };
-            let rows = if answer.returned == 1 { "row" } else { "rows" };
-            format!("{text} ({} {rows})", answer.returned)
+            let rows = if result.returned == 1 { "row" } else { "rows" };
+            format!("{text} ({} {rows})", result.returned)
         }
     }
 }
@@ -179,47 +190,47 @@ impl Action for Sql {
         if self.params.read_only {
             return Observed::InProgress { evidence: "looking".into() };
         }
-        match self.is_done(context).await {
+        match self.check_done_when(context).await {
             None => Observed::Unobservable,
             Some(Ok((true, evidence))) => Observed::Done { evidence },
             Some(Ok((false, evidence))) => Observed::NotDone { evidence, before: Value::Null },
-            Some(Err(failure)) => failure.observed(),
+            Some(Err(failure)) => failure.into_observed(),
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
         if self.params.read_only {
-            return Ok(only_looks());
+            return Ok(refuse_read_only());
         }
-        Ok(match self.change(context).await? {
+        Ok(match self.run_and_commit(context).await? {
             Ok(evidence) => Applied::Accepted { evidence },
-            Err(failure) => failure.applied(),
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
         if !self.params.read_only {
-            return match self.is_done(context).await {
-                // Called only after it was committed.
+            return match self.check_done_when(context).await {
+                // `verify` is called only after the commit.
                 None => Verified::yes("committed; there is nothing to look at"),
                 Some(Ok((true, evidence))) => Verified::yes(evidence),
                 Some(Ok((false, evidence))) => Verified::NotYet { evidence },
-                Some(Err(failure)) => failure.verified(),
+                Some(Err(failure)) => failure.into_verified(),
             };
         }
-        match self.ask(context).await {
-            Ok(answer) => match self.unmet(&answer) {
+        match self.query_read_only(context).await {
+            Ok(result) => match self.unmet_expectation(&result) {
                 None => Verified::Yes {
-                    evidence: format!("it answered {}", told(&answer)),
-                    outputs: output("value", first(&answer).unwrap_or_default()),
+                    evidence: format!("it answered {}", summarize(&result)),
+                    outputs: single_output("value", first_value(&result).unwrap_or_default()),
                 },
                 Some(evidence) => Verified::NotYet { evidence },
             },
-            // Not a statement at all: waiting does not help. A table may still be on its way.
-            Err(failure) if failure.code.as_deref() == Some(WRONG_STATEMENT) => {
+            // Waiting cannot fix a syntax error, whereas a missing table may still appear.
+            Err(failure) if failure.code.as_deref() == Some(SYNTAX_ERROR) => {
                 Verified::Failed { reason: failure.reason }
             }
-            Err(failure) => failure.verified(),
+            Err(failure) => failure.into_verified(),
         }
     }
 
@@ -233,9 +244,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_value_is_told_in_short_and_handed_on_bounded() {
-        let answer = Answer { first: Some(vec![Some("x".repeat(5000))]), returned: 1, counted: 1 };
-        assert!(told(&answer).len() < 150);
-        assert_eq!(output("value", &"é\n".repeat(5000))["value"].chars().count(), 1000);
+    fn long_value_is_truncated_in_evidence_and_output() {
+        let result = QueryResult { first: Some(vec![Some("x".repeat(5000))]), returned: 1, counted: 1 };
+        assert!(summarize(&result).len() < 150);
+        assert_eq!(single_output("value", &"é\n".repeat(5000))["value"].chars().count(), 1000);
     }
 }

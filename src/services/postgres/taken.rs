@@ -1,4 +1,4 @@
-//! Rows that are counted, and the file of what was counted while all was well.
+//! Counts table rows, and maintains the file of baseline counts taken while the database was healthy.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -8,92 +8,92 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{PostgresCompareCounts, table};
+use super::{PostgresCompareCounts, quote_table};
 use crate::clients::Failure;
 use crate::clients::postgres::connect;
 use crate::clients::private_file::replace;
 use crate::settings::SecretText;
 
-/// The longest file of counts.
-const FILE_BYTES: u64 = 64 << 20;
+/// Maximum size of a counts file, in bytes.
+const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// The rows of each table.
+/// Row counts by table name.
 pub(crate) type Counts = BTreeMap<String, u64>;
 
-/// One line of the file.
+/// The counts at one point in time: one line of the file.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Taken {
-    /// When it was counted; `None` in a file that somebody wrote.
+pub(crate) struct CountSnapshot {
+    /// The time of the count, or `None` in a hand-written file.
     pub(crate) at: Option<Timestamp>,
     pub(crate) counts: Counts,
 }
 
 /// Counts the rows of these tables, all in one snapshot.
-pub(crate) async fn count(
+pub(crate) async fn count_rows(
     url: &SecretText,
     ca_file: Option<&Path>,
     tables: impl Iterator<Item = &String>,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<Counts, Failure> {
-    let session = connect(url, ca_file, until).await?;
-    let time = until.saturating_duration_since(Instant::now()).as_millis().max(1);
+    let session = connect(url, ca_file, deadline).await?;
+    let timeout_ms = deadline.saturating_duration_since(Instant::now()).as_millis().max(1);
     let begin = format!(
-        "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL statement_timeout = '{time}ms'; \
+        "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL statement_timeout = '{timeout_ms}ms'; \
          SET LOCAL lock_timeout = '5s'"
     );
-    session.run(&begin, until).await?;
-    let mut counted = Counts::new();
+    session.run(&begin, deadline).await?;
+    let mut counts = Counts::new();
     for name in tables {
-        let text = session.value(&format!("SELECT count(*)::text FROM {}", table(name)), until).await;
+        let text = session.query_value(&format!("SELECT count(*)::text FROM {}", quote_table(name)), deadline).await;
         let text = text.map_err(|failure| Failure { reason: format!("{name}: {}", failure.reason), ..failure })?;
         let rows = text.parse().map_err(|_| Failure::unknown(format!("{name}: its count is not a number")))?;
-        counted.insert(name.clone(), rows);
+        counts.insert(name.clone(), rows);
     }
-    Ok(counted)
+    Ok(counts)
 }
 
-/// All that a file of counts holds, in its order. Its own text is in no error.
-pub(crate) fn read(path: &Path) -> Result<Vec<Taken>, String> {
-    let told = |error: String| format!("cannot read the counts in {}: {error}", path.display());
-    let file = std::fs::File::open(path).map_err(|error| told(error.to_string()))?;
+/// Reads all snapshots in a counts file, in file order. Errors never quote the file's content.
+pub(crate) fn read_snapshots(path: &Path) -> Result<Vec<CountSnapshot>, String> {
+    let read_error = |error: String| format!("cannot read the counts in {}: {error}", path.display());
+    let file = std::fs::File::open(path).map_err(|error| read_error(error.to_string()))?;
     let mut text = String::new();
-    file.take(FILE_BYTES + 1).read_to_string(&mut text).map_err(|error| told(error.to_string()))?;
-    if text.len() as u64 > FILE_BYTES {
-        return Err(told("it is longer than 64 MiB".into()));
+    file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(|error| read_error(error.to_string()))?;
+    if text.len() as u64 > MAX_FILE_BYTES {
+        return Err(read_error("it is longer than 64 MiB".into()));
     }
     let text = text.trim_start_matches('\u{feff}');
     if let Ok(counts) = serde_json::from_str::<Counts>(text) {
-        return Ok(vec![Taken { at: None, counts }]);
+        return Ok(vec![CountSnapshot { at: None, counts }]);
     }
     let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
-    let read = |(place, line): (usize, &str)| {
-        serde_json::from_str::<Taken>(line)
-            .map_err(|_| told(format!("line {}: not of the form {{\"table\": 1000}}", place + 1)))
+    let parse_line = |(index, line): (usize, &str)| {
+        serde_json::from_str::<CountSnapshot>(line)
+            .map_err(|_| read_error(format!("line {}: not of the form {{\"table\": 1000}}", index + 1)))
     };
-    lines.map(read).collect()
+    lines.map(parse_line).collect()
 }
 
-/// The newest counts of a file, before this time where one is given.
-pub(crate) fn newest(path: &Path, before: Option<Timestamp>) -> Result<Taken, String> {
-    let all = read(path)?.into_iter();
-    let fits = |taken: &Taken| taken.at.is_none_or(|at| before.is_none_or(|before| at <= before));
-    let Some(newest) = all.filter(fits).max_by_key(|taken| taken.at) else {
-        let when = before.map(|before| format!(" before {before}")).unwrap_or_default();
-        return Err(format!("there are no counts{when} in {}", path.display()));
+/// Returns the newest snapshot in a file, no later than `before` if that is given.
+pub(crate) fn newest_snapshot(path: &Path, before: Option<Timestamp>) -> Result<CountSnapshot, String> {
+    let snapshots = read_snapshots(path)?.into_iter();
+    let is_eligible = |entry: &CountSnapshot| entry.at.is_none_or(|at| before.is_none_or(|before| at <= before));
+    let Some(newest) = snapshots.filter(is_eligible).max_by_key(|entry| entry.at) else {
+        let suffix = before.map(|before| format!(" before {before}")).unwrap_or_default();
+        return Err(format!("there are no counts{suffix} in {}", path.display()));
     };
-    PostgresCompareCounts::sound(&newest.counts)
+    PostgresCompareCounts::validate_counts(&newest.counts)
         .map_err(|(message, fix)| format!("cannot use the counts in {}: {message}; {fix}", path.display()))?;
     Ok(newest)
 }
 
-/// Adds a count to a file, which loses what is older than that.
-pub(crate) fn keep(path: &Path, taken: Taken, keep: Duration) -> std::io::Result<()> {
-    let oldest = taken.at.and_then(|at| at.checked_sub(keep).ok());
-    let mut all = if path.exists() { read(path).map_err(std::io::Error::other)? } else { Vec::new() };
-    all.retain(|known| known.at.is_some() && known.at >= oldest);
-    all.push(taken);
+/// Appends a snapshot to a file, and drops those older than `retention`.
+pub(crate) fn append_snapshot(path: &Path, entry: CountSnapshot, retention: Duration) -> std::io::Result<()> {
+    let oldest = entry.at.and_then(|at| at.checked_sub(retention).ok());
+    let mut snapshots = if path.exists() { read_snapshots(path).map_err(std::io::Error::other)? } else { Vec::new() };
+    snapshots.retain(|existing| existing.at.is_some() && existing.at >= oldest);
+    snapshots.push(entry);
     let mut text = Vec::new();
-    for line in &all {
+    for line in &snapshots {
         serde_json::to_writer(&mut text, line)?;
         text.push(b'\n');
     }
@@ -104,23 +104,23 @@ pub(crate) fn keep(path: &Path, taken: Taken, keep: Duration) -> std::io::Result
 mod tests {
     use super::*;
 
-    fn taken(day: u8, rows: u64) -> Taken {
+    fn snapshot(day: u8, rows: u64) -> CountSnapshot {
         let at = format!("2026-12-{day:02}T10:00:00Z").parse().unwrap();
-        Taken { at: Some(at), counts: Counts::from([("companies".to_owned(), rows)]) }
+        CountSnapshot { at: Some(at), counts: Counts::from([("companies".to_owned(), rows)]) }
     }
 
     #[test]
-    fn the_counts_from_before_the_damage_are_found() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("counts.json");
+    fn finds_counts_before_a_given_time() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("counts.json");
         let week = Duration::from_secs(7 * 86_400);
         for (day, rows) in [(1, 10), (9, 20), (10, 30)] {
-            keep(&path, taken(day, rows), week).unwrap();
+            append_snapshot(&path, snapshot(day, rows), week).unwrap();
         }
-        assert_eq!(read(&path).unwrap().len(), 2, "the first one is older than a week");
+        assert_eq!(read_snapshots(&path).unwrap().len(), 2, "the first one is older than a week");
         let rows = |before: Option<&str>| {
             let before = before.map(|text| text.parse().unwrap());
-            newest(&path, before).map(|taken| taken.counts["companies"])
+            newest_snapshot(&path, before).map(|entry| entry.counts["companies"])
         };
         assert_eq!((rows(None), rows(Some("2026-12-10T09:59:00Z"))), (Ok(30), Ok(20)));
         assert!(rows(Some("2026-12-09T09:00:00Z")).unwrap_err().contains("there are no counts before"));

@@ -1,4 +1,4 @@
-//! The proof that a server takes writes, and `postgres.verify_write`.
+//! `postgres.verify_write`, and the test write that proves that a server is writable.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -6,68 +6,72 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::settings::is_table_name;
-use super::{PostgresVerifyWrite, identifier, literal, same_cluster, table};
+use super::{PostgresVerifyWrite, check_cluster, quote_identifier, quote_literal, quote_table};
 use crate::clients::Failure;
 use crate::clients::postgres::{Session, connect};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{LOOK, only_looks, until};
+use crate::services::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::settings::SecretText;
 use kernel::model::{Applied, Observed, Verified};
 
-/// How long the commit that proves a write may take before it counts as hanging.
-const COMMIT: Duration = Duration::from_secs(2);
+/// Time after which the test commit counts as hanging.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where the server is, for a second connection.
+/// The parameters for opening a second connection to the server.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct ConnectParams<'a> {
     pub url: &'a SecretText,
     pub ca_file: Option<&'a Path>,
 }
 
-/// Commits a write that leaves nothing in any schema, a logical message in the WAL, and reads back
-/// that it was committed. It needs all that a row would need: a transaction id, the disk, and the
-/// synchronous standbys.
-pub(super) async fn proven(context: &ActionContext, place: Place<'_>, session: &Session, until: Instant) -> Verified {
-    match session.value("SELECT current_setting('transaction_read_only')", until).await {
+/// Commits a logical WAL message, which leaves nothing in any schema, and confirms the commit. It exercises everything
+/// that a row would: a transaction ID, the disk and the synchronous standbys.
+pub(super) async fn prove_writable(
+    context: &ActionContext,
+    endpoint: ConnectParams<'_>,
+    session: &Session,
+    deadline: Instant,
+) -> Verified {
+    match session.query_value("SELECT current_setting('transaction_read_only')", deadline).await {
         Ok(setting) if setting == "off" => {}
         Ok(_) => return not_yet("not in recovery, and transactions are read-only by default"),
-        Err(failure) => return failure.verified(),
+        Err(failure) => return failure.into_verified(),
     }
     let epoch = context.epoch;
     let sql = format!("SELECT pg_logical_emit_message(true, 'failoverd', 'epoch={epoch}')::text, txid_current()::text");
-    let commit_until = until.min(Instant::now() + COMMIT);
-    let (lsn, transaction) = match session.row(&sql, commit_until).await.map(|row| row.into_iter()) {
+    let commit_deadline = deadline.min(Instant::now() + COMMIT_TIMEOUT);
+    let (lsn, transaction) = match session.query_row(&sql, commit_deadline).await.map(|row| row.into_iter()) {
         Ok(mut row) => match (row.next().flatten(), row.next().flatten()) {
             (Some(lsn), Some(transaction)) => (lsn, transaction),
             _ => return not_yet("not in recovery, and a write was answered with nothing"),
         },
-        Err(_) if Instant::now() >= commit_until => {
-            // Else each further look would leave one more backend waiting.
+        Err(_) if Instant::now() >= commit_deadline => {
+            // Cancel the commit, or each further check would leave another backend waiting.
             session.cancel(Duration::from_millis(500)).await;
             return not_yet(&format!(
-                "not in recovery, but a commit did not end within {COMMIT:?}: {}",
-                waits_for(context, place).await
+                "not in recovery, but a commit did not end within {COMMIT_TIMEOUT:?}: {}",
+                diagnose_hang(context, endpoint).await
             ));
         }
-        Err(failure) => return failure.verified(),
+        Err(failure) => return failure.into_verified(),
     };
-    match session.value(&format!("SELECT txid_status({transaction})"), until).await {
+    match session.query_value(&format!("SELECT txid_status({transaction})"), deadline).await {
         Ok(status) if status == "committed" => {
             Verified::yes(format!("not in recovery; a write was committed at {lsn}, and is read back as committed"))
         }
         Ok(status) => not_yet(&format!("not in recovery, but a write at {lsn} is read back as {status}")),
-        Err(failure) => failure.verified(),
+        Err(failure) => failure.into_verified(),
     }
 }
 
-/// Why commits may hang, asked on a new connection: the old one waits.
-async fn waits_for(context: &ActionContext, place: Place<'_>) -> String {
-    let until = until(context, LOOK);
-    let asked = async {
-        let session = connect(place.url, place.ca_file, until).await?;
-        session.value("SELECT current_setting('synchronous_standby_names')", until).await
+/// Explains why commits may hang. Uses a new connection, because the old one is blocked.
+async fn diagnose_hang(context: &ActionContext, endpoint: ConnectParams<'_>) -> String {
+    let deadline = call_deadline(context, READ_TIMEOUT);
+    let query = async {
+        let session = connect(endpoint.url, endpoint.ca_file, deadline).await?;
+        session.query_value("SELECT current_setting('synchronous_standby_names')", deadline).await
     };
-    match asked.await {
+    match query.await {
         Ok(names) if names.is_empty() => "not for a synchronous standby; is its disk slow or full?".into(),
         Ok(names) => format!("it waits for a synchronous standby (synchronous_standby_names = '{names}')"),
         Err(failure) => failure.reason,
@@ -78,7 +82,7 @@ fn not_yet(evidence: &str) -> Verified {
     Verified::NotYet { evidence: evidence.to_owned() }
 }
 
-/// Looks until the server takes a write.
+/// Polls until the server accepts a write.
 pub(super) struct VerifyWrite {
     params: PostgresVerifyWrite,
 }
@@ -92,27 +96,27 @@ impl VerifyWrite {
         }
     }
 
-    /// Inserts the row, with all its checks, reads it back, and rolls it back.
-    async fn insert(&self, session: &Session, name: &str, until: Instant) -> Result<String, Failure> {
-        let columns: Vec<String> = self.params.row.keys().map(|column| identifier(column)).collect();
-        let values: Vec<String> = self.params.row.values().map(|text| literal(text)).collect();
+    /// Inserts the row with all constraints checked, reads it back, and rolls it back.
+    async fn test_insert(&self, session: &Session, name: &str, deadline: Instant) -> Result<String, Failure> {
+        let columns: Vec<String> = self.params.row.keys().map(|column| quote_identifier(column)).collect();
+        let values: Vec<String> = self.params.row.values().map(|text| quote_literal(text)).collect();
         let row = if columns.is_empty() {
             "DEFAULT VALUES".into()
         } else {
             format!("({}) VALUES ({})", columns.join(", "), values.join(", "))
         };
-        session.run("BEGIN; SET LOCAL statement_timeout = '5s'; SET LOCAL lock_timeout = '2s'", until).await?;
-        let sql = format!("INSERT INTO {} {row} RETURNING ctid", table(name));
-        let inserted = session.run(&sql, until).await?;
-        let Some(place) = inserted.first.and_then(|row| row.into_iter().next().flatten()) else {
+        session.run("BEGIN; SET LOCAL statement_timeout = '5s'; SET LOCAL lock_timeout = '2s'", deadline).await?;
+        let sql = format!("INSERT INTO {} {row} RETURNING ctid", quote_table(name));
+        let inserted = session.run(&sql, deadline).await?;
+        let Some(ctid) = inserted.first.and_then(|row| row.into_iter().next().flatten()) else {
             return Err(Failure::unknown(format!("{name} took a row and did not keep it (a trigger?)")));
         };
-        session.run("SET CONSTRAINTS ALL IMMEDIATE", until).await?;
-        let sql = format!("SELECT 1 FROM {} WHERE ctid = '{place}'", table(name));
-        if session.run(&sql, until).await?.returned == 0 {
+        session.run("SET CONSTRAINTS ALL IMMEDIATE", deadline).await?;
+        let sql = format!("SELECT 1 FROM {} WHERE ctid = '{ctid}'", quote_table(name));
+        if session.run(&sql, deadline).await?.returned == 0 {
             return Err(Failure::unknown(format!("the row that {name} took cannot be read back")));
         }
-        session.run("ROLLBACK", until).await?;
+        session.run("ROLLBACK", deadline).await?;
         Ok(format!("{name} took a row, which was read back and rolled back"))
     }
 }
@@ -123,27 +127,27 @@ impl Action for VerifyWrite {
     }
 
     async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        Ok(only_looks())
+        Ok(refuse_read_only())
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let until = until(context, LOOK);
-        let place = Place { url: &self.params.url, ca_file: self.params.ca_file.as_deref() };
-        let looked = async {
-            let session = connect(place.url, place.ca_file, until).await?;
-            same_cluster(&session, self.params.system_identifier.as_deref(), until).await?;
-            if session.value("SELECT pg_is_in_recovery()::text", until).await? == "true" {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let endpoint = ConnectParams { url: &self.params.url, ca_file: self.params.ca_file.as_deref() };
+        let check = async {
+            let session = connect(endpoint.url, endpoint.ca_file, deadline).await?;
+            check_cluster(&session, self.params.system_identifier.as_deref(), deadline).await?;
+            if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
                 return Ok(not_yet("in recovery: it is a standby"));
             }
-            let proven = proven(context, place, &session, until).await;
-            match (&self.params.table, proven) {
+            let verified = prove_writable(context, endpoint, &session, deadline).await;
+            match (&self.params.table, verified) {
                 (Some(name), Verified::Yes { evidence, .. }) => {
-                    let inserted = self.insert(&session, name, until).await?;
+                    let inserted = self.test_insert(&session, name, deadline).await?;
                     Ok(Verified::yes(format!("{evidence}; {inserted}")))
                 }
-                (_, proven) => Ok::<_, Failure>(proven),
+                (_, verified) => Ok::<_, Failure>(verified),
             }
         };
-        looked.await.unwrap_or_else(Failure::verified)
+        check.await.unwrap_or_else(Failure::into_verified)
     }
 }

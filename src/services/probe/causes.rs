@@ -1,36 +1,36 @@
-//! What probes can see that is not Up, and what that means.
+//! The causes that probes can report, and their default meanings.
 
 use serde::Serialize;
 
 use kernel::model::{CauseKind, Meaning};
 
-/// A cause that a kind of probe can see.
+/// A cause that a probe kind can report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct CauseRow {
     /// The cause.
     pub cause: CauseKind,
-    /// What it means unless the owner says otherwise.
+    /// The default meaning, which the configuration can override.
     pub means: Meaning,
-    /// When it is seen.
+    /// A description of when the cause is reported.
     pub when: &'static str,
 }
 
-/// A row that means Down.
+/// Creates a row that means Down.
 pub const fn down(cause: CauseKind, when: &'static str) -> CauseRow {
     CauseRow { cause, means: Meaning::Down, when }
 }
 
-/// A row that means Unknown.
+/// Creates a row that means Unknown.
 pub const fn unknown(cause: CauseKind, when: &'static str) -> CauseRow {
     CauseRow { cause, means: Meaning::Unknown, when }
 }
 
-/// A row that means Degraded.
+/// Creates a row that means Degraded.
 pub const fn degraded(cause: CauseKind, when: &'static str) -> CauseRow {
     CauseRow { cause, means: Meaning::Degraded, when }
 }
 
-/// What every kind sees that opens a connection to its target.
+/// The causes of every kind that connects to its target.
 pub const CONNECTION: &[CauseRow] = &[
     down(CauseKind::ConnectionRefused, "the target refused the connection"),
     down(
@@ -42,8 +42,8 @@ pub const CONNECTION: &[CauseRow] = &[
     down(CauseKind::NameNotFound, "the host name does not exist (NXDOMAIN) or has no address"),
 ];
 
-/// What every kind sees of ourselves.
-pub const OURS: &[CauseRow] = &[
+/// The local causes, common to all kinds.
+pub const LOCAL: &[CauseRow] = &[
     unknown(
         CauseKind::LocalResource,
         "failoverd had no free socket, file descriptor or memory, or no route to the target",
@@ -53,7 +53,7 @@ pub const OURS: &[CauseRow] = &[
     unknown(CauseKind::Stalled, "failoverd itself stalled during the check"),
 ];
 
-/// What every kind sees that asks an API about its target.
+/// The causes of every kind that queries an API about its target.
 pub const CONTROL_PLANE: &[CauseRow] = &[
     unknown(CauseKind::ControlPlane, "the API that reports on the target did not answer, or failed (5xx)"),
     unknown(CauseKind::LocalPermission, "the API rejected failoverd's credentials, or a permission is missing"),

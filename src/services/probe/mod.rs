@@ -1,4 +1,4 @@
-//! What all kinds of probes share: what they see besides Up, and what their parameters tell.
+//! Code that all probe kinds share: their failure causes and the trait for their parameters.
 
 pub mod causes;
 pub(crate) mod parameters;

@@ -1,8 +1,8 @@
-//! What the parameters of every kind of probe tell of it, without looking at anything.
+//! The trait that the parameters of every probe kind implement.
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::{CauseRow, Needs};
+use crate::services::{CauseRow, Requirements};
 use crate::settings::SecretText;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
@@ -10,36 +10,35 @@ use kernel::model::HumanDuration;
 
 /// The parameters of a kind of probe.
 pub trait ProbeParameters {
-    /// What it does, in one line.
+    /// A one-line description of the kind.
     const ABOUT: &'static str;
-    /// What it can see besides Up; the first row of a cause holds.
+    /// The causes that the kind can report. If a cause is listed twice, the first row applies.
     const CAUSES: &'static [&'static [CauseRow]];
-    /// The key of `[limits]` under which a cloud's API is asked, and how many calls a second it lets through where
-    /// nothing else is written; `None` where no cloud is asked.
+    /// The `[limits]` key of the cloud API that the probe calls, and its default rate per second. `None` if it calls no
+    /// cloud API.
     const CLOUD: Option<(&'static str, u32)> = None;
 
-    /// The same as `CAUSES`, with these parameters.
+    /// Returns the subset of `CAUSES` that applies with these parameters.
     fn causes(&self) -> Vec<CauseRow> {
         Self::CAUSES.concat()
     }
 
-    /// What it has to be permitted in order to look.
-    fn needs(&self) -> Needs {
-        Needs::default()
+    /// Returns the permissions that the probe requires.
+    fn needs(&self) -> Requirements {
+        Requirements::default()
     }
 
-    /// The URL of the server that it watches: by the region of the probe, readiness knows where that host is.
+    /// Returns the URL of the probed server. Readiness locates that host by the probe's region.
     fn url(&self) -> Option<&SecretText> {
         None
     }
 
-    /// Tells what can be seen to be wrong before an outage; `at` is the path of the parameters, `timeout` that of
-    /// the probe.
-    fn check(&self, at: &Path, report: &mut Report<'_>, timeout: HumanDuration);
+    /// Validates the parameters at `path` without making any call. `timeout` is the probe's timeout.
+    fn check(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration);
 
-    /// What looks, with these parameters. Does not connect and reads no secret.
+    /// Builds the probe without connecting or reading any secret.
     ///
     /// # Errors
-    /// [`ProbeBuildError`] names the parameter that cannot be used.
+    /// Returns a [`ProbeBuildError`] that names the invalid parameter.
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError>;
 }

@@ -1,4 +1,4 @@
-//! Prometheus, and what answers its query API.
+//! Prometheus, and servers that implement its query API.
 
 pub(crate) mod probe;
 mod settings;

@@ -1,7 +1,7 @@
-//! A query to Prometheus against a threshold.
+//! Compares a Prometheus query result with a threshold.
 //!
-//! Prometheus is only asked about the target: where it does not answer, or not to the question, nothing is
-//! known of the target.
+//! Prometheus is only the source of information. If it does not respond or returns no usable result, the target's
+//! health is unknown.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use url::Url;
 
 use super::{PromqlProbe, Series, TargetsUp};
 use crate::clients::failure::one_line;
-use crate::clients::http::{Answer, send};
+use crate::clients::http::{HttpResponse, send};
 use crate::clients::{Clients, Failure, FailureKind};
 use crate::ports::Probe;
-use crate::probing::classify::Fault;
-use crate::probing::stage::{Stage, waiting_for};
-use crate::probing::{ProbeBuildError, ProbeContext, judged, read_secret};
+use crate::probing::classify::ProbeError;
+use crate::probing::stage::{Stage, in_stage};
+use crate::probing::{ProbeBuildError, ProbeContext, read_secret, to_observation};
 use crate::settings::SecretText;
 use kernel::model::{CauseKind, Observation};
 
@@ -28,17 +28,17 @@ pub struct Promql {
     headers: Vec<(HeaderName, SecretText)>,
     clients: Arc<Clients>,
     ca_file: Option<PathBuf>,
-    question: Question,
+    check: Check,
     timeout: Duration,
 }
 
-/// What is asked, and which answers are bad.
-enum Question {
+/// The query to run and the results that count as unhealthy.
+enum Check {
     Query { text: String, thresholds: Thresholds, series: Series },
     TargetsUp(TargetsUp),
 }
 
-/// Which figures are bad.
+/// The values that count as unhealthy.
 #[derive(Clone, Copy)]
 struct Thresholds {
     above: Option<f64>,
@@ -47,30 +47,30 @@ struct Thresholds {
 }
 
 impl Thresholds {
-    /// How a figure is across one of them.
-    fn crossed(self, figure: f64) -> Option<String> {
-        if let Some(above) = self.above.filter(|above| figure > *above) {
-            return Some(format!("{figure}, above {above}"));
+    /// Describes the threshold that a value crosses, if any.
+    fn crossed(self, value: f64) -> Option<String> {
+        if let Some(above) = self.above.filter(|above| value > *above) {
+            return Some(format!("{value}, above {above}"));
         }
-        if let Some(below) = self.below.filter(|below| figure < *below) {
-            return Some(format!("{figure}, below {below}"));
+        if let Some(below) = self.below.filter(|below| value < *below) {
+            return Some(format!("{value}, below {below}"));
         }
-        // Both are written by people, or counted: no arithmetic made them differ.
-        self.equals.is_some_and(|equals| figure == equals).then(|| figure.to_string())
+        // Exact comparison is safe: both values are literals or counts, without rounding errors.
+        self.equals.is_some_and(|equals| value == equals).then(|| value.to_string())
     }
 }
 
-/// One series of an answer: its labels, and its figure.
+/// One series of a result, with its labels and value.
 struct Sample {
     labels: String,
-    figure: f64,
+    value: f64,
 }
 
 impl Promql {
-    /// Checks the parameters, and reads the certificates.
+    /// Creates the probe and reads the certificates.
     ///
     /// # Errors
-    /// Names the parameter that cannot be used.
+    /// Names the invalid parameter.
     pub fn new(config: &PromqlProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if let SecretText::Plain(text) = &config.url {
             parse_url(text).map_err(|reason| ProbeBuildError::new("url", reason))?;
@@ -81,30 +81,30 @@ impl Promql {
                 .map_err(|_| ProbeBuildError::new(format!("headers.{name}"), "is not the name of a header"))?;
             headers.push((header, value.clone()));
         }
-        let question = match (&config.query, &config.targets_up) {
+        let check = match (&config.query, &config.targets_up) {
             (Some(text), None) => {
                 let thresholds = Thresholds { above: config.above, below: config.below, equals: config.equals };
-                Question::Query { text: text.clone(), thresholds, series: config.series }
+                Check::Query { text: text.clone(), thresholds, series: config.series }
             }
-            (None, Some(targets)) => Question::TargetsUp(targets.clone()),
+            (None, Some(targets)) => Check::TargetsUp(targets.clone()),
             _ => {
                 return Err(ProbeBuildError::new("promql", "exactly one of `query` and `targets_up` has to be there"));
             }
         };
         let (clients, ca_file) = (Arc::clone(&context.clients.apis), config.ca_file.clone());
         clients.http(ca_file.as_deref()).map_err(|failure| ProbeBuildError::new("ca_file", failure.reason))?;
-        Ok(Self { url: config.url.clone(), headers, clients, ca_file, question, timeout: context.timeout })
+        Ok(Self { url: config.url.clone(), headers, clients, ca_file, check, timeout: context.timeout })
     }
 
-    async fn request(&self) -> Result<reqwest::RequestBuilder, Fault> {
-        let unusable = |reason: String| Fault::ours(CauseKind::LocalCredentials, reason);
+    async fn build_request(&self) -> Result<reqwest::RequestBuilder, ProbeError> {
+        let unusable = |reason: String| ProbeError::local(CauseKind::LocalCredentials, reason);
         let text = read_secret(&self.url).await?;
         let mut url = parse_url(&text).map_err(|reason| unusable(format!("the url {reason}")))?;
         let path = format!("{}/api/v1/query", url.path().trim_end_matches('/'));
         url.set_path(&path);
-        // What outlives its attempt would pile up in Prometheus, one per interval.
+        // A query that outlives its attempt would pile up in Prometheus, one per interval.
         let limit = format!("{}ms", self.timeout.as_millis().max(1));
-        url.query_pairs_mut().append_pair("query", &self.question.text()).append_pair("timeout", &limit);
+        url.query_pairs_mut().append_pair("query", &self.check.promql()).append_pair("timeout", &limit);
         let mut headers = HeaderMap::with_capacity(self.headers.len());
         for (name, value) in &self.headers {
             let mut value = HeaderValue::from_str(&read_secret(value).await?)
@@ -116,19 +116,20 @@ impl Promql {
         Ok(client.get(url).headers(headers))
     }
 
-    async fn look(&self) -> Result<(), Fault> {
-        let until = Instant::now() + self.timeout;
-        let request = self.request().await?;
-        let answer = waiting_for(Stage::ControlPlane, send("prometheus", until, request)).await.map_err(unanswered)?;
-        self.question.judge(&samples(&answer)?)
+    async fn run_check(&self) -> Result<(), ProbeError> {
+        let deadline = Instant::now() + self.timeout;
+        let request = self.build_request().await?;
+        let response =
+            in_stage(Stage::ControlPlane, send("prometheus", deadline, request)).await.map_err(transport_fault)?;
+        self.check.evaluate(&parse_samples(&response)?)
     }
 }
 
-impl Question {
-    fn text(&self) -> String {
+impl Check {
+    fn promql(&self) -> String {
         match self {
             Self::Query { text, .. } => text.clone(),
-            // Two series at most, however many targets there are: so many are 1, and so many are 0.
+            // Yields at most two series for any number of targets: the count of those at 1 and of those at 0.
             Self::TargetsUp(targets) => {
                 let job = targets.job.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
                 format!("count_values(\"up\", up{{job=\"{job}\"}})")
@@ -136,92 +137,92 @@ impl Question {
         }
     }
 
-    fn judge(&self, samples: &[Sample]) -> Result<(), Fault> {
+    fn evaluate(&self, samples: &[Sample]) -> Result<(), ProbeError> {
         match self {
-            Self::Query { thresholds, series, .. } => judge_series(samples, *thresholds, *series),
-            Self::TargetsUp(targets) => judge_targets(samples, targets),
+            Self::Query { thresholds, series, .. } => evaluate_series(samples, *thresholds, *series),
+            Self::TargetsUp(targets) => evaluate_targets(samples, targets),
         }
     }
 }
 
-/// A figure that is not a number is neither good nor bad: only where it could decide it, it is open.
-fn judge_series(samples: &[Sample], thresholds: Thresholds, series: Series) -> Result<(), Fault> {
+/// Evaluates the samples against the thresholds. NaN values make the result unknown only if they could change it.
+fn evaluate_series(samples: &[Sample], thresholds: Thresholds, series: Series) -> Result<(), ProbeError> {
     let crossing: Vec<String> = samples
         .iter()
-        .filter_map(|sample| Some(format!("{}{}", sample.labels, thresholds.crossed(sample.figure)?)))
+        .filter_map(|sample| Some(format!("{}{}", sample.labels, thresholds.crossed(sample.value)?)))
         .collect();
-    let open = samples.iter().filter(|sample| sample.figure.is_nan()).count();
-    let down = match series {
+    let nan_count = samples.iter().filter(|sample| sample.value.is_nan()).count();
+    let is_down = match series {
         Series::Any => !crossing.is_empty(),
         Series::Every => !crossing.is_empty() && crossing.len() == samples.len(),
     };
-    if down {
-        let shown: Vec<&str> = crossing.iter().take(3).map(String::as_str).collect();
+    if is_down {
+        let examples: Vec<&str> = crossing.iter().take(3).map(String::as_str).collect();
         let count = format!("{} of {} series: ", crossing.len(), samples.len());
-        return Err(Fault::theirs(CauseKind::ThresholdCrossed, count + &shown.join("; ")));
+        return Err(ProbeError::target(CauseKind::ThresholdCrossed, count + &examples.join("; ")));
     }
     let undecided = match series {
-        Series::Any => open > 0,
-        Series::Every => open > 0 && crossing.len() + open == samples.len(),
+        Series::Any => nan_count > 0,
+        Series::Every => nan_count > 0 && crossing.len() + nan_count == samples.len(),
     };
     if samples.is_empty() {
-        return Err(Fault::ours(CauseKind::NoData, "the result is empty"));
+        return Err(ProbeError::local(CauseKind::NoData, "the result is empty"));
     }
     if undecided {
-        let text = format!("the result is not a number in {open} of {} series", samples.len());
-        return Err(Fault::ours(CauseKind::NoData, text));
+        let text = format!("the result is not a number in {nan_count} of {} series", samples.len());
+        return Err(ProbeError::local(CauseKind::NoData, text));
     }
     Ok(())
 }
 
-fn judge_targets(samples: &[Sample], wanted: &TargetsUp) -> Result<(), Fault> {
-    let of = |value: &str| -> f64 {
+fn evaluate_targets(samples: &[Sample], required: &TargetsUp) -> Result<(), ProbeError> {
+    let count_with = |value: &str| -> f64 {
         let label = format!("{{up=\"{value}\"}}");
-        samples.iter().filter(|sample| sample.labels.trim_end() == label).map(|sample| sample.figure).sum()
+        samples.iter().filter(|sample| sample.labels.trim_end() == label).map(|sample| sample.value).sum()
     };
-    let (up, all) = (of("1"), samples.iter().map(|sample| sample.figure).sum::<f64>());
+    let (up, total) = (count_with("1"), samples.iter().map(|sample| sample.value).sum::<f64>());
     if samples.is_empty() {
-        let text = format!("Prometheus has no target of the job {}", one_line(&wanted.job));
-        return Err(Fault::ours(CauseKind::NoData, text));
+        let text = format!("Prometheus has no target of the job {}", one_line(&required.job));
+        return Err(ProbeError::local(CauseKind::NoData, text));
     }
-    let enough = match (wanted.at_least, wanted.share) {
-        (Some(least), _) => up >= f64::from(least),
-        (None, Some(share)) => up / all >= share,
+    let enough = match (required.at_least, required.share) {
+        (Some(minimum), _) => up >= f64::from(minimum),
+        (None, Some(share)) => up / total >= share,
         (None, None) => true,
     };
     if enough {
         return Ok(());
     }
-    let text = format!("{up} of {all} targets of the job {} are up", one_line(&wanted.job));
-    Err(Fault::theirs(CauseKind::ThresholdCrossed, text))
+    let text = format!("{up} of {total} targets of the job {} are up", one_line(&required.job));
+    Err(ProbeError::target(CauseKind::ThresholdCrossed, text))
 }
 
-/// Nothing came back: that says nothing of the target.
-fn unanswered(failure: Failure) -> Fault {
+/// Converts a transport failure into a local fault, since it gives no information about the target.
+fn transport_fault(failure: Failure) -> ProbeError {
     let kind = match failure.kind {
         FailureKind::Again | FailureKind::Unknown => CauseKind::ControlPlane,
         FailureKind::Refused | FailureKind::Denied | FailureKind::Missing => CauseKind::QueryFailed,
     };
-    Fault::ours(kind, failure.reason)
+    ProbeError::local(kind, failure.reason)
 }
 
-/// The series of an answer.
+/// Parses the series of a response.
 /// <https://prometheus.io/docs/prometheus/latest/querying/api/#expression-query-result-formats>
-fn samples(answer: &Answer) -> Result<Vec<Sample>, Fault> {
-    let failed = |text: String| Fault::ours(CauseKind::QueryFailed, text);
-    let parsed: Option<Value> = serde_json::from_str(&answer.body).ok();
-    if !answer.is_success() {
-        let said = parsed.as_ref().and_then(|value| value["error"].as_str()).map(one_line);
-        let text = format!("status {}: {}", answer.status, said.as_deref().unwrap_or("no reason given"));
-        let kind = match answer.status {
+fn parse_samples(response: &HttpResponse) -> Result<Vec<Sample>, ProbeError> {
+    let failed = |text: String| ProbeError::local(CauseKind::QueryFailed, text);
+    let parsed: Option<Value> = serde_json::from_str(&response.body).ok();
+    if !response.is_success() {
+        let error = parsed.as_ref().and_then(|value| value["error"].as_str()).map(one_line);
+        let text = format!("status {}: {}", response.status, error.as_deref().unwrap_or("no reason given"));
+        let kind = match response.status {
             401 | 403 | 407 => CauseKind::LocalPermission,
             429 => CauseKind::LocalThrottled,
             500.. => CauseKind::ControlPlane,
             _ => CauseKind::QueryFailed,
         };
-        return Err(Fault::ours(kind, text));
+        return Err(ProbeError::local(kind, text));
     }
-    if !answer.whole {
+    if !response.whole {
         let text = "the answer is longer than 64 KiB, or broke off: aggregate in the query, for example with `max`";
         return Err(failed(text.to_owned()));
     }
@@ -229,20 +230,25 @@ fn samples(answer: &Answer) -> Result<Vec<Sample>, Fault> {
     if value["status"] != "success" {
         return Err(failed(format!("the query failed: {}", one_line(value["error"].as_str().unwrap_or_default()))));
     }
-    // A part of the data was not to be had, say those that ask several stores.
+    // Servers that query several stores report partial data as a warning.
     let warnings = value["warnings"].as_array().map(Vec::as_slice).unwrap_or_default().iter();
     if let Some(warning) = warnings.filter_map(Value::as_str).find(|warning| !warning.starts_with("PromQL")) {
-        return Err(Fault::ours(CauseKind::NoData, format!("the data is not whole: {}", one_line(warning))));
+        return Err(ProbeError::local(CauseKind::NoData, format!("the data is not whole: {}", one_line(warning))));
     }
     let result = &value["data"]["result"];
     match value["data"]["resultType"].as_str().unwrap_or_default() {
-        "scalar" => Ok(vec![Sample { labels: String::new(), figure: figure(result).map_err(failed)? }]),
+        "scalar" => Ok(vec![Sample { labels: String::new(), value: parse_value(result).map_err(failed)? }]),
         "vector" => result
             .as_array()
             .map(Vec::as_slice)
             .unwrap_or_default()
             .iter()
-            .map(|one| Ok(Sample { labels: labels(&one["metric"]), figure: figure(&one["value"]).map_err(failed)? }))
+            .map(|series| {
+                Ok(Sample {
+                    labels: format_labels(&series["metric"]),
+                    value: parse_value(&series["value"]).map_err(failed)?,
+                })
+            })
             .collect(),
         other => Err(failed(format!(
             "the result is a {}, and neither a vector nor a scalar: aggregate in the query",
@@ -251,14 +257,14 @@ fn samples(answer: &Answer) -> Result<Vec<Sample>, Fault> {
     }
 }
 
-/// `[time, "figure"]`.
-fn figure(sample: &Value) -> Result<f64, String> {
+/// Parses `[time, "value"]`.
+fn parse_value(sample: &Value) -> Result<f64, String> {
     let text = sample[1].as_str().ok_or("a series has no figure: is it a histogram?")?;
     text.parse().map_err(|_| format!("{:?} is not a figure", one_line(text)))
 }
 
-/// `{instance="a",job="b"} `, for people; nothing where there are none.
-fn labels(metric: &Value) -> String {
+/// Formats labels as `{instance="a",job="b"} `, or as an empty string if there are none.
+fn format_labels(metric: &Value) -> String {
     let Some(metric) = metric.as_object().filter(|metric| !metric.is_empty()) else { return String::new() };
     let pairs = metric.iter().map(|(name, value)| format!("{name}={}", value.as_str().map_or("?".into(), quoted)));
     format!("{{{}}} ", one_line(&pairs.collect::<Vec<_>>().join(",")))
@@ -268,7 +274,7 @@ fn quoted(text: &str) -> String {
     format!("\"{text}\"")
 }
 
-/// The reason never repeats the text: it may hold a token.
+/// Parses the URL. Errors never quote it, because it may contain a token.
 fn parse_url(text: &str) -> Result<Url, &'static str> {
     let url = Url::parse(text.trim()).map_err(|_| "is not a URL; write http://host:9090")?;
     if !matches!(url.scheme(), "http" | "https") {
@@ -283,20 +289,20 @@ fn parse_url(text: &str) -> Result<Url, &'static str> {
 impl Probe for Promql {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        judged(self.look().await.map(|()| None), started.elapsed())
+        to_observation(self.run_check().await.map(|()| None), started.elapsed())
     }
 }
 
-/// An answer of Prometheus, read and judged in each way.
+/// Fuzzing entry point: parses a response and evaluates it in each mode.
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) fn answered(text: &str) {
-    let answer = Answer { status: 200, body: text.to_owned(), whole: true, retry_after: None };
-    let Ok(samples) = samples(&answer) else { return };
+pub(crate) fn fuzz_response(text: &str) {
+    let response = HttpResponse { status: 200, body: text.to_owned(), whole: true, retry_after: None };
+    let Ok(samples) = parse_samples(&response) else { return };
     let thresholds = Thresholds { above: Some(1.0), below: Some(-1.0), equals: Some(0.0) };
     for series in [Series::Any, Series::Every] {
-        let _judged = judge_series(&samples, thresholds, series);
+        let _result = evaluate_series(&samples, thresholds, series);
     }
-    let _figure: f64 = samples.iter().map(|sample| sample.figure).sum();
+    let _sum: f64 = samples.iter().map(|sample| sample.value).sum();
 }
 
 #[cfg(test)]
@@ -306,19 +312,18 @@ mod tests {
 
     const ABOVE: Thresholds = Thresholds { above: Some(5.0), below: None, equals: None };
 
-    fn health(figures: &[f64], series: Series) -> Health {
-        let samples: Vec<Sample> =
-            figures.iter().map(|figure| Sample { labels: String::new(), figure: *figure }).collect();
-        match judge_series(&samples, ABOVE, series) {
+    fn health(values: &[f64], series: Series) -> Health {
+        let samples: Vec<Sample> = values.iter().map(|value| Sample { labels: String::new(), value: *value }).collect();
+        match evaluate_series(&samples, ABOVE, series) {
             Ok(()) => Health::Up,
             Err(fault) => Observation::from(fault).health(),
         }
     }
 
     #[test]
-    fn what_is_no_number_leaves_open_only_what_it_could_decide() {
+    fn nan_is_unknown_only_if_decisive() {
         const NAN: f64 = f64::NAN;
-        for (figures, any, every) in [
+        for (values, any, every) in [
             (&[1.0, 2.0][..], Health::Up, Health::Up),
             (&[1.0, 9.0], Health::Down, Health::Up),
             (&[9.0, f64::INFINITY], Health::Down, Health::Down),
@@ -328,23 +333,23 @@ mod tests {
             (&[], Health::Unknown, Health::Unknown),
             (&[5.0], Health::Up, Health::Up),
         ] {
-            assert_eq!((health(figures, Series::Any), health(figures, Series::Every)), (any, every), "{figures:?}");
+            assert_eq!((health(values, Series::Any), health(values, Series::Every)), (any, every), "{values:?}");
         }
     }
 
     #[test]
-    fn an_answer_that_is_not_to_the_question_is_no_figure() {
-        let seen = |status: u16, body: &str, whole: bool| {
-            let answer = Answer { status, body: body.to_owned(), whole, retry_after: None };
-            samples(&answer).map(|samples| samples.len()).map_err(|fault| (fault.ours, fault.kind))
+    fn unusable_response_is_a_local_fault() {
+        let parse = |status: u16, body: &str, is_complete: bool| {
+            let response = HttpResponse { status, body: body.to_owned(), whole: is_complete, retry_after: None };
+            parse_samples(&response).map(|samples| samples.len()).map_err(|fault| (fault.ours, fault.kind))
         };
         let success = |data: &str| format!(r#"{{"status":"success","data":{data}}}"#);
         let vector = success(r#"{"resultType":"vector","result":[{"metric":{},"value":[1,"NaN"]}]}"#);
-        assert_eq!(seen(200, &vector, true), Ok(1));
-        assert_eq!(seen(200, &success(r#"{"resultType":"scalar","result":[1,"+Inf"]}"#), true), Ok(1));
+        assert_eq!(parse(200, &vector, true), Ok(1));
+        assert_eq!(parse(200, &success(r#"{"resultType":"scalar","result":[1,"+Inf"]}"#), true), Ok(1));
         let partial = vector.replace("{\"status\"", "{\"warnings\":[\"store down\"],\"status\"");
-        assert_eq!(seen(200, &partial, true), Err((true, CauseKind::NoData)));
-        for (status, body, whole, kind) in [
+        assert_eq!(parse(200, &partial, true), Err((true, CauseKind::NoData)));
+        for (status, body, is_complete, kind) in [
             (200, success(r#"{"resultType":"matrix","result":[]}"#), true, CauseKind::QueryFailed),
             (
                 200,
@@ -359,14 +364,14 @@ mod tests {
             (429, String::new(), true, CauseKind::LocalThrottled),
             (503, String::new(), true, CauseKind::ControlPlane),
         ] {
-            assert_eq!(seen(status, &body, whole), Err((true, kind)), "{status} {body}");
+            assert_eq!(parse(status, &body, is_complete), Err((true, kind)), "{status} {body}");
         }
     }
 
     #[test]
-    fn the_name_of_a_job_cannot_leave_its_quotes() {
+    fn job_name_is_escaped() {
         let targets = TargetsUp { job: "a\"} or up{job=\\".into(), at_least: Some(1), share: None };
-        let text = Question::TargetsUp(targets).text();
+        let text = Check::TargetsUp(targets).promql();
         assert_eq!(text, r#"count_values("up", up{job="a\"} or up{job=\\"})"#);
     }
 }

@@ -1,4 +1,4 @@
-//! A query to Prometheus.
+//! Parameters of the Prometheus probe.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,9 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{CONTROL_PLANE, OURS, down, unknown};
+use crate::services::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::{at_least_one, file_is_there, not_empty, one_of, share, threshold};
+use crate::settings::common::{
+    validate_at_least_one, validate_exactly_one, validate_file, validate_fraction, validate_not_empty,
+    validate_thresholds,
+};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
@@ -87,7 +90,7 @@ pub struct TargetsUp {
     pub share: Option<f64>,
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::ThresholdCrossed, "the value crosses a threshold, or too few targets are up"),
     unknown(
@@ -99,17 +102,17 @@ const CAUSES: &[CauseRow] = &[
 
 impl ProbeParameters for PromqlProbe {
     const ABOUT: &'static str = "Compares the result of a Prometheus query with a threshold.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        secrets::address(report, &at.key("url"), &self.url, &["https", "http"]);
-        secrets::headers(report, &at.key("headers"), &self.headers);
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
-        one_of(report, at, &[("query", self.query.is_some()), ("targets_up", self.targets_up.is_some())]);
+        secrets::validate_url(report, &at.key("url"), &self.url, &["https", "http"]);
+        secrets::validate_headers(report, &at.key("headers"), &self.headers);
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_exactly_one(report, at, &[("query", self.query.is_some()), ("targets_up", self.targets_up.is_some())]);
         let thresholds = [("above", self.above), ("below", self.below), ("equals", self.equals)];
         if let Some(query) = &self.query {
-            not_empty(report, &at.key("query"), query);
-            threshold(report, at, &thresholds);
+            validate_not_empty(report, &at.key("query"), query);
+            validate_thresholds(report, at, &thresholds);
         } else if let Some((key, _)) = thresholds.iter().find(|(_, value)| value.is_some()) {
             report.error(
                 "two_thresholds",
@@ -120,10 +123,14 @@ impl ProbeParameters for PromqlProbe {
         }
         if let Some(targets) = &self.targets_up {
             let at = at.key("targets_up");
-            not_empty(report, &at.key("job"), &targets.job);
-            one_of(report, &at, &[("at_least", targets.at_least.is_some()), ("share", targets.share.is_some())]);
-            at_least_one(report, &at.key("at_least"), targets.at_least);
-            share(report, &at.key("share"), targets.share);
+            validate_not_empty(report, &at.key("job"), &targets.job);
+            validate_exactly_one(
+                report,
+                &at,
+                &[("at_least", targets.at_least.is_some()), ("share", targets.share.is_some())],
+            );
+            validate_at_least_one(report, &at.key("at_least"), targets.at_least);
+            validate_fraction(report, &at.key("share"), targets.share);
         }
     }
 

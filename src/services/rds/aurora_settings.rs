@@ -1,14 +1,14 @@
-//! Amazon Aurora: clusters and global databases. In the file they are `rds.*`, as in the API.
+//! Parameters of the failovers of Aurora clusters and global databases. They are named `rds.*`, as in the API.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{identifier, instance, own_tags};
-use crate::services::action::needs::{Need, Needing};
-use crate::services::action::parameters::service;
+use super::settings::{check_identifier, instance_arn, marker_tags_condition};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::action::parameters::validate_service;
 use crate::services::{Output, Parameters};
-use crate::settings::arn::{Arn, region_in};
-use crate::settings::common::aws_region;
+use crate::settings::arn::{Arn, region_from_arn};
+use crate::settings::common::validate_aws_region;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -44,26 +44,27 @@ pub struct RdsFailoverCluster {
 }
 
 impl RdsFailoverCluster {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
 }
 
 impl RdsFailoverCluster {
-    fn on(&self) -> Vec<Arn> {
-        vec![cluster(&self.region, &self.cluster)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![cluster_arn(&self.region, &self.cluster)]
     }
 }
 
-impl Needing for RdsFailoverCluster {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBClusters", "rds:FailoverDBCluster"], Self::on),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, own_tags).dispensable("for the epoch's tag"),
-        Need::aws_if(
+impl RequiredPermissions for RdsFailoverCluster {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBClusters", "rds:FailoverDBCluster"], Self::arns),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, marker_tags_condition)
+            .optional("for the epoch's tag"),
+        Requirement::aws_if(
             &["rds:AddTagsToResource"],
-            |it: &Self| if it.instance.is_none() { it.on() } else { Vec::new() },
-            own_tags,
+            |params: &Self| if params.instance.is_none() { params.arns() } else { Vec::new() },
+            marker_tags_condition,
         )
-        .only("required if RDS chooses"),
+        .conditional("required if RDS chooses"),
     ];
 }
 
@@ -94,9 +95,9 @@ impl Parameters for RdsFailoverCluster {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on()
+        self.arns()
             .into_iter()
-            .chain(self.instance.iter().map(|name| instance(&self.region, name)))
+            .chain(self.instance.iter().map(|name| instance_arn(&self.region, name)))
             .map(|arn| arn.touch())
             .collect()
     }
@@ -111,12 +112,12 @@ impl Parameters for RdsFailoverCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("cluster"), &self.cluster);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("cluster"), &self.cluster);
         if let Some(instance) = &self.instance {
-            identifier(report, &at.key("instance"), instance);
+            check_identifier(report, &at.key("instance"), instance);
         }
-        service(report, at, self.service.as_deref());
+        validate_service(report, at, self.service.as_deref());
     }
 }
 
@@ -148,21 +149,21 @@ pub struct RdsFailoverGlobalCluster {
 }
 
 impl RdsFailoverGlobalCluster {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
 }
 
 impl RdsFailoverGlobalCluster {
-    fn on(&self) -> Vec<Arn> {
-        global_on(&self.region, &self.global_cluster, &self.cluster)
+    fn arns(&self) -> Vec<Arn> {
+        global_arns(&self.region, &self.global_cluster, &self.cluster)
     }
 }
 
-impl Needing for RdsFailoverGlobalCluster {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeGlobalClusters"], |all| all.on()[..1].to_vec()),
-        Need::aws(&["rds:DescribeDBClusters"], |all| all.on()[1..].to_vec()),
-        Need::aws(&["rds:FailoverGlobalCluster"], Self::on),
+impl RequiredPermissions for RdsFailoverGlobalCluster {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeGlobalClusters"], |params| params.arns()[..1].to_vec()),
+        Requirement::aws(&["rds:DescribeDBClusters"], |params| params.arns()[1..].to_vec()),
+        Requirement::aws(&["rds:FailoverGlobalCluster"], Self::arns),
     ];
 }
 
@@ -184,7 +185,7 @@ impl Parameters for RdsFailoverGlobalCluster {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -197,8 +198,8 @@ impl Parameters for RdsFailoverGlobalCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        global(report, at, &self.region, &self.global_cluster, &self.cluster);
-        service(report, at, self.service.as_deref());
+        check_global_cluster(report, at, &self.region, &self.global_cluster, &self.cluster);
+        validate_service(report, at, self.service.as_deref());
         if !self.allow_data_loss {
             report.error(
                 "loss_not_allowed",
@@ -234,21 +235,21 @@ pub struct RdsSwitchoverGlobalCluster {
 }
 
 impl RdsSwitchoverGlobalCluster {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
 }
 
 impl RdsSwitchoverGlobalCluster {
-    fn on(&self) -> Vec<Arn> {
-        global_on(&self.region, &self.global_cluster, &self.cluster)
+    fn arns(&self) -> Vec<Arn> {
+        global_arns(&self.region, &self.global_cluster, &self.cluster)
     }
 }
 
-impl Needing for RdsSwitchoverGlobalCluster {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeGlobalClusters"], |all| all.on()[..1].to_vec()),
-        Need::aws(&["rds:DescribeDBClusters"], |all| all.on()[1..].to_vec()),
-        Need::aws(&["rds:SwitchoverGlobalCluster"], Self::on),
+impl RequiredPermissions for RdsSwitchoverGlobalCluster {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeGlobalClusters"], |params| params.arns()[..1].to_vec()),
+        Requirement::aws(&["rds:DescribeDBClusters"], |params| params.arns()[1..].to_vec()),
+        Requirement::aws(&["rds:SwitchoverGlobalCluster"], Self::arns),
     ];
 }
 
@@ -270,7 +271,7 @@ impl Parameters for RdsSwitchoverGlobalCluster {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -282,14 +283,14 @@ impl Parameters for RdsSwitchoverGlobalCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        global(report, at, &self.region, &self.global_cluster, &self.cluster);
-        service(report, at, self.service.as_deref());
+        check_global_cluster(report, at, &self.region, &self.global_cluster, &self.cluster);
+        validate_service(report, at, self.service.as_deref());
     }
 }
 
-fn global(report: &mut Report<'_>, at: &Path, region: &str, global_cluster: &str, cluster: &str) {
-    aws_region(report, &at.key("region"), region);
-    identifier(report, &at.key("global_cluster"), global_cluster);
+fn check_global_cluster(report: &mut Report<'_>, at: &Path, region: &str, global_cluster: &str, cluster: &str) {
+    validate_aws_region(report, &at.key("region"), region);
+    check_identifier(report, &at.key("global_cluster"), global_cluster);
     match cluster_region(cluster) {
         None => report.error(
             "bad_cluster",
@@ -297,26 +298,26 @@ fn global(report: &mut Report<'_>, at: &Path, region: &str, global_cluster: &str
             format!("{cluster:?} is not the ARN of a DB cluster"),
             "write `arn:aws:rds:REGION:ACCOUNT:cluster:NAME`",
         ),
-        Some(its) if its != region => report.error(
+        Some(arn_region) if arn_region != region => report.error(
             "bad_cluster",
             &at.key("cluster"),
-            format!("this cluster is in {its}, and the region that is called is {region}"),
-            format!("write `region = \"{its}\"`"),
+            format!("this cluster is in {arn_region}, and the region that is called is {region}"),
+            format!("write `region = \"{arn_region}\"`"),
         ),
         Some(_) => {}
     }
 }
 
-/// The region in `arn:PARTITION:rds:REGION:ACCOUNT:cluster:NAME`.
+/// Returns the region in `arn:PARTITION:rds:REGION:ACCOUNT:cluster:NAME`.
 pub fn cluster_region(arn: &str) -> Option<&str> {
-    region_in(arn, "rds", "cluster:")
+    region_from_arn(arn, "rds", "cluster:")
 }
 
-pub(super) fn cluster(region: &str, name: &str) -> Arn {
+pub(super) fn cluster_arn(region: &str, name: &str) -> Arn {
     Arn::new("rds", region, "cluster:", name)
 }
 
-/// The global database, and then the cluster of it.
-pub(super) fn global_on(region: &str, global_cluster: &str, name: &str) -> Vec<Arn> {
-    vec![Arn::global("rds", region, "global-cluster:", global_cluster), cluster(region, name)]
+/// Returns the ARN of the global database, followed by that of its cluster.
+pub(super) fn global_arns(region: &str, global_cluster: &str, name: &str) -> Vec<Arn> {
+    vec![Arn::global("rds", region, "global-cluster:", global_cluster), cluster_arn(region, name)]
 }

@@ -1,22 +1,24 @@
-//! Amazon Aurora: a cluster that stands alone afterwards, by promotion or from a backup.
+//! Parameters of `rds.promote_cluster` and `rds.restore_cluster`, which produce a standalone Aurora cluster.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::aurora_settings::{ENDPOINT, PORT, cluster, global_on};
-use super::restore::wanted_time;
-use super::restore_settings::{beside, tags};
-use super::settings::{identifier, instance, key, made_tags, own_tags};
-use crate::services::action::needs::{Need, Needing};
-use crate::services::action::parameters::service;
+use super::aurora_settings::{ENDPOINT, PORT, cluster_arn, global_arns};
+use super::restore::parse_restore_time;
+use super::restore_settings::{check_tags, group_arns};
+use super::settings::{
+    check_identifier, creation_tags_condition, instance_arn, kms_permissions, marker_tags_condition,
+};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::action::parameters::validate_service;
 use crate::services::{Output, Parameters};
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty, not_zero, one_of};
+use crate::settings::common::{validate_aws_region, validate_exactly_one, validate_nonzero, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// `rds.promote_cluster` makes an Aurora cluster stand alone and accept writes. With `global_cluster`, it detaches a
 /// secondary cluster from that global database. Without it, it promotes a read-replica cluster. Done when the cluster
@@ -46,30 +48,32 @@ pub struct RdsPromoteCluster {
 }
 
 impl RdsPromoteCluster {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
 
-    fn on(&self) -> Vec<Arn> {
-        vec![cluster(&self.region, &self.cluster)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![cluster_arn(&self.region, &self.cluster)]
     }
 
-    fn global(&self) -> Vec<Arn> {
-        self.global_cluster.iter().flat_map(|global| global_on(&self.region, global, &self.cluster)).collect()
+    fn global_database_arns(&self) -> Vec<Arn> {
+        self.global_cluster.iter().flat_map(|global| global_arns(&self.region, global, &self.cluster)).collect()
     }
 }
 
-impl Needing for RdsPromoteCluster {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBClusters"], Self::on),
-        Need::aws(&["rds:DescribeGlobalClusters"], |it: &Self| it.global().into_iter().take(1).collect())
-            .only("with `global_cluster`"),
-        Need::aws(&["rds:RemoveFromGlobalCluster"], Self::global).only("likewise"),
-        Need::aws(
-            &["rds:PromoteReadReplicaDBCluster"],
-            |it: &Self| if it.global_cluster.is_none() { it.on() } else { Vec::new() },
-        )
-        .only("without it"),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, own_tags).dispensable("for the epoch's tag"),
+impl RequiredPermissions for RdsPromoteCluster {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBClusters"], Self::arns),
+        Requirement::aws(&["rds:DescribeGlobalClusters"], |params: &Self| {
+            params.global_database_arns().into_iter().take(1).collect()
+        })
+        .conditional("with `global_cluster`"),
+        Requirement::aws(&["rds:RemoveFromGlobalCluster"], Self::global_database_arns).conditional("likewise"),
+        Requirement::aws(&["rds:PromoteReadReplicaDBCluster"], |params: &Self| {
+            if params.global_cluster.is_none() { params.arns() } else { Vec::new() }
+        })
+        .conditional("without it"),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, marker_tags_condition)
+            .optional("for the epoch's tag"),
     ];
 }
 
@@ -92,7 +96,7 @@ impl Parameters for RdsPromoteCluster {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().chain(self.global().first()).map(Arn::touch).collect()
+        self.arns().iter().chain(self.global_database_arns().first()).map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -104,12 +108,12 @@ impl Parameters for RdsPromoteCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("cluster"), &self.cluster);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("cluster"), &self.cluster);
         if let Some(global) = &self.global_cluster {
-            identifier(report, &at.key("global_cluster"), global);
+            check_identifier(report, &at.key("global_cluster"), global);
         }
-        service(report, at, self.service.as_deref());
+        validate_service(report, at, self.service.as_deref());
     }
 }
 
@@ -162,12 +166,12 @@ pub struct RdsRestoreCluster {
 }
 
 impl RdsRestoreCluster {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
 
-    /// Code, parameter, what is wrong, and what to do.
+    /// Validates the serverless capacity. Returns the error as (code, key, problem, fix).
     /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_ServerlessV2ScalingConfiguration.html>
-    pub(super) fn capacity_fault(&self) -> Option<(&'static str, &'static str, &'static str, &'static str)> {
+    pub(super) fn capacity_error(&self) -> Option<(&'static str, &'static str, &'static str, &'static str)> {
         match self.capacity {
             None if self.class == "db.serverless" => Some((
                 "bad_class",
@@ -185,59 +189,61 @@ impl RdsRestoreCluster {
         }
     }
 
-    pub(super) fn writer(&self) -> String {
+    pub(super) fn writer_identifier(&self) -> String {
         format!("{}-1", self.cluster)
     }
 
-    fn on(&self) -> Vec<Arn> {
-        vec![cluster(&self.region, &self.cluster), instance(&self.region, &self.writer())]
+    fn arns(&self) -> Vec<Arn> {
+        vec![cluster_arn(&self.region, &self.cluster), instance_arn(&self.region, &self.writer_identifier())]
     }
 
-    fn clusters(&self) -> Vec<Arn> {
-        self.source.iter().chain([&self.cluster]).map(|name| cluster(&self.region, name)).collect()
+    fn cluster_arns(&self) -> Vec<Arn> {
+        self.source.iter().chain([&self.cluster]).map(|name| cluster_arn(&self.region, name)).collect()
     }
 
-    /// All that a restore names, where it is one by this parameter.
-    fn named(&self, by: Option<&String>) -> Vec<Arn> {
-        let of = |kind: &str, name: Option<&str>| Arn::new("rds", &self.region, kind, name.unwrap_or(OPEN));
-        let mut all = self.clusters();
-        all.extend([
-            of("subgrp:", self.subnet_group.as_deref()),
-            of("cluster-pg:", self.parameter_group.as_deref()),
-            of("og:", None),
+    /// Returns the ARNs of all resources that a restore refers to, or none if `selector` is not set.
+    fn restore_arns(&self, selector: Option<&String>) -> Vec<Arn> {
+        let arn = |kind: &str, name: Option<&str>| Arn::new("rds", &self.region, kind, name.unwrap_or(UNRESOLVED));
+        let mut arns = self.cluster_arns();
+        arns.extend([
+            arn("subgrp:", self.subnet_group.as_deref()),
+            arn("cluster-pg:", self.parameter_group.as_deref()),
+            arn("og:", None),
         ]);
-        all.extend(
-            self.snapshot.as_deref().map(|name| of("cluster-snapshot:", Some(name).filter(|name| *name != "newest"))),
+        arns.extend(
+            self.snapshot.as_deref().map(|name| arn("cluster-snapshot:", Some(name).filter(|name| *name != "newest"))),
         );
-        by.map(|_| all).unwrap_or_default()
+        selector.map(|_| arns).unwrap_or_default()
     }
 }
 
-/// Whether Aurora Serverless takes this minimum and maximum of capacity units.
-pub(super) fn is_capacity_range([least, most]: [f64; 2]) -> bool {
+/// True if Aurora Serverless accepts this minimum and maximum of capacity units.
+pub(super) fn is_capacity_range([min, max]: [f64; 2]) -> bool {
     let is_units = |units: f64| (0.0..=256.0).contains(&units) && (units * 2.0).fract() == 0.0;
-    is_units(least) && is_units(most) && least <= most && most > 0.0
+    is_units(min) && is_units(max) && min <= max && max > 0.0
 }
 
-impl Needing for RdsRestoreCluster {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBClusters"], Self::clusters),
-        Need::aws(&["rds:DescribeDBClusters"], |new: &Self| {
-            if new.source.is_none() { vec![cluster(&new.region, OPEN)] } else { Vec::new() }
+impl RequiredPermissions for RdsRestoreCluster {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBClusters"], Self::cluster_arns),
+        Requirement::aws(&["rds:DescribeDBClusters"], |params: &Self| {
+            if params.source.is_none() { vec![cluster_arn(&params.region, UNRESOLVED)] } else { Vec::new() }
         })
-        .dispensable("for the settings of a snapshot's source"),
-        Need::aws(&["rds:DescribeDBInstances"], |new| new.on()[1..].to_vec()),
-        Need::aws(&["rds:DescribeDBClusterSnapshots", "rds:RestoreDBClusterFromSnapshot"], |new: &Self| {
-            new.named(new.snapshot.as_ref())
+        .optional("for the settings of a snapshot's source"),
+        Requirement::aws(&["rds:DescribeDBInstances"], |params| params.arns()[1..].to_vec()),
+        Requirement::aws(&["rds:DescribeDBClusterSnapshots", "rds:RestoreDBClusterFromSnapshot"], |params: &Self| {
+            params.restore_arns(params.snapshot.as_ref())
         })
-        .only("with `snapshot`"),
-        Need::aws(&["rds:RestoreDBClusterToPointInTime"], |new: &Self| new.named(new.restore_time.as_ref()))
-            .only("with `restore_time`"),
-        Need::aws(&["rds:CreateDBInstance"], |new| {
-            [new.on(), beside(&new.region, new.subnet_group.as_deref(), None)].concat()
+        .conditional("with `snapshot`"),
+        Requirement::aws(&["rds:RestoreDBClusterToPointInTime"], |params: &Self| {
+            params.restore_arns(params.restore_time.as_ref())
+        })
+        .conditional("with `restore_time`"),
+        Requirement::aws(&["rds:CreateDBInstance"], |params| {
+            [params.arns(), group_arns(&params.region, params.subnet_group.as_deref(), None)].concat()
         }),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, |new| made_tags(&new.tags)),
-        key(),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |params| creation_tags_condition(&params.tags)),
+        kms_permissions(),
     ];
 }
 
@@ -246,7 +252,7 @@ impl Parameters for RdsRestoreCluster {
         true
     }
 
-    /// It waits for the cluster between its two calls.
+    /// The action waits for the cluster between its two calls.
     fn works(&self) -> bool {
         true
     }
@@ -266,7 +272,7 @@ impl Parameters for RdsRestoreCluster {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -278,12 +284,16 @@ impl Parameters for RdsRestoreCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("cluster"), &self.writer());
-        not_empty(report, &at.key("class"), &self.class);
-        not_zero(report, &at.key("max_age"), self.max_age);
-        tags(report, at, &self.tags);
-        one_of(report, at, &[("snapshot", self.snapshot.is_some()), ("restore_time", self.restore_time.is_some())]);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("cluster"), &self.writer_identifier());
+        validate_not_empty(report, &at.key("class"), &self.class);
+        validate_nonzero(report, &at.key("max_age"), self.max_age);
+        check_tags(report, at, &self.tags);
+        validate_exactly_one(
+            report,
+            at,
+            &[("snapshot", self.snapshot.is_some()), ("restore_time", self.restore_time.is_some())],
+        );
         if self.snapshot.as_ref().is_none_or(|name| name == "newest") != self.source.is_some() {
             report.error(
                 "which_backup",
@@ -292,11 +302,11 @@ impl Parameters for RdsRestoreCluster {
                 "add it, or leave it out",
             );
         }
-        if let Some(Err(why)) = self.restore_time.as_deref().map(wanted_time) {
-            report.error("bad_restore_time", &at.key("restore_time"), why, "write it so, or `latest`");
+        if let Some(Err(reason)) = self.restore_time.as_deref().map(parse_restore_time) {
+            report.error("bad_restore_time", &at.key("restore_time"), reason, "write it so, or `latest`");
         }
-        if let Some((code, key, what, fix)) = self.capacity_fault() {
-            report.error(code, &at.key(key), what, fix);
+        if let Some((code, key, problem, fix)) = self.capacity_error() {
+            report.error(code, &at.key(key), problem, fix);
         }
     }
 }

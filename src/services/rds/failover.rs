@@ -8,90 +8,96 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use super::RdsFailover;
-use super::look::{EPOCH, instance, ours, outputs, plain, rds, status, tag};
-use super::promote::is_lost;
-use super::status::serves;
+use super::look::{
+    EPOCH_TAG, check_epoch, fetch_instance, instance_outputs, instance_status, paced_region, sanitize_tag, tag_value,
+};
+use super::promote::is_unrecoverable;
+use super::status::is_serving;
 use crate::clients::{Clients, Failure, aws};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, LOOK, until};
+use crate::services::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Observed, Verified};
 
-/// The tag that keeps what stood before: `RUN STEP ZONE TIME`.
-const MARK: &str = super::look::FAILOVER;
+/// The tag that records the state before the failover: `RUN STEP ZONE TIME`.
+const MARKER_TAG: &str = super::look::FAILOVER_TAG;
 
-/// How far our clock may be from that of RDS. A failover that ended so shortly before ours was asked
-/// for is taken for it: another one would lead back to where things went wrong.
-const SKEW: SignedDuration = SignedDuration::from_secs(60);
+/// Maximum clock skew between this host and RDS. A failover that finished this shortly before the request counts as the
+/// requested one, since another would move the instance back to the failed zone.
+const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);
 
-/// Sends a Multi-AZ instance over to its standby.
+/// Fails a Multi-AZ instance over to its standby.
 ///
-/// A failover leaves little to look at: the zone changes, at times minutes after the failover itself,
-/// and events tell of it. So before the reboot the instance is tagged with its zone and the time (one
-/// change), then it is rebooted (another one). After a crash between the two the mark is there, and
-/// neither the zone nor the events have changed: not done. After a crash behind both, one of them has.
+/// A failover leaves few traces: RDS emits events, and the zone changes, sometimes minutes later. So the instance is
+/// first tagged with its zone and the time, and then rebooted. After a crash between the two calls, the marker exists
+/// but neither the zone nor the events have changed, so the step is not done. After a crash following both calls, at
+/// least one of them has changed.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/Concepts.MultiAZ.Failover.html>
 pub struct Failover {
     params: RdsFailover,
     clients: Arc<Clients>,
 }
 
-/// What stood before, as the mark tells it.
+/// The state before the failover, as recorded in the tag.
 #[derive(Debug, PartialEq)]
-struct Mark {
+struct FailoverMarker {
     zone: String,
     at: Timestamp,
 }
 
-impl Mark {
-    fn write(context: &ActionContext, zone: &str, at: Timestamp) -> String {
+impl FailoverMarker {
+    fn encode(context: &ActionContext, zone: &str, at: Timestamp) -> String {
         let run = context.run.as_ref().map_or("-", |run| run.as_str());
         let whole_seconds = at.strftime("%Y-%m-%dT%H:%M:%SZ");
-        plain(&format!("{} {} {zone} {whole_seconds}", word(run), word(context.step.as_str())))
+        sanitize_tag(&format!(
+            "{} {} {zone} {whole_seconds}",
+            without_spaces(run),
+            without_spaces(context.step.as_str())
+        ))
     }
 
-    /// `None` where it is not there, or is another run's or step's.
-    fn read(text: &str, context: &ActionContext) -> Option<Self> {
+    /// Parses the tag. Returns `None` if it is malformed or belongs to another run or step.
+    fn parse(text: &str, context: &ActionContext) -> Option<Self> {
         let [run, step, zone, at] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
-        let ours = context.run.as_ref().is_some_and(|id| run == plain(&word(id.as_str())));
-        let here = ours && step == plain(&word(context.step.as_str()));
-        here.then(|| at.parse().ok().map(|at| Self { zone: zone.to_owned(), at })).flatten()
+        let is_same_run = context.run.as_ref().is_some_and(|id| run == sanitize_tag(&without_spaces(id.as_str())));
+        let is_same_step = is_same_run && step == sanitize_tag(&without_spaces(context.step.as_str()));
+        is_same_step.then(|| at.parse().ok().map(|at| Self { zone: zone.to_owned(), at })).flatten()
     }
 }
 
-fn word(text: &str) -> String {
+fn without_spaces(text: &str) -> String {
     text.replace(' ', "_")
 }
 
-/// How far our failover is.
+/// The progress of this step's failover.
 enum Progress {
-    /// It was not asked for, or nothing of it is to be seen.
-    NotBegun,
-    Going(String),
-    Over(String),
-    /// RDS has given it up.
+    /// The failover was not requested, or has left no trace yet.
+    NotStarted,
+    InProgress(String),
+    Completed(String),
+    /// RDS has abandoned the failover.
     Abandoned(String),
 }
 
 impl Failover {
-    /// The action for these parameters.
+    /// Creates the action.
     pub fn new(params: RdsFailover, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 
-    async fn look(&self, until: Instant) -> Result<DbInstance, Failure> {
-        let found = instance(&self.clients, &self.params.region, &self.params.instance, until).await?;
-        match found.db_cluster_identifier().filter(|cluster| !cluster.is_empty()) {
+    async fn fetch_standalone(&self, deadline: Instant) -> Result<DbInstance, Failure> {
+        let db_instance = fetch_instance(&self.clients, &self.params.region, &self.params.instance, deadline).await?;
+        match db_instance.db_cluster_identifier().filter(|cluster| !cluster.is_empty()) {
             Some(cluster) => Err(Failure::refused(format!(
                 "{} is a member of the cluster {cluster}: use `rds.failover_cluster`",
                 self.params.instance
             ))),
-            None => Ok(found),
+            None => Ok(db_instance),
         }
     }
 
-    /// What RDS tells of failovers since `from`, newest last.
-    async fn events(&self, from: Timestamp, until: Instant) -> Result<Vec<String>, Failure> {
-        let client = rds(&self.clients, &self.params.region, until).await?;
+    /// Returns the messages of failover events since `from`, oldest first.
+    async fn failover_events(&self, from: Timestamp, deadline: Instant) -> Result<Vec<String>, Failure> {
+        let client = paced_region(&self.clients, &self.params.region, deadline).await?;
         let start = from.as_second();
         let request = client
             .api(aws_sdk_rds::Client::new)
@@ -100,8 +106,8 @@ impl Failover {
             .source_identifier(self.params.instance.to_ascii_lowercase())
             .start_time(aws_sdk_rds::primitives::DateTime::from_secs(start))
             .event_categories("failover");
-        let answer = aws::call("rds DescribeEvents", until, request.send()).await?;
-        let mut events = answer.events.unwrap_or_default();
+        let response = aws::call("rds DescribeEvents", deadline, request.send()).await?;
+        let mut events = response.events.unwrap_or_default();
         events.retain(|event| {
             event.date().is_some_and(|date| date.secs() >= start)
                 && event.event_categories().iter().any(|category| category == "failover")
@@ -110,113 +116,144 @@ impl Failover {
         Ok(events.into_iter().filter_map(|event| event.message).map(|text| text.to_ascii_lowercase()).collect())
     }
 
-    async fn progress(&self, context: &ActionContext, found: &DbInstance, until: Instant) -> Result<Progress, Failure> {
-        let Some(mark) = tag(found, MARK).and_then(|text| Mark::read(text, context)) else {
-            return Ok(Progress::NotBegun);
+    async fn progress(
+        &self,
+        context: &ActionContext,
+        db_instance: &DbInstance,
+        deadline: Instant,
+    ) -> Result<Progress, Failure> {
+        let Some(marker) = tag_value(db_instance, MARKER_TAG).and_then(|text| FailoverMarker::parse(text, context))
+        else {
+            return Ok(Progress::NotStarted);
         };
-        let (name, now) = (&self.params.instance, zone(found));
-        let is_available = serves(status(found));
-        if now != mark.zone && is_available {
-            return Ok(Progress::Over(format!("{name} is available in {now}, and was in {}", mark.zone)));
+        let (name, current_zone) = (&self.params.instance, zone(db_instance));
+        let is_available = is_serving(instance_status(db_instance));
+        if current_zone != marker.zone && is_available {
+            return Ok(Progress::Completed(format!(
+                "{name} is available in {current_zone}, and was in {}",
+                marker.zone
+            )));
         }
-        let events = self.events(mark.at.checked_sub(SKEW).unwrap_or(mark.at), until).await?;
-        let told = |what: &str| events.iter().any(|event| event.contains(what));
-        Ok(if told("completed") && is_available {
-            Progress::Over(format!("{name} is available, and RDS tells of a failover completed since {}", mark.at))
-        } else if told("abandoning") {
+        let events = self.failover_events(marker.at.checked_sub(MAX_CLOCK_SKEW).unwrap_or(marker.at), deadline).await?;
+        let has_event = |keyword: &str| events.iter().any(|event| event.contains(keyword));
+        Ok(if has_event("completed") && is_available {
+            Progress::Completed(format!(
+                "{name} is available, and RDS tells of a failover completed since {}",
+                marker.at
+            ))
+        } else if has_event("abandoning") {
             Progress::Abandoned(format!("RDS gave the failover of {name} up: one has occurred recently"))
-        } else if now != mark.zone || told("started") || told("completed") || status(found) == "rebooting" {
-            Progress::Going(format!("{name} is {} in {now}, and was in {}", status(found), mark.zone))
+        } else if current_zone != marker.zone
+            || has_event("started")
+            || has_event("completed")
+            || instance_status(db_instance) == "rebooting"
+        {
+            Progress::InProgress(format!(
+                "{name} is {} in {current_zone}, and was in {}",
+                instance_status(db_instance),
+                marker.zone
+            ))
         } else {
-            Progress::NotBegun
+            Progress::NotStarted
         })
     }
 
-    /// What keeps RDS from taking it.
-    fn obstacle(&self, found: &DbInstance) -> Option<Failure> {
+    /// Returns the reason why RDS would refuse the failover.
+    fn find_blocker(&self, db_instance: &DbInstance) -> Option<Failure> {
         let name = &self.params.instance;
-        if is_lost(status(found)) {
-            return Some(Failure::refused(format!("{name} is {}", status(found))));
+        if is_unrecoverable(instance_status(db_instance)) {
+            return Some(Failure::refused(format!("{name} is {}", instance_status(db_instance))));
         }
-        if found.multi_az() != Some(true) {
+        if db_instance.multi_az() != Some(true) {
             return Some(Failure::refused(format!(
                 "{name} is not Multi-AZ: it has no standby to go over to; promote a read replica or restore it instead"
             )));
         }
-        (status(found) != "available")
-            .then(|| Failure::again(format!("{name} is {}; it has to be available first", status(found))))
+        (instance_status(db_instance) != "available").then(|| {
+            Failure::retryable(format!("{name} is {}; it has to be available first", instance_status(db_instance)))
+        })
     }
 }
 
-fn zone(found: &DbInstance) -> &str {
-    found.availability_zone().unwrap_or("unknown")
+fn zone(db_instance: &DbInstance) -> &str {
+    db_instance.availability_zone().unwrap_or("unknown")
 }
 
 impl Action for Failover {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + LOOK).await {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
             region.api(aws_sdk_rds::Client::new);
         }
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let until = until(context, LOOK);
-        let looked = async {
-            let found = self.look(until).await?;
-            let progress = self.progress(context, &found, until).await?;
-            Ok((found, progress))
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let fetched = async {
+            let db_instance = self.fetch_standalone(deadline).await?;
+            let progress = self.progress(context, &db_instance, deadline).await?;
+            Ok((db_instance, progress))
         };
-        let (found, progress) = match looked.await {
-            Ok(looked) => looked,
-            Err(failure) => return Failure::observed(failure),
+        let (db_instance, progress) = match fetched.await {
+            Ok(fetched) => fetched,
+            Err(failure) => return Failure::into_observed(failure),
         };
         match progress {
-            Progress::Over(evidence) => Observed::Done { evidence },
-            Progress::Going(evidence) => Observed::InProgress { evidence },
+            Progress::Completed(evidence) => Observed::Done { evidence },
+            Progress::InProgress(evidence) => Observed::InProgress { evidence },
             Progress::Abandoned(reason) => Observed::Impossible { reason },
-            Progress::NotBegun => match self.obstacle(&found) {
-                Some(failure) => failure.observed(),
+            Progress::NotStarted => match self.find_blocker(&db_instance) {
+                Some(failure) => failure.into_observed(),
                 None => Observed::NotDone {
-                    evidence: format!("{} is available in {}, with a standby", self.params.instance, zone(&found)),
-                    before: serde_json::json!({ "zone": zone(&found) }),
+                    evidence: format!(
+                        "{} is available in {}, with a standby",
+                        self.params.instance,
+                        zone(&db_instance)
+                    ),
+                    before: serde_json::json!({ "zone": zone(&db_instance) }),
                 },
             },
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let ready = async {
-            let found = self.look(until).await?;
-            ours(context, &self.params.instance, found.tag_list())?;
-            // The observation may have been a stale read, and a second failover leads back to the old zone.
-            if let Progress::Going(evidence) | Progress::Over(evidence) = self.progress(context, &found, until).await? {
-                return Err(Failure::again(evidence));
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let prepared = async {
+            let db_instance = self.fetch_standalone(deadline).await?;
+            check_epoch(context, &self.params.instance, db_instance.tag_list())?;
+            // The observation may have been a stale read, and a second failover would move the instance back to the old
+            // zone.
+            if let Progress::InProgress(evidence) | Progress::Completed(evidence) =
+                self.progress(context, &db_instance, deadline).await?
+            {
+                return Err(Failure::retryable(evidence));
             }
-            match self.obstacle(&found) {
+            match self.find_blocker(&db_instance) {
                 Some(failure) => Err(failure),
-                None => Ok((found, rds(&self.clients, &self.params.region, until).await?)),
+                None => Ok((db_instance, paced_region(&self.clients, &self.params.region, deadline).await?)),
             }
         };
-        let (found, region) = match ready.await {
-            Ok(ready) => ready,
-            Err(failure) => return Ok(failure.not_sent()),
+        let (db_instance, region) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
-        let mark = Tag::builder().key(MARK).value(Mark::write(context, zone(&found), Timestamp::now())).build();
+        let marker = Tag::builder()
+            .key(MARKER_TAG)
+            .value(FailoverMarker::encode(context, zone(&db_instance), Timestamp::now()))
+            .build();
         let request = region
             .api(aws_sdk_rds::Client::new)
             .add_tags_to_resource()
-            .set_resource_name(found.db_instance_arn().map(str::to_owned))
-            .tags(mark)
-            .tags(Tag::builder().key(EPOCH).value(context.epoch.to_string()).build());
+            .set_resource_name(db_instance.db_instance_arn().map(str::to_owned))
+            .tags(marker)
+            .tags(Tag::builder().key(EPOCH_TAG).value(context.epoch.to_string()).build());
         context.permit()?;
-        // Without the mark a crash could lead to a second failover: so there is none without it.
-        if let Err(failure) = aws::call("rds AddTagsToResource", until, request.send()).await {
-            return Ok(failure.applied());
+        // Never fail over without the marker, or a crash could cause a second failover.
+        if let Err(failure) = aws::call("rds AddTagsToResource", deadline, request.send()).await {
+            return Ok(failure.into_applied());
         }
-        let region = match rds(&self.clients, &self.params.region, until).await {
+        let region = match paced_region(&self.clients, &self.params.region, deadline).await {
             Ok(region) => region,
-            Err(failure) => return Ok(failure.not_sent()),
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
         let request = region
             .api(aws_sdk_rds::Client::new)
@@ -224,37 +261,42 @@ impl Action for Failover {
             .db_instance_identifier(&self.params.instance)
             .force_failover(true);
         context.permit()?;
-        Ok(match aws::call("rds RebootDBInstance", until, request.send()).await {
+        Ok(match aws::call("rds RebootDBInstance", deadline, request.send()).await {
             Ok(_) => Applied::Accepted {
-                evidence: format!("RDS took the failover of {} away from {}", self.params.instance, zone(&found)),
+                evidence: format!("RDS took the failover of {} away from {}", self.params.instance, zone(&db_instance)),
             },
-            Err(failure) => failure.applied(),
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let until = until(context, LOOK);
-        let looked = async {
-            let found = self.look(until).await?;
-            let progress = self.progress(context, &found, until).await?;
-            Ok((found, progress))
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let fetched = async {
+            let db_instance = self.fetch_standalone(deadline).await?;
+            let progress = self.progress(context, &db_instance, deadline).await?;
+            Ok((db_instance, progress))
         };
-        let (found, progress) = match looked.await {
-            Ok(looked) => looked,
-            Err(failure) => return Failure::verified(failure),
+        let (db_instance, progress) = match fetched.await {
+            Ok(fetched) => fetched,
+            Err(failure) => return Failure::into_verified(failure),
         };
         match progress {
-            _ if is_lost(status(&found)) => {
-                Verified::Failed { reason: format!("{} is {}", self.params.instance, status(&found)) }
+            _ if is_unrecoverable(instance_status(&db_instance)) => {
+                Verified::Failed { reason: format!("{} is {}", self.params.instance, instance_status(&db_instance)) }
             }
-            Progress::Over(evidence) => match outputs(&found) {
+            Progress::Completed(evidence) => match instance_outputs(&db_instance) {
                 Some(outputs) => Verified::Yes { evidence, outputs },
                 None => Verified::NotYet { evidence: format!("{evidence}, and has no endpoint yet") },
             },
             Progress::Abandoned(reason) => Verified::Failed { reason },
-            Progress::Going(evidence) => Verified::NotYet { evidence },
-            Progress::NotBegun => Verified::NotYet {
-                evidence: format!("{} is {} in {} still", self.params.instance, status(&found), zone(&found)),
+            Progress::InProgress(evidence) => Verified::NotYet { evidence },
+            Progress::NotStarted => Verified::NotYet {
+                evidence: format!(
+                    "{} is {} in {} still",
+                    self.params.instance,
+                    instance_status(&db_instance),
+                    zone(&db_instance)
+                ),
             },
         }
     }

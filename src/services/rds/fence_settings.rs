@@ -3,17 +3,17 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{identifier, instance, tags};
+use super::settings::{check_identifier, instance_arn, tag_keys_condition};
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::arn::Arn;
-use crate::settings::common::aws_region;
+use crate::settings::common::validate_aws_region;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
 
-/// The tag that holds the progress of the fence and the security groups from before it.
-pub(super) const TAG: &str = "failoverd:fence";
+/// The tag that records the fence's stage and the former security groups.
+pub(super) const FENCE_TAG: &str = "failoverd:fence";
 
 /// `rds.fence` cuts a DB instance off from its clients. It replaces the security groups by one without inbound rules,
 /// and then reboots the instance, because open connections outlast a change of security groups. Done when the reboot
@@ -38,16 +38,18 @@ pub struct RdsFence {
 }
 
 impl RdsFence {
-    fn on(&self) -> Vec<Arn> {
-        vec![instance(&self.region, &self.instance)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![instance_arn(&self.region, &self.instance)]
     }
 }
 
-impl Needing for RdsFence {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBInstances", "rds:ModifyDBInstance", "rds:RebootDBInstance"], Self::on),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, |_| tags([super::look::EPOCH, TAG])),
-        Need::aws_everywhere(&["ec2:DescribeSecurityGroups"]),
+impl RequiredPermissions for RdsFence {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances", "rds:ModifyDBInstance", "rds:RebootDBInstance"], Self::arns),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |_| {
+            tag_keys_condition([super::look::EPOCH_TAG, FENCE_TAG])
+        }),
+        Requirement::aws_everywhere(&["ec2:DescribeSecurityGroups"]),
     ];
 }
 
@@ -56,7 +58,7 @@ impl Parameters for RdsFence {
         EffectKind::Fence
     }
 
-    /// It waits for the security group between its two changes.
+    /// The action waits for the security group between its two changes.
     fn works(&self) -> bool {
         true
     }
@@ -70,7 +72,7 @@ impl Parameters for RdsFence {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -78,11 +80,16 @@ impl Parameters for RdsFence {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("instance"), &self.instance);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("instance"), &self.instance);
         if !self.security_group.starts_with("sg-") {
-            let what = format!("{:?} is not the ID of a security group", self.security_group);
-            report.error("bad_security_group", &at.key("security_group"), what, "write it like `sg-0123456789abcdef0`");
+            let problem = format!("{:?} is not the ID of a security group", self.security_group);
+            report.error(
+                "bad_security_group",
+                &at.key("security_group"),
+                problem,
+                "write it like `sg-0123456789abcdef0`",
+            );
         }
     }
 }

@@ -1,12 +1,12 @@
-//! The settings that a restored database takes from its source. RDS itself would use the default VPC, its default
-//! security group and the engine's default parameters.
+//! The settings that a restored database inherits from its source. By default RDS would use the default VPC, its
+//! default security group and the engine's default parameters.
 
 use aws_sdk_rds::types::{DbCluster, DbInstance, VpcSecurityGroupMembership};
 
 use crate::clients::{Failure, FailureKind};
 use kernel::model::{Aspect, Finding};
 
-/// Settings of a database; what is `None` or empty is left to RDS.
+/// The network and parameter settings of a database. RDS chooses those that are `None` or empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Placement {
     pub subnet_group: Option<String>,
@@ -17,30 +17,30 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// Those of the source of a backup that has the engine version `version`.
-    pub(super) fn of_instance(source: &DbInstance, version: Option<&str>) -> Self {
+    /// Returns the settings of the source instance of a backup with engine version `version`.
+    pub(super) fn from_instance(source: &DbInstance, version: Option<&str>) -> Self {
         let parameter_group = source.db_parameter_groups().first().and_then(|group| group.db_parameter_group_name());
         Self {
             subnet_group: source.db_subnet_group().and_then(|group| group.db_subnet_group_name.clone()),
-            security_groups: attached(source.vpc_security_groups()),
+            security_groups: attached_groups(source.vpc_security_groups()),
             parameter_group: if_same_family(parameter_group, source.engine_version(), version),
             multi_az: source.multi_az(),
             publicly_accessible: source.publicly_accessible(),
         }
     }
 
-    /// The same for a cluster.
-    pub(super) fn of_cluster(source: &DbCluster, version: Option<&str>) -> Self {
+    /// Returns the settings of the source cluster of a backup with engine version `version`.
+    pub(super) fn from_cluster(source: &DbCluster, version: Option<&str>) -> Self {
         Self {
             subnet_group: source.db_subnet_group.clone(),
-            security_groups: attached(source.vpc_security_groups()),
+            security_groups: attached_groups(source.vpc_security_groups()),
             parameter_group: if_same_family(source.db_cluster_parameter_group(), source.engine_version(), version),
             ..Self::default()
         }
     }
 
     /// Fills in what the step leaves out. Security groups belong to a VPC, so they are inherited only with the subnets.
-    pub(super) fn or(mut self, source: Self) -> Self {
+    pub(super) fn with_defaults(mut self, source: Self) -> Self {
         if self.subnet_group.is_none() || self.subnet_group == source.subnet_group {
             self.subnet_group = source.subnet_group;
             self.publicly_accessible = source.publicly_accessible;
@@ -53,20 +53,20 @@ impl Placement {
         self
     }
 
-    /// The security groups as a request takes them.
+    /// Returns the security groups for a request, or `None` if there are none.
     pub(super) fn security_group_ids(&self) -> Option<Vec<String>> {
         Some(self.security_groups.clone()).filter(|groups| !groups.is_empty())
     }
 
-    /// Where the database will be, for the evidence.
-    pub(super) fn network(&self) -> String {
+    /// Describes the database's network for the evidence.
+    pub(super) fn describe_network(&self) -> String {
         self.subnet_group
             .as_ref()
             .map_or_else(|| "the default VPC".to_owned(), |name| format!("the subnet group {name}"))
     }
 
     /// Reports a backup from the VPC `vpc` for which no subnet group is known.
-    pub(super) fn finding(&self, name: &str, vpc: Option<&str>) -> Option<Finding> {
+    pub(super) fn check_network(&self, name: &str, vpc: Option<&str>) -> Option<Finding> {
         let vpc = vpc.filter(|vpc| !vpc.is_empty() && self.subnet_group.is_none())?;
         let reason = format!(
             "the backup is from {vpc}, and its source cannot be read in this region, so it would be restored into the \
@@ -76,7 +76,7 @@ impl Placement {
     }
 }
 
-/// The source, or `None` if it is gone or may not be read. A failure that passes is waited for.
+/// Returns the source, or `None` if it is gone or may not be read. A transient failure is returned, to be retried.
 pub(super) fn if_readable<T>(source: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match source {
         Err(failure) if failure.kind.before_sending() != FailureKind::Again => Ok(None),
@@ -84,19 +84,20 @@ pub(super) fn if_readable<T>(source: Result<T, Failure>) -> Result<Option<T>, Fa
     }
 }
 
-/// The security groups that are not being removed.
-pub(super) fn attached(groups: &[VpcSecurityGroupMembership]) -> Vec<String> {
-    let kept = groups.iter().filter(|group| group.status() != Some("removing"));
-    kept.filter_map(|group| group.vpc_security_group_id.clone()).collect()
+/// Returns the IDs of the security groups that are not being removed.
+pub(super) fn attached_groups(groups: &[VpcSecurityGroupMembership]) -> Vec<String> {
+    let remaining = groups.iter().filter(|group| group.status() != Some("removing"));
+    remaining.filter_map(|group| group.vpc_security_group_id.clone()).collect()
 }
 
-/// A parameter group fits one major version, and the source may have been upgraded since the backup.
-fn if_same_family(group: Option<&str>, of_source: Option<&str>, of_backup: Option<&str>) -> Option<String> {
+/// Returns a custom parameter group only if it fits the backup. A group is tied to one major version, and the source
+/// may have been upgraded since.
+fn if_same_family(group: Option<&str>, source_version: Option<&str>, backup_version: Option<&str>) -> Option<String> {
     let family = |version: &str| {
         version.rsplit_once('.').map(|(major, _)| major.split('.').take(2).collect::<Vec<_>>().join("."))
     };
-    let fits = of_backup.is_none_or(|version| of_source.map(family) == Some(family(version)));
-    group.filter(|group| fits && !group.starts_with("default.")).map(str::to_owned)
+    let is_compatible = backup_version.is_none_or(|version| source_version.map(family) == Some(family(version)));
+    group.filter(|group| is_compatible && !group.starts_with("default.")).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -107,9 +108,9 @@ mod tests {
     fn security_groups_are_not_inherited_into_other_subnets() {
         let source =
             Placement { subnet_group: Some("a".into()), security_groups: vec!["sg-a".into()], ..Placement::default() };
-        assert_eq!(Placement::default().or(source.clone()), source);
+        assert_eq!(Placement::default().with_defaults(source.clone()), source);
         let elsewhere = Placement { subnet_group: Some("b".into()), ..Placement::default() };
-        assert_eq!(elsewhere.clone().or(source), elsewhere);
+        assert_eq!(elsewhere.clone().with_defaults(source), elsewhere);
     }
 
     #[test]
@@ -122,8 +123,8 @@ mod tests {
 
     #[test]
     fn restore_into_the_default_vpc_is_not_ready() {
-        assert!(Placement::default().finding("new", Some("vpc-1")).is_some());
-        let named = Placement { subnet_group: Some("a".into()), ..Placement::default() };
-        assert!(named.finding("new", Some("vpc-1")).is_none());
+        assert!(Placement::default().check_network("new", Some("vpc-1")).is_some());
+        let explicit = Placement { subnet_group: Some("a".into()), ..Placement::default() };
+        assert!(explicit.check_network("new", Some("vpc-1")).is_none());
     }
 }

@@ -1,16 +1,16 @@
-//! Amazon RDS: what is done with one instance that stays.
+//! Parameters of `rds.failover`, `rds.stop` and `rds.create_read_replica`.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::restore_settings::{ENDPOINT, beside};
-use super::settings::{identifier, instance, made_tags, own_tags};
-use crate::services::action::needs::{Need, Needing};
+use super::restore_settings::{INSTANCE_OUTPUTS, group_arns};
+use super::settings::{check_identifier, creation_tags_condition, instance_arn, marker_tags_condition};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::services::{Output, Parameters};
-use crate::settings::arn::{Arn, region_in};
-use crate::settings::common::aws_region;
+use crate::settings::arn::{Arn, region_from_arn};
+use crate::settings::common::validate_aws_region;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -39,21 +39,21 @@ pub struct RdsFailover {
 }
 
 impl RdsFailover {
-    /// What it hands on.
-    pub const OUTPUTS: &'static [Output] = &ENDPOINT;
+    /// The outputs available to later steps.
+    pub const OUTPUTS: &'static [Output] = &INSTANCE_OUTPUTS;
 }
 
 impl RdsFailover {
-    fn on(&self) -> Vec<Arn> {
-        vec![instance(&self.region, &self.instance)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![instance_arn(&self.region, &self.instance)]
     }
 }
 
-impl Needing for RdsFailover {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBInstances", "rds:RebootDBInstance"], Self::on),
-        Need::aws_everywhere(&["rds:DescribeEvents"]),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, own_tags),
+impl RequiredPermissions for RdsFailover {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances", "rds:RebootDBInstance"], Self::arns),
+        Requirement::aws_everywhere(&["rds:DescribeEvents"]),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, marker_tags_condition),
     ];
 }
 
@@ -71,7 +71,7 @@ impl Parameters for RdsFailover {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -84,8 +84,8 @@ impl Parameters for RdsFailover {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("instance"), &self.instance);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("instance"), &self.instance);
     }
 }
 
@@ -110,16 +110,17 @@ pub struct RdsStop {
 }
 
 impl RdsStop {
-    fn on(&self) -> Vec<Arn> {
-        vec![instance(&self.region, &self.instance)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![instance_arn(&self.region, &self.instance)]
     }
 }
 
-impl Needing for RdsStop {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBInstances", "rds:StopDBInstance"], Self::on),
-        Need::aws(&["rds:StartDBInstance"], Self::on).dispensable("for the undo"),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, own_tags).dispensable("for the epoch's tag"),
+impl RequiredPermissions for RdsStop {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances", "rds:StopDBInstance"], Self::arns),
+        Requirement::aws(&["rds:StartDBInstance"], Self::arns).optional("for the undo"),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, marker_tags_condition)
+            .optional("for the epoch's tag"),
     ];
 }
 
@@ -137,7 +138,7 @@ impl Parameters for RdsStop {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -145,8 +146,8 @@ impl Parameters for RdsStop {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("instance"), &self.instance);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("instance"), &self.instance);
     }
 }
 
@@ -188,25 +189,25 @@ pub struct RdsCreateReadReplica {
 }
 
 impl RdsCreateReadReplica {
-    /// What it hands on.
-    pub const OUTPUTS: &'static [Output] = &ENDPOINT;
+    /// The outputs available to later steps.
+    pub const OUTPUTS: &'static [Output] = &INSTANCE_OUTPUTS;
 }
 
 impl RdsCreateReadReplica {
-    fn on(&self) -> Vec<Arn> {
-        vec![instance(&self.region, &self.instance)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![instance_arn(&self.region, &self.instance)]
     }
 }
 
-impl Needing for RdsCreateReadReplica {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBInstances"], Self::on),
-        Need::aws(&["rds:CreateDBInstanceReadReplica"], |new| {
-            let beside = beside(&new.region, new.subnet_group.as_deref(), None);
-            [new.on(), beside, vec![instance(&new.region, &new.source)]].concat()
+impl RequiredPermissions for RdsCreateReadReplica {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances"], Self::arns),
+        Requirement::aws(&["rds:CreateDBInstanceReadReplica"], |params| {
+            let groups = group_arns(&params.region, params.subnet_group.as_deref(), None);
+            [params.arns(), groups, vec![instance_arn(&params.region, &params.source)]].concat()
         }),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, |new| made_tags(&new.tags)),
-        super::settings::key(),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |params| creation_tags_condition(&params.tags)),
+        super::settings::kms_permissions(),
     ];
 }
 
@@ -228,7 +229,7 @@ impl Parameters for RdsCreateReadReplica {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -240,17 +241,19 @@ impl Parameters for RdsCreateReadReplica {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("instance"), &self.instance);
-        super::restore_settings::tags(report, at, &self.tags);
-        if self.subnet_group.is_none() && region_in(&self.source, "rds", "db:").is_some_and(|its| its != self.region) {
-            let what = "a replica in another region than its source would be created in the default VPC";
-            report.warn("default_vpc", &at.key("subnet_group"), what, "add `subnet_group` and `security_groups`");
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("instance"), &self.instance);
+        super::restore_settings::check_tags(report, at, &self.tags);
+        if self.subnet_group.is_none()
+            && region_from_arn(&self.source, "rds", "db:").is_some_and(|source_region| source_region != self.region)
+        {
+            let problem = "a replica in another region than its source would be created in the default VPC";
+            report.warn("default_vpc", &at.key("subnet_group"), problem, "add `subnet_group` and `security_groups`");
         }
         if self.source.eq_ignore_ascii_case(&self.instance) {
             report.error("own_replica", &at.key("source"), "an instance is not its own replica", "name the primary");
         } else if !self.source.starts_with("arn:") {
-            identifier(report, &at.key("source"), &self.source);
+            check_identifier(report, &at.key("source"), &self.source);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What every action of RDS asks of an instance, and the tags by which a run knows again what it made.
+//! RDS requests shared by all actions, and the tags by which a run recognises the resources that it created.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,136 +8,144 @@ use aws_sdk_rds::types::{DbInstance, Tag};
 
 use crate::clients::{Api, Clients, Failure, FailureKind, aws};
 use crate::ports::{ActionContext, Denied};
-use crate::services::action::phases::fenced;
+use crate::services::action::phases::fenced_message;
 use kernel::model::Outputs;
 
-/// The run that made a thing.
-pub(super) const RUN: &str = "failoverd:run";
-/// Its step.
-pub(super) const STEP: &str = "failoverd:step";
-/// The epoch that it was made under.
-pub(super) const EPOCH: &str = "failoverd:epoch";
-/// What stood before a failover.
-pub(super) const FAILOVER: &str = "failoverd:failover";
-/// What it was made from.
-pub(super) const FROM: &str = "failoverd:from";
+/// The tag for the run that created a resource.
+pub(super) const RUN_TAG: &str = "failoverd:run";
+/// The tag for the step that created a resource.
+pub(super) const STEP_TAG: &str = "failoverd:step";
+/// The tag for the epoch that created or last changed a resource.
+pub(super) const EPOCH_TAG: &str = "failoverd:epoch";
+/// The tag for the state before a failover.
+pub(super) const FAILOVER_TAG: &str = "failoverd:failover";
+/// The tag for the source that a resource was created from.
+pub(super) const SOURCE_TAG: &str = "failoverd:from";
 
-/// How long the change waits for the epoch to be written down.
-const MARK: Duration = Duration::from_secs(3);
+/// Maximum time that a change waits for the epoch tag to be written.
+const TAG_EPOCH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The clients of a region once the limit of RDS has room for a call.
-pub(super) async fn rds(clients: &Clients, region: &str, until: Instant) -> Result<Arc<aws::Region>, Failure> {
-    let clients_of = clients.aws(region, until).await?;
-    clients.pace(Api::Rds, until).await?;
-    Ok(clients_of)
+/// Returns a region's clients once the RDS rate limit allows a call.
+pub(super) async fn paced_region(
+    clients: &Clients,
+    region: &str,
+    deadline: Instant,
+) -> Result<Arc<aws::Region>, Failure> {
+    let regional = clients.aws(region, deadline).await?;
+    clients.pace(Api::Rds, deadline).await?;
+    Ok(regional)
 }
 
-/// An instance as it is now; [`FailureKind::Missing`] where there is none.
-pub(super) async fn instance(
+/// Fetches an instance. Fails with [`FailureKind::Missing`] if it does not exist.
+pub(super) async fn fetch_instance(
     clients: &Clients,
     region: &str,
     name: &str,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<DbInstance, Failure> {
-    let client = rds(clients, region, until).await?;
+    let client = paced_region(clients, region, deadline).await?;
     let request = client.api(aws_sdk_rds::Client::new).describe_db_instances().db_instance_identifier(name);
-    let answer = aws::call("rds DescribeDBInstances", until, request.send()).await?;
-    let found = answer.db_instances.unwrap_or_default().into_iter().next();
-    found.ok_or_else(|| Failure::unknown(format!("rds DescribeDBInstances: an empty list for {name}")))
+    let response = aws::call("rds DescribeDBInstances", deadline, request.send()).await?;
+    let db_instance = response.db_instances.unwrap_or_default().into_iter().next();
+    db_instance.ok_or_else(|| Failure::unknown(format!("rds DescribeDBInstances: an empty list for {name}")))
 }
 
-/// The same, `None` where there is none.
-pub(super) async fn instance_if_there(
+/// Fetches an instance, or returns `None` if it does not exist.
+pub(super) async fn find_instance(
     clients: &Clients,
     region: &str,
     name: &str,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<Option<DbInstance>, Failure> {
-    match instance(clients, region, name, until).await {
-        Ok(found) => Ok(Some(found)),
+    match fetch_instance(clients, region, name, deadline).await {
+        Ok(db_instance) => Ok(Some(db_instance)),
         Err(failure) if failure.kind == FailureKind::Missing => Ok(None),
         Err(failure) => Err(failure),
     }
 }
 
-/// Its status for people and for decisions.
-pub(super) fn status(instance: &DbInstance) -> &str {
+pub(super) fn instance_status(instance: &DbInstance) -> &str {
     instance.db_instance_status().unwrap_or("unknown")
 }
 
-/// The value of one of its tags.
-pub(super) fn tag<'i>(instance: &'i DbInstance, key: &str) -> Option<&'i str> {
+/// Returns the value of an instance's tag.
+pub(super) fn tag_value<'i>(instance: &'i DbInstance, key: &str) -> Option<&'i str> {
     instance.tag_list().iter().find(|tag| tag.key() == Some(key)).and_then(Tag::value)
 }
 
-/// Was it made by this very step of this very run? Never in a dry run.
-pub(super) fn is_ours(instance: &DbInstance, context: &ActionContext) -> bool {
-    are_ours(instance.tag_list(), context)
+/// True if this step of this run created the instance. Always false in a dry run.
+pub(super) fn is_created_by_step(instance: &DbInstance, context: &ActionContext) -> bool {
+    has_step_tags(instance.tag_list(), context)
 }
 
-/// The same by the tags of anything.
-pub(super) fn are_ours(tags: &[Tag], context: &ActionContext) -> bool {
-    let has =
-        |key: &str, value: &str| tags.iter().any(|tag| tag.key() == Some(key) && tag.value() == Some(&plain(value)));
-    context.run.as_ref().is_some_and(|run| has(RUN, run.as_str())) && has(STEP, context.step.as_str())
+/// True if the tags show that this step of this run created the resource.
+pub(super) fn has_step_tags(tags: &[Tag], context: &ActionContext) -> bool {
+    let has = |key: &str, value: &str| {
+        tags.iter().any(|tag| tag.key() == Some(key) && tag.value() == Some(&sanitize_tag(value)))
+    };
+    context.run.as_ref().is_some_and(|run| has(RUN_TAG, run.as_str())) && has(STEP_TAG, context.step.as_str())
 }
 
-/// The tags of what this step makes, with those of the owner.
-pub(super) fn marks(context: &ActionContext, from: &str, own: &BTreeMap<String, String>) -> Vec<Tag> {
-    let run = context.run.as_ref().map_or_else(String::new, |run| plain(run.as_str()));
-    let ours =
-        [(RUN, run), (STEP, plain(context.step.as_str())), (EPOCH, context.epoch.0.to_string()), (FROM, plain(from))];
-    let own = own.iter().map(|(key, value)| (key.as_str(), value.clone()));
-    ours.into_iter().chain(own).map(|(key, value)| Tag::builder().key(key).value(value).build()).collect()
+/// Returns the tags for a resource that this step creates, followed by the configured ones.
+pub(super) fn creation_tags(context: &ActionContext, source: &str, configured: &BTreeMap<String, String>) -> Vec<Tag> {
+    let run = context.run.as_ref().map_or_else(String::new, |run| sanitize_tag(run.as_str()));
+    let builtin = [
+        (RUN_TAG, run),
+        (STEP_TAG, sanitize_tag(context.step.as_str())),
+        (EPOCH_TAG, context.epoch.0.to_string()),
+        (SOURCE_TAG, sanitize_tag(source)),
+    ];
+    let configured = configured.iter().map(|(key, value)| (key.as_str(), value.clone()));
+    builtin.into_iter().chain(configured).map(|(key, value)| Tag::builder().key(key).value(value).build()).collect()
 }
 
-/// The epoch in the tags of an instance or a cluster; 0 where there is none that can be read.
-pub(super) fn epoch(tags: &[Tag]) -> u64 {
-    let held = tags.iter().find(|tag| tag.key() == Some(EPOCH)).and_then(Tag::value);
-    held.and_then(|text| text.parse().ok()).unwrap_or_default()
+/// Returns the epoch in the tags of an instance or cluster, or 0 if there is no valid one.
+pub(super) fn tagged_epoch(tags: &[Tag]) -> u64 {
+    let value = tags.iter().find(|tag| tag.key() == Some(EPOCH_TAG)).and_then(Tag::value);
+    value.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// Refuses what a higher epoch than ours has changed.
-pub(super) fn ours(context: &ActionContext, what: &str, tags: &[Tag]) -> Result<(), Failure> {
-    let theirs = epoch(tags);
+/// Fails if a higher epoch than this run's has changed the resource.
+pub(super) fn check_epoch(context: &ActionContext, subject: &str, tags: &[Tag]) -> Result<(), Failure> {
+    let resource_epoch = tagged_epoch(tags);
     // A dry run has no epoch of its own yet.
-    if context.run.is_some() && theirs > context.epoch.0 {
-        return Err(Failure::refused(fenced(what, theirs, context.epoch.0)));
+    if context.run.is_some() && resource_epoch > context.epoch.0 {
+        return Err(Failure::refused(fenced_message(subject, resource_epoch, context.epoch.0)));
     }
     Ok(())
 }
 
-/// Writes our epoch into the tags of an instance or a cluster, before it is changed; they were looked at
-/// with [`ours`]. RDS compares nothing: a call that was held up between its permit and RDS is carried out.
-/// What this keeps away is one that has yet to look. So the change does not wait for it either: says why
-/// it could not be written.
-pub(super) async fn mark(
+/// Tags an instance or cluster with this run's epoch before it is changed. The tags must have been checked with
+/// [`check_epoch`]. RDS has no compare-and-swap, so this stops only callers that have yet to check, not a call that was
+/// delayed after its permit. A failure therefore does not block the change, and is returned as a note for the evidence.
+pub(super) async fn tag_epoch(
     context: &ActionContext,
     region: &aws::Region,
     arn: Option<&str>,
     tags: &[Tag],
-    until: Instant,
+    deadline: Instant,
 ) -> Result<String, Denied> {
-    if epoch(tags) == context.epoch.0 {
+    if tagged_epoch(tags) == context.epoch.0 {
         return Ok(String::new());
     }
-    let tag = Tag::builder().key(EPOCH).value(context.epoch.to_string()).build();
+    let tag = Tag::builder().key(EPOCH_TAG).value(context.epoch.to_string()).build();
     let request =
         region.api(aws_sdk_rds::Client::new).add_tags_to_resource().set_resource_name(arn.map(str::to_owned)).tags(tag);
     context.permit()?;
-    let sent = aws::call("rds AddTagsToResource", until.min(Instant::now() + MARK), request.send()).await;
-    Ok(sent.map_or_else(|failure| format!("; the epoch could not be written down: {failure}"), |_| String::new()))
+    let result =
+        aws::call("rds AddTagsToResource", deadline.min(Instant::now() + TAG_EPOCH_TIMEOUT), request.send()).await;
+    Ok(result.map_or_else(|failure| format!("; the epoch could not be written down: {failure}"), |_| String::new()))
 }
 
-/// A text as a tag of RDS takes it: letters, digits, spaces and `_.:/=+-@`, at most 256 of them.
+/// Makes a string a valid RDS tag value: at most 256 letters, digits, spaces and `_.:/=+-@`.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_Tagging.html>
-pub(super) fn plain(text: &str) -> String {
+pub(super) fn sanitize_tag(text: &str) -> String {
     let allowed = |c: char| c.is_alphanumeric() || c == ' ' || "_.:/=+-@".contains(c);
     text.chars().take(256).map(|c| if allowed(c) { c } else { '_' }).collect()
 }
 
-/// What later steps need to connect; `None` while RDS does not tell it yet.
-pub(super) fn outputs(instance: &DbInstance) -> Option<Outputs> {
+/// Returns the connection details for later steps, or `None` while RDS reports no endpoint.
+pub(super) fn instance_outputs(instance: &DbInstance) -> Option<Outputs> {
     let endpoint = instance.endpoint()?;
     let address = endpoint.address().filter(|address| !address.is_empty())?;
     let name = instance.db_instance_identifier().unwrap_or_default();
@@ -153,9 +161,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tag_is_what_rds_takes() {
-        assert_eq!(plain("RUN-1 a_b.c:/=+-@ü"), "RUN-1 a_b.c:/=+-@ü");
-        assert_eq!(plain("a\"b\n{"), "a_b__");
-        assert_eq!(plain(&"x".repeat(300)).len(), 256);
+    fn sanitizes_tag_values() {
+        assert_eq!(sanitize_tag("RUN-1 a_b.c:/=+-@ü"), "RUN-1 a_b.c:/=+-@ü");
+        assert_eq!(sanitize_tag("a\"b\n{"), "a_b__");
+        assert_eq!(sanitize_tag(&"x".repeat(300)).len(), 256);
     }
 }

@@ -73,22 +73,22 @@ actions! {
     }
 }
 
-/// The actions of RDS and Aurora.
+/// Builds an `rds.*` action.
 pub fn build(action: RdsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     Ok(match action {
         RdsAction::PromoteReadReplica(params) => Box::new(promote::PromoteReadReplica::new(params, clients)),
         RdsAction::SwitchoverReadReplica(params) => Box::new(promote::PromoteReadReplica::switchover(params, clients)),
         RdsAction::Fence(params) => Box::new(fence::Fence { params, clients }),
-        RdsAction::ScaleCluster(params) => match params.fault() {
-            Some((_, what, fix)) => return Err(format!("{what}: {fix}")),
+        RdsAction::ScaleCluster(params) => match params.validation_error() {
+            Some((_, problem, fix)) => return Err(format!("{problem}: {fix}")),
             None => Box::new(scale_cluster::ScaleCluster { params, clients }),
         },
         RdsAction::Failover(params) => Box::new(failover::Failover::new(params, clients)),
         RdsAction::RestoreSnapshot(params) => Box::new(restore::Restore::snapshot(params, clients)?),
         RdsAction::RestorePointInTime(params) => Box::new(restore::Restore::point_in_time(params, clients)?),
         RdsAction::PromoteCluster(params) => Box::new(promote_cluster::PromoteCluster { params, clients }),
-        RdsAction::RestoreCluster(params) => match params.capacity_fault() {
-            Some((_, _, what, fix)) => return Err(format!("{what}: {fix}")),
+        RdsAction::RestoreCluster(params) => match params.capacity_error() {
+            Some((_, _, problem, fix)) => return Err(format!("{problem}: {fix}")),
             None => Box::new(restore_cluster::RestoreCluster { params, clients }),
         },
         RdsAction::Stop(params) => Box::new(stop::Stop::new(params, clients)),

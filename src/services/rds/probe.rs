@@ -1,4 +1,4 @@
-//! What RDS says of a DB instance or a DB cluster.
+//! Probes the status that RDS reports for a DB instance or DB cluster.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -10,82 +10,84 @@ use super::{RdsProbe, fence, promote};
 use crate::clients::Api;
 use crate::clients::failure::one_line;
 use crate::ports::Probe;
-use crate::probing::account::Account;
-use crate::probing::classify::Fault;
-use crate::probing::{ProbeBuildError, ProbeContext, read_name};
+use crate::probing::account::AwsProbeClient;
+use crate::probing::classify::ProbeError;
+use crate::probing::{ProbeBuildError, ProbeContext, read_server_name};
 use crate::services::cloudwatch::replica_lag::LagMetric;
 use crate::settings::ServerName;
 use kernel::model::{Cause, CauseKind, Facts, Lag, Observation, Role};
 
 /// See [`RdsProbe`].
 pub struct Rds {
-    account: Account,
-    cloudwatch: Account,
-    /// True while reading the lag fails, so that this is logged once.
-    lag_fails: AtomicBool,
+    account: AwsProbeClient,
+    cloudwatch: AwsProbeClient,
+    /// True while reading the lag fails, so that the failure is logged only once.
+    lag_read_failing: AtomicBool,
     target: Target,
     pending_maintenance: bool,
 }
 
-/// What is asked about.
+/// The resource that is probed.
 enum Target {
     Instance(ServerName),
     Cluster(String),
 }
 
-/// What was asked about, as RDS tells it.
-struct Found {
-    /// For people.
-    whose: String,
+/// The state of the resource as RDS reports it.
+struct DatabaseState {
+    /// The kind and name of the resource, for messages.
+    label: String,
     status: String,
     arn: String,
-    /// A cluster that nobody can connect to, whatever its status.
-    empty: bool,
-    /// Its role, without the lag.
+    /// True for a cluster without instances, which accepts no connections whatever its status.
+    has_no_instances: bool,
+    /// The role and replication facts, without the lag.
     facts: Facts,
-    /// Why a replica does not replicate.
+    /// The reason why a replica is not replicating.
     replication_problem: Option<String>,
-    /// The metric of its lag, and the value of that metric's dimension.
+    /// The lag metric and the value of its dimension.
     lag_metric: Option<(LagMetric, String)>,
 }
 
-impl Found {
-    fn instance(name: &str, found: &DbInstance) -> Self {
-        let (source, problem) = (promote::source(found), Replication::of_instance(found).problem(name));
+impl DatabaseState {
+    fn from_instance(name: &str, db_instance: &DbInstance) -> Self {
+        let (source, problem) =
+            (promote::replication_source(db_instance), Replication::from_instance(db_instance).problem(name));
         let facts = match source {
-            Some(source) => replica(source, problem.is_none()),
-            // The role of a cluster's member is not in its description.
-            None if promote::cluster(found).is_some() => Facts::default(),
+            Some(source) => replica_facts(source, problem.is_none()),
+            // The description of a cluster member does not include its role.
+            None if promote::parent_cluster(db_instance).is_some() => Facts::default(),
             None => Facts {
                 role: Some(Role::Primary),
-                read_only: fence::is_fenced(found).then_some(true),
+                read_only: fence::is_fenced(db_instance).then_some(true),
                 ..Facts::default()
             },
         };
-        let id = found.db_instance_identifier().unwrap_or(name);
+        let id = db_instance.db_instance_identifier().unwrap_or(name);
         Self {
-            whose: format!("instance {name}"),
-            status: found.db_instance_status().unwrap_or_default().to_owned(),
-            arn: found.db_instance_arn().unwrap_or_default().to_owned(),
-            empty: false,
+            label: format!("instance {name}"),
+            status: db_instance.db_instance_status().unwrap_or_default().to_owned(),
+            arn: db_instance.db_instance_arn().unwrap_or_default().to_owned(),
+            has_no_instances: false,
             facts,
             lag_metric: source.map(|_| (LagMetric::ReadReplica, id.to_owned())),
             replication_problem: problem.filter(|_| source.is_some()),
         }
     }
 
-    fn cluster(name: &str, found: &DbCluster) -> Self {
-        let source = found.replication_source_identifier().filter(|source| !source.is_empty());
-        let problem = Replication::of_cluster(found).problem(name).filter(|_| source.is_some());
-        let is_global = found.global_cluster_identifier().is_some_and(|global| !global.is_empty());
-        let id = found.db_cluster_identifier().unwrap_or(name);
+    fn from_cluster(name: &str, db_cluster: &DbCluster) -> Self {
+        let source = db_cluster.replication_source_identifier().filter(|source| !source.is_empty());
+        let problem = Replication::from_cluster(db_cluster).problem(name).filter(|_| source.is_some());
+        let is_global = db_cluster.global_cluster_identifier().is_some_and(|global| !global.is_empty());
+        let id = db_cluster.db_cluster_identifier().unwrap_or(name);
         Self {
-            whose: format!("cluster {name}"),
-            status: found.status().unwrap_or_default().to_owned(),
-            arn: found.db_cluster_arn().unwrap_or_default().to_owned(),
-            // The first generation of Aurora Serverless has no instances that it shows.
-            empty: found.db_cluster_members().is_empty() && found.engine_mode() != Some("serverless"),
-            facts: source.map(|source| replica(source, problem.is_none())).unwrap_or_default(),
+            label: format!("cluster {name}"),
+            status: db_cluster.status().unwrap_or_default().to_owned(),
+            arn: db_cluster.db_cluster_arn().unwrap_or_default().to_owned(),
+            // Aurora Serverless v1 lists no instances.
+            has_no_instances: db_cluster.db_cluster_members().is_empty()
+                && db_cluster.engine_mode() != Some("serverless"),
+            facts: source.map(|source| replica_facts(source, problem.is_none())).unwrap_or_default(),
             // The primary of a global database has no datapoints.
             lag_metric: is_global.then(|| (LagMetric::AuroraGlobal, id.to_owned())),
             replication_problem: problem,
@@ -93,7 +95,7 @@ impl Found {
     }
 }
 
-fn replica(source: &str, is_replicating: bool) -> Facts {
+fn replica_facts(source: &str, is_replicating: bool) -> Facts {
     Facts {
         role: Some(Role::Replica),
         source: Some(source.to_owned()),
@@ -103,113 +105,117 @@ fn replica(source: &str, is_replicating: bool) -> Facts {
 }
 
 impl Rds {
-    /// Checks the parameters.
+    /// Creates the probe.
     ///
     /// # Errors
-    /// Where it is not said what is asked about.
+    /// Fails unless exactly one of `instance` and `cluster` is set.
     pub fn new(config: &RdsProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let target = match (&config.instance, &config.cluster) {
             (Some(instance), None) => Target::Instance(instance.clone()),
             (None, Some(cluster)) => Target::Cluster(cluster.clone()),
             _ => return Err(ProbeBuildError::new("rds", "exactly one of `instance` and `cluster` has to be there")),
         };
-        let account = Account::new(context, &config.region, Api::Rds);
-        let cloudwatch = Account::new(context, &config.region, Api::Aws);
+        let account = AwsProbeClient::new(context, &config.region, Api::Rds);
+        let cloudwatch = AwsProbeClient::new(context, &config.region, Api::Aws);
         Ok(Self {
             account,
             cloudwatch,
-            lag_fails: AtomicBool::new(false),
+            lag_read_failing: AtomicBool::new(false),
             target,
             pending_maintenance: config.pending_maintenance,
         })
     }
 
-    async fn found(&self, until: Instant) -> Result<Found, Fault> {
-        let clients = self.account.clients(until).await?;
-        let unreadable = |what: &str| Fault::ours(CauseKind::ControlPlane, format!("rds {what}: an empty answer"));
+    async fn fetch_state(&self, deadline: Instant) -> Result<DatabaseState, ProbeError> {
+        let clients = self.account.clients(deadline).await?;
+        let unreadable =
+            |operation: &str| ProbeError::local(CauseKind::ControlPlane, format!("rds {operation}: an empty answer"));
         match &self.target {
             Target::Instance(name) => {
-                let name = read_name(name).await?;
+                let name = read_server_name(name).await?;
                 let request =
                     clients.api(aws_sdk_rds::Client::new).describe_db_instances().db_instance_identifier(&name).send();
-                let answer = self.account.ask("rds DescribeDBInstances", until, request).await?;
-                let found = answer.db_instances().first().ok_or_else(|| unreadable("DescribeDBInstances"))?;
-                Ok(Found::instance(&name, found))
+                let response = self.account.call("rds DescribeDBInstances", deadline, request).await?;
+                let description = response.db_instances().first().ok_or_else(|| unreadable("DescribeDBInstances"))?;
+                Ok(DatabaseState::from_instance(&name, description))
             }
             Target::Cluster(name) => {
                 let request =
                     clients.api(aws_sdk_rds::Client::new).describe_db_clusters().db_cluster_identifier(name).send();
-                let answer = self.account.ask("rds DescribeDBClusters", until, request).await?;
-                let found = answer.db_clusters().first().ok_or_else(|| unreadable("DescribeDBClusters"))?;
-                Ok(Found::cluster(name, found))
+                let response = self.account.call("rds DescribeDBClusters", deadline, request).await?;
+                let description = response.db_clusters().first().ok_or_else(|| unreadable("DescribeDBClusters"))?;
+                Ok(DatabaseState::from_cluster(name, description))
             }
         }
     }
 
-    /// The maintenance of a resource that has a date.
-    async fn maintenance(&self, arn: &str, until: Instant) -> Result<Option<Cause>, Fault> {
-        let clients = self.account.clients(until).await?;
+    /// Returns a cause if the resource has scheduled maintenance.
+    async fn scheduled_maintenance(&self, arn: &str, deadline: Instant) -> Result<Option<Cause>, ProbeError> {
+        let clients = self.account.clients(deadline).await?;
         let request = clients
             .api(aws_sdk_rds::Client::new)
             .describe_pending_maintenance_actions()
             .resource_identifier(arn)
             .send();
-        let answer = self.account.ask("rds DescribePendingMaintenanceActions", until, request).await?;
-        let all = answer.pending_maintenance_actions().iter();
-        let of_ours = all.filter(|of| of.resource_identifier() == Some(arn));
-        let dated: Vec<String> =
-            of_ours.flat_map(|of| of.pending_maintenance_action_details()).filter_map(dated).collect();
-        Ok((!dated.is_empty()).then(|| Cause::new(CauseKind::MaintenancePending, dated.join("; "))))
+        let response = self.account.call("rds DescribePendingMaintenanceActions", deadline, request).await?;
+        let resources = response.pending_maintenance_actions().iter();
+        let matching = resources.filter(|resource| resource.resource_identifier() == Some(arn));
+        let scheduled: Vec<String> = matching
+            .flat_map(|resource| resource.pending_maintenance_action_details())
+            .filter_map(describe_scheduled)
+            .collect();
+        Ok((!scheduled.is_empty()).then(|| Cause::new(CauseKind::MaintenancePending, scheduled.join("; "))))
     }
 
-    /// The lag of a replica that replicates. Trouble with CloudWatch leaves it unknown, and the health as it is.
-    async fn lag(&self, found: &Found, until: Instant) -> Option<Lag> {
-        let (metric, id) = found.lag_metric.as_ref().filter(|_| found.replication_problem.is_none())?;
+    /// Returns the lag of a replicating replica. A CloudWatch error leaves the lag unknown and does not affect the
+    /// health.
+    async fn read_lag(&self, state: &DatabaseState, deadline: Instant) -> Option<Lag> {
+        let (metric, id) = state.lag_metric.as_ref().filter(|_| state.replication_problem.is_none())?;
         let now = Instant::now();
-        let read = metric.read(&self.cloudwatch, id, now + until.saturating_duration_since(now) / 2).await;
-        let failed_before = self.lag_fails.swap(read.is_err(), Ordering::Relaxed);
-        read.unwrap_or_else(|fault| {
+        let result = metric.read(&self.cloudwatch, id, now + deadline.saturating_duration_since(now) / 2).await;
+        let failed_before = self.lag_read_failing.swap(result.is_err(), Ordering::Relaxed);
+        result.unwrap_or_else(|fault| {
             if let Some(cause) = Observation::from(fault).cause().filter(|_| !failed_before) {
-                tracing::warn!("the replication lag of {} is unknown: {}", found.whose, cause.detail);
+                tracing::warn!("the replication lag of {} is unknown: {}", state.label, cause.detail);
             }
             None
         })
     }
 
-    async fn check(&self, started: Instant) -> Result<Observation, Fault> {
-        let until = self.account.until();
-        let found = self.found(until).await?;
-        let degraded = self.health(&found, until).await?;
+    async fn check(&self, started: Instant) -> Result<Observation, ProbeError> {
+        let deadline = self.account.deadline();
+        let state = self.fetch_state(deadline).await?;
+        let degraded = self.evaluate_health(&state, deadline).await?;
         let latency = started.elapsed();
-        let facts = Facts { lag: self.lag(&found, until).await, ..found.facts };
+        let facts = Facts { lag: self.read_lag(&state, deadline).await, ..state.facts };
         Ok(Observation::Up { latency, facts: (facts != Facts::default()).then(|| Box::new(facts)), degraded })
     }
 
-    async fn health(&self, found: &Found, until: Instant) -> Result<Option<Cause>, Fault> {
-        let text = format!("RDS says that {} is {}", found.whose, one_line(&found.status));
-        let changing = match availability(&found.status) {
-            Availability::Unavailable => return Err(Fault::theirs(CauseKind::Unhealthy, text)),
+    async fn evaluate_health(&self, state: &DatabaseState, deadline: Instant) -> Result<Option<Cause>, ProbeError> {
+        let message = format!("RDS says that {} is {}", state.label, one_line(&state.status));
+        let changing = match availability(&state.status) {
+            Availability::Unavailable => return Err(ProbeError::target(CauseKind::Unhealthy, message)),
             Availability::Undocumented => {
-                let text = format!("{text}, which does not tell whether it serves");
-                return Err(Fault::ours(CauseKind::Protocol, text));
+                let message = format!("{message}, which does not tell whether it serves");
+                return Err(ProbeError::local(CauseKind::Protocol, message));
             }
-            _ if found.empty => {
-                return Err(Fault::theirs(CauseKind::Unhealthy, format!("{text}, and has no instance")));
+            _ if state.has_no_instances => {
+                return Err(ProbeError::target(CauseKind::Unhealthy, format!("{message}, and has no instance")));
             }
-            Availability::Changing => Some(Cause::new(CauseKind::Unhealthy, text)),
-            Availability::Serves => {
-                found.replication_problem.as_ref().map(|text| Cause::new(CauseKind::Unhealthy, one_line(text)))
+            Availability::Changing => Some(Cause::new(CauseKind::Unhealthy, message)),
+            Availability::Serving => {
+                state.replication_problem.as_ref().map(|message| Cause::new(CauseKind::Unhealthy, one_line(message)))
             }
         };
         if changing.is_some() || !self.pending_maintenance {
             return Ok(changing);
         }
-        self.maintenance(&found.arn, until).await
+        self.scheduled_maintenance(&state.arn, deadline).await
     }
 }
 
-/// What is going to be done, and when; `None` where that is not known yet.
-fn dated(action: &PendingMaintenanceAction) -> Option<String> {
+/// Describes a maintenance action and its date, or returns `None` if it is not scheduled yet.
+fn describe_scheduled(action: &PendingMaintenanceAction) -> Option<String> {
     let date = action
         .current_apply_date()
         .or_else(|| action.auto_applied_after_date())
@@ -229,12 +235,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_that_is_not_known_says_nothing() {
-        assert_eq!(availability("available"), Availability::Serves);
+    fn unrecognised_status_is_undocumented() {
+        assert_eq!(availability("available"), Availability::Serving);
         assert_eq!(availability("modifying"), Availability::Changing);
         assert_eq!(availability("storage-full"), Availability::Unavailable);
-        for odd in ["", "incompatible-option-group", "thinking"] {
-            assert_eq!(availability(odd), Availability::Undocumented, "{odd}");
+        for status in ["", "incompatible-option-group", "thinking"] {
+            assert_eq!(availability(status), Availability::Undocumented, "{status}");
         }
     }
 }

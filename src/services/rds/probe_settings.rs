@@ -1,17 +1,17 @@
-//! Amazon RDS and Aurora.
+//! Parameters of the RDS probe.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::identifier;
+use super::settings::check_identifier;
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::Needs;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::probe::causes::{CONTROL_PLANE, OURS, degraded, down, unknown};
+use crate::services::Requirements;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, one_of};
+use crate::settings::common::{validate_aws_region, validate_exactly_one};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::server_name::ServerName;
@@ -52,7 +52,7 @@ pub struct RdsProbe {
     pub pending_maintenance: bool,
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::Unhealthy, "the status means that the database does not work, or the cluster has no instances"),
     degraded(CauseKind::Unhealthy, "the database works but may be interrupted, or a replica does not replicate"),
@@ -62,49 +62,49 @@ const CAUSES: &[CauseRow] = &[
 ];
 
 impl RdsProbe {
-    fn instances(&self) -> Vec<Arn> {
-        // The name behind an address may be another one tomorrow.
-        let instance = self.instance.as_ref().map(|name| name.written().unwrap_or("*"));
+    fn instance_arns(&self) -> Vec<Arn> {
+        // A name that is derived from an address can change, so allow any instance.
+        let instance = self.instance.as_ref().map(|name| name.as_literal().unwrap_or("*"));
         instance.map(|name| Arn::new("rds", &self.region, "db:", name)).into_iter().collect()
     }
 
-    fn clusters(&self) -> Vec<Arn> {
+    fn cluster_arns(&self) -> Vec<Arn> {
         self.cluster.iter().map(|name| Arn::new("rds", &self.region, "cluster:", name)).collect()
     }
 
-    fn maintained(&self) -> Vec<Arn> {
-        if self.pending_maintenance { [self.instances(), self.clusters()].concat() } else { Vec::new() }
+    fn maintenance_arns(&self) -> Vec<Arn> {
+        if self.pending_maintenance { [self.instance_arns(), self.cluster_arns()].concat() } else { Vec::new() }
     }
 }
 
-impl Needing for RdsProbe {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBInstances"], Self::instances),
-        Need::aws(&["rds:DescribeDBClusters"], Self::clusters),
-        Need::aws(&["rds:DescribePendingMaintenanceActions"], Self::maintained),
-        Need::aws_everywhere(&["cloudwatch:GetMetricData"]).dispensable("for the lag of a replica"),
+impl RequiredPermissions for RdsProbe {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances"], Self::instance_arns),
+        Requirement::aws(&["rds:DescribeDBClusters"], Self::cluster_arns),
+        Requirement::aws(&["rds:DescribePendingMaintenanceActions"], Self::maintenance_arns),
+        Requirement::aws_everywhere(&["cloudwatch:GetMetricData"]).optional("for the lag of a replica"),
     ];
 }
 
 impl ProbeParameters for RdsProbe {
     const ABOUT: &'static str = "Checks the status that Amazon RDS reports for a database.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
     const CLOUD: Option<(&'static str, u32)> = Some(("rds", 10));
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        aws_region(report, &at.key("region"), &self.region);
-        one_of(report, at, &[("instance", self.instance.is_some()), ("cluster", self.cluster.is_some())]);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_exactly_one(report, at, &[("instance", self.instance.is_some()), ("cluster", self.cluster.is_some())]);
         if let Some(instance) = &self.instance {
-            instance.check(&at.key("instance"), report);
+            instance.validate(&at.key("instance"), report);
         }
-        let written = self.instance.as_ref().and_then(ServerName::written);
-        for (key, text) in [("instance", written), ("cluster", self.cluster.as_deref())] {
+        let literal = self.instance.as_ref().and_then(ServerName::as_literal);
+        for (key, text) in [("instance", literal), ("cluster", self.cluster.as_deref())] {
             if let Some(text) = text {
-                identifier(report, &at.key(key), text);
+                check_identifier(report, &at.key(key), text);
             }
         }
     }

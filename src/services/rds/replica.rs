@@ -7,16 +7,16 @@ use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
 use super::RdsCreateReadReplica;
-use super::look::{instance_if_there, marks, outputs, rds, status};
-use super::promote::{is_lost, same_instance};
-use super::status::{Replication, serves};
+use super::look::{creation_tags, find_instance, instance_outputs, instance_status, paced_region};
+use super::promote::{is_same_instance, is_unrecoverable};
+use super::status::{Replication, is_serving};
 use crate::clients::{Clients, Failure, aws};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, LOOK, until};
-use crate::settings::arn::{Partition, region_in};
+use crate::services::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::settings::arn::{Partition, region_from_arn};
 use kernel::model::{Applied, Observed, Verified};
 
-/// Creates a read replica. One of that name that follows the source already is as good as ours.
+/// Creates a read replica. An existing replica with that name and source is accepted.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_CreateDBInstanceReadReplica.html>
 pub struct CreateReadReplica {
     params: RdsCreateReadReplica,
@@ -24,20 +24,23 @@ pub struct CreateReadReplica {
 }
 
 impl CreateReadReplica {
-    /// The action for these parameters.
+    /// Creates the action.
     pub fn new(params: RdsCreateReadReplica, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 
-    async fn look(&self, context: &ActionContext) -> Result<Option<DbInstance>, Failure> {
-        instance_if_there(&self.clients, &self.params.region, &self.params.instance, until(context, LOOK)).await
+    async fn find(&self, context: &ActionContext) -> Result<Option<DbInstance>, Failure> {
+        find_instance(&self.clients, &self.params.region, &self.params.instance, call_deadline(context, READ_TIMEOUT))
+            .await
     }
 
-    /// In GovCloud and China an encrypted source in another region needs the same request, signed for that region.
-    async fn signed_for_source(&self, until: Instant) -> Result<Option<String>, Failure> {
+    /// Presigns the request for the source's region, which GovCloud and China require for an encrypted source in
+    /// another region.
+    async fn presign_for_source(&self, deadline: Instant) -> Result<Option<String>, Failure> {
         let RdsCreateReadReplica { region, instance, source, kms_key, .. } = &self.params;
-        let from = region_in(source, "rds", "db:").filter(|from| from != region && Partition::of(region).name != "aws");
-        let (Some(from), Some(key)) = (from, kms_key) else { return Ok(None) };
+        let source_region = region_from_arn(source, "rds", "db:")
+            .filter(|source_region| source_region != region && Partition::for_region(region).name != "aws");
+        let (Some(source_region), Some(key)) = (source_region, kms_key) else { return Ok(None) };
         let query: [(&str, &str); 6] = [
             ("Action", "CreateDBInstanceReadReplica"),
             ("Version", "2014-10-31"),
@@ -47,23 +50,27 @@ impl CreateReadReplica {
             ("KmsKeyId", key),
         ];
         self.clients
-            .aws(from, until)
+            .aws(source_region, deadline)
             .await?
-            .presign("rds", &query, &[], Duration::from_secs(3600), until)
+            .presign("rds", &query, &[], Duration::from_secs(3600), deadline)
             .await
             .map(Some)
     }
 
-    /// Why an instance of that name stands in the way, or will never be ready.
-    fn hopeless(&self, found: &DbInstance) -> Option<String> {
+    /// Returns the reason why the existing instance with that name conflicts or will never be ready.
+    fn permanent_error(&self, db_instance: &DbInstance) -> Option<String> {
         let name = &self.params.instance;
-        let source = found.read_replica_source_db_instance_identifier().filter(|source| !source.is_empty());
+        let source = db_instance.read_replica_source_db_instance_identifier().filter(|source| !source.is_empty());
         match source {
-            _ if is_lost(status(found)) => Some(format!("{name} is {}", status(found))),
-            Some(source) if same_instance(&self.params.source, source) => match Replication::of_instance(found) {
-                ended @ Replication::Ended(_) => ended.problem(name),
-                _ => None,
-            },
+            _ if is_unrecoverable(instance_status(db_instance)) => {
+                Some(format!("{name} is {}", instance_status(db_instance)))
+            }
+            Some(source) if is_same_instance(&self.params.source, source) => {
+                match Replication::from_instance(db_instance) {
+                    ended @ Replication::Ended(_) => ended.problem(name),
+                    _ => None,
+                }
+            }
             Some(source) => Some(format!("{name} is a replica of {source}, not of {}", self.params.source)),
             None => Some(format!(
                 "there is a DB instance {name} already, and it follows nobody: choose another identifier, or delete it"
@@ -72,44 +79,45 @@ impl CreateReadReplica {
     }
 }
 
-/// Is it there and following? RDS tells of the replication where the engine does.
-fn follows(found: &DbInstance) -> bool {
-    serves(status(found)) && Replication::of_instance(found) == Replication::Running
+/// True if the replica is serving and replicating. RDS reports the replication status only if the engine provides it.
+fn is_replicating(db_instance: &DbInstance) -> bool {
+    is_serving(instance_status(db_instance)) && Replication::from_instance(db_instance) == Replication::Running
 }
 
 impl Action for CreateReadReplica {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + LOOK).await {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
             region.api(aws_sdk_rds::Client::new);
         }
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
         let name = &self.params.instance;
-        let found = match self.look(context).await {
-            Ok(Some(found)) => found,
+        let db_instance = match self.find(context).await {
+            Ok(Some(db_instance)) => db_instance,
             Ok(None) => {
                 return Observed::NotDone { evidence: format!("{name} is not there yet"), before: Value::Null };
             }
-            Err(failure) => return failure.observed(),
+            Err(failure) => return failure.into_observed(),
         };
-        let evidence = format!("{name} is a replica of {} and is {}", self.params.source, status(&found));
-        match self.hopeless(&found) {
+        let evidence =
+            format!("{name} is a replica of {} and is {}", self.params.source, instance_status(&db_instance));
+        match self.permanent_error(&db_instance) {
             Some(reason) => Observed::Impossible { reason },
-            None if follows(&found) => Observed::Done { evidence },
+            None if is_replicating(&db_instance) => Observed::Done { evidence },
             None => Observed::InProgress { evidence },
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let region = match rds(&self.clients, &self.params.region, until).await {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let region = match paced_region(&self.clients, &self.params.region, deadline).await {
             Ok(region) => region,
-            Err(failure) => return Ok(failure.not_sent()),
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
-        let signed = match self.signed_for_source(until).await {
-            Ok(signed) => signed,
-            Err(failure) => return Ok(failure.not_sent()),
+        let presigned_url = match self.presign_for_source(deadline).await {
+            Ok(presigned_url) => presigned_url,
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
         let params = self.params.clone();
         let groups = params.security_groups;
@@ -123,31 +131,31 @@ impl Action for CreateReadReplica {
             .set_vpc_security_group_ids((!groups.is_empty()).then_some(groups))
             .set_multi_az(params.multi_az)
             .set_kms_key_id(params.kms_key)
-            .set_pre_signed_url(signed)
-            .set_tags(Some(marks(context, &params.source, &params.tags)));
+            .set_pre_signed_url(presigned_url)
+            .set_tags(Some(creation_tags(context, &params.source, &params.tags)));
         context.permit()?;
-        Ok(match aws::call("rds CreateDBInstanceReadReplica", until, request.send()).await {
+        Ok(match aws::call("rds CreateDBInstanceReadReplica", deadline, request.send()).await {
             Ok(_) => Applied::Accepted { evidence: format!("RDS is creating {}", self.params.instance) },
-            Err(failure) => failure.applied(),
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
         let name = &self.params.instance;
-        let found = match self.look(context).await {
-            Ok(Some(found)) => found,
+        let db_instance = match self.find(context).await {
+            Ok(Some(db_instance)) => db_instance,
             Ok(None) => return Verified::NotYet { evidence: format!("{name} is not listed yet") },
-            Err(failure) => return failure.verified(),
+            Err(failure) => return failure.into_verified(),
         };
-        if let Some(reason) = self.hopeless(&found) {
+        if let Some(reason) = self.permanent_error(&db_instance) {
             return Verified::Failed { reason };
         }
-        match outputs(&found) {
-            Some(outputs) if follows(&found) => Verified::Yes {
-                evidence: format!("{name} is {} and follows {}", status(&found), self.params.source),
+        match instance_outputs(&db_instance) {
+            Some(outputs) if is_replicating(&db_instance) => Verified::Yes {
+                evidence: format!("{name} is {} and follows {}", instance_status(&db_instance), self.params.source),
                 outputs,
             },
-            _ => Verified::NotYet { evidence: format!("{name} is {}", status(&found)) },
+            _ => Verified::NotYet { evidence: format!("{name} is {}", instance_status(&db_instance)) },
         }
     }
 

@@ -1,5 +1,5 @@
-//! `rds.restore_cluster`: the cluster, and then its writer, which the API does not restore. Each carries the tags of the
-//! run from the call that creates it, so that a look after a crash knows what is left to do.
+//! `rds.restore_cluster`: restores the cluster, then creates its writer, which the API does not restore. Both are
+//! tagged with the run on creation, so that an observation after a crash shows what remains.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,16 +9,16 @@ use aws_sdk_rds::primitives::DateTime;
 use aws_sdk_rds::types::{DbCluster, DbInstance, ServerlessV2ScalingConfiguration};
 use serde_json::Value;
 
-use super::aurora::{cluster, serving, status};
+use super::aurora::{cluster_status, fetch_cluster, verify_serving};
 use super::inherited::{Placement, if_readable};
-use super::look::{self, are_ours, instance_if_there, marks, rds};
-use super::promote::is_lost;
-use super::restore::{PAGES, timestamp, wanted_time};
-use super::status::serves;
+use super::look::{self, creation_tags, find_instance, has_step_tags, paced_region};
+use super::promote::is_unrecoverable;
+use super::restore::{MAX_SNAPSHOT_PAGES, parse_restore_time, to_timestamp};
+use super::status::is_serving;
 use super::{RdsRestoreCluster, snapshot_age};
 use crate::clients::{Clients, Failure, FailureKind, aws};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
-use crate::services::action::phases::{CHANGE, LOOK, until, young_enough};
+use crate::services::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
 use kernel::model::{Applied, Finding, HumanDuration, Observed, Verified};
 
 pub(super) struct RestoreCluster {
@@ -26,12 +26,12 @@ pub(super) struct RestoreCluster {
     pub clients: Arc<Clients>,
 }
 
-struct Backup {
+struct SelectedBackup {
     /// The snapshot, or the point in time.
     from: String,
     engine: String,
     version: Option<String>,
-    /// The point in time, where it is not the latest.
+    /// The point in time, unless it is the latest.
     time: Option<DateTime>,
     /// The settings of the new cluster.
     placement: Placement,
@@ -40,49 +40,51 @@ struct Backup {
 }
 
 impl RestoreCluster {
-    async fn client(&self, until: Instant) -> Result<Client, Failure> {
-        Ok(rds(&self.clients, &self.params.region, until).await?.api(Client::new))
+    async fn client(&self, deadline: Instant) -> Result<Client, Failure> {
+        Ok(paced_region(&self.clients, &self.params.region, deadline).await?.api(Client::new))
     }
 
     fn placement(&self, source: Option<&DbCluster>, version: Option<&str>) -> Placement {
         let RdsRestoreCluster { subnet_group, security_groups, parameter_group, .. } = self.params.clone();
-        let named = Placement { subnet_group, security_groups, parameter_group, ..Placement::default() };
-        named.or(source.map(|source| Placement::of_cluster(source, version)).unwrap_or_default())
+        let explicit = Placement { subnet_group, security_groups, parameter_group, ..Placement::default() };
+        explicit.with_defaults(source.map(|source| Placement::from_cluster(source, version)).unwrap_or_default())
     }
 
-    /// What this step has made so far.
-    async fn look(
+    /// Returns the cluster and the writer that this step has created so far.
+    async fn fetch_created(
         &self,
         context: &ActionContext,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<(Option<DbCluster>, Option<DbInstance>), Failure> {
-        let (RdsRestoreCluster { region, cluster: name, .. }, writer) = (&self.params, self.params.writer());
-        let found = match cluster(&self.clients, region, name, until).await {
+        let (RdsRestoreCluster { region, cluster: name, .. }, writer) = (&self.params, self.params.writer_identifier());
+        let db_cluster = match fetch_cluster(&self.clients, region, name, deadline).await {
             Err(failure) if failure.kind == FailureKind::Missing => None,
-            found => Some(found?),
+            db_cluster => Some(db_cluster?),
         };
-        let instance = instance_if_there(&self.clients, region, &writer, until).await?;
-        let both = [
-            found.as_ref().map(|it| (name, it.tag_list(), status(it))),
-            instance.as_ref().map(|it| (&writer, it.tag_list(), look::status(it))),
+        let instance = find_instance(&self.clients, region, &writer, deadline).await?;
+        let resources = [
+            db_cluster.as_ref().map(|resource| (name, resource.tag_list(), cluster_status(resource))),
+            instance.as_ref().map(|resource| (&writer, resource.tag_list(), look::instance_status(resource))),
         ];
-        for (name, tags, status) in both.into_iter().flatten() {
-            if !are_ours(tags, context) {
+        for (name, tags, status) in resources.into_iter().flatten() {
+            if !has_step_tags(tags, context) {
                 return Err(Failure::refused(format!(
                     "{name} exists, and this step did not make it: choose another identifier, or delete it"
                 )));
             }
-            if is_lost(status) || status == "migration-failed" {
+            if is_unrecoverable(status) || status == "migration-failed" {
                 return Err(Failure::refused(format!("{name} is {status}")));
             }
         }
-        Ok((found, instance))
+        Ok((db_cluster, instance))
     }
 
-    async fn backup(&self, until: Instant) -> Result<Backup, Failure> {
+    async fn select_backup(&self, deadline: Instant) -> Result<SelectedBackup, Failure> {
         let backup = match (&self.params.snapshot, &self.params.restore_time, &self.params.source) {
-            (Some(name), None, source) if (name == "newest") == source.is_some() => self.snapshot(name, until).await?,
-            (None, Some(time), Some(source)) => self.point(source, time, until).await?,
+            (Some(name), None, source) if (name == "newest") == source.is_some() => {
+                self.select_snapshot(name, deadline).await?
+            }
+            (None, Some(time), Some(source)) => self.select_point_in_time(source, time, deadline).await?,
             _ => return Err(Failure::refused("`snapshot`, `restore_time` and `source` do not name one backup")),
         };
         if backup.engine.starts_with("aurora") {
@@ -92,51 +94,58 @@ impl RestoreCluster {
         }
     }
 
-    /// Those of AWS Backup are listed only where they are asked for, and an automated one by name only with its type.
+    /// Selects the snapshot to restore. AWS Backup snapshots are listed only on request, and an automated one is found
+    /// by name only if its type is given.
     /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_DescribeDBClusterSnapshots.html>
-    async fn snapshot(&self, name: &str, until: Instant) -> Result<Backup, Failure> {
-        let (source, mut all) = (&self.params.source, Vec::new());
-        for kind in super::restore::kinds(name, source.is_some()) {
+    async fn select_snapshot(&self, name: &str, deadline: Instant) -> Result<SelectedBackup, Failure> {
+        let (source, mut snapshots) = (&self.params.source, Vec::new());
+        for snapshot_type in super::restore::snapshot_types(name, source.is_some()) {
             let mut marker = None;
             for page in 0.. {
-                if page == PAGES {
+                if page == MAX_SNAPSHOT_PAGES {
                     return Err(Failure::refused(
                         "there are more snapshots than are looked through: name the one that is meant",
                     ));
                 }
                 let request = self
-                    .client(until)
+                    .client(deadline)
                     .await?
                     .describe_db_cluster_snapshots()
-                    .set_snapshot_type(kind.map(str::to_owned))
+                    .set_snapshot_type(snapshot_type.map(str::to_owned))
                     .set_marker(marker);
                 let request = match source {
                     Some(source) => request.db_cluster_identifier(source),
                     None => request.db_cluster_snapshot_identifier(name).include_shared(true),
                 };
-                let answer = aws::call("rds DescribeDBClusterSnapshots", until, request.send()).await?;
-                all.extend(answer.db_cluster_snapshots.unwrap_or_default());
-                marker = answer.marker.filter(|marker| !marker.is_empty());
+                let response = aws::call("rds DescribeDBClusterSnapshots", deadline, request.send()).await?;
+                snapshots.extend(response.db_cluster_snapshots.unwrap_or_default());
+                marker = response.marker.filter(|marker| !marker.is_empty());
                 if marker.is_none() {
                     break;
                 }
             }
         }
-        let newest =
-            all.into_iter().filter(|one| one.status() == Some("available")).max_by_key(snapshot_age::of_cluster);
+        let newest = snapshots
+            .into_iter()
+            .filter(|snapshot| snapshot.status() == Some("available"))
+            .max_by_key(snapshot_age::cluster_data_time);
         let newest = newest.ok_or_else(|| {
             Failure::refused(format!("no snapshot of {} is available", source.as_deref().unwrap_or(name)))
         })?;
         let from = newest.db_cluster_snapshot_identifier().filter(|_| source.is_some()).unwrap_or(name).to_owned();
-        young_enough(&format!("the snapshot {from}"), snapshot_age::of_cluster(&newest), self.params.max_age)?;
+        check_backup_age(
+            &format!("the snapshot {from}"),
+            snapshot_age::cluster_data_time(&newest),
+            self.params.max_age,
+        )?;
         let origin = match newest.db_cluster_identifier() {
-            Some(origin) => if_readable(cluster(&self.clients, &self.params.region, origin, until).await)?,
+            Some(origin) => if_readable(fetch_cluster(&self.clients, &self.params.region, origin, deadline).await)?,
             None => None,
         };
-        // A copy from another region or account may have a namesake here.
+        // For a copy from another region or account, a local cluster of the same name may be unrelated.
         let is_copy = newest.source_db_cluster_snapshot_arn().is_some();
         let origin = origin.filter(|origin| !is_copy || origin.db_cluster_resource_id == newest.db_cluster_resource_id);
-        Ok(Backup {
+        Ok(SelectedBackup {
             from,
             placement: self.placement(origin.as_ref(), newest.engine_version()),
             vpc: newest.vpc_id.filter(|_| origin.is_none()),
@@ -146,29 +155,34 @@ impl RestoreCluster {
         })
     }
 
-    async fn point(&self, source: &str, time: &str, until: Instant) -> Result<Backup, Failure> {
-        let found = cluster(&self.clients, &self.params.region, source, until).await?;
-        let window = found
+    async fn select_point_in_time(
+        &self,
+        source: &str,
+        time: &str,
+        deadline: Instant,
+    ) -> Result<SelectedBackup, Failure> {
+        let db_cluster = fetch_cluster(&self.clients, &self.params.region, source, deadline).await?;
+        let window = db_cluster
             .earliest_restorable_time()
-            .and_then(timestamp)
-            .zip(found.latest_restorable_time().and_then(timestamp));
+            .and_then(to_timestamp)
+            .zip(db_cluster.latest_restorable_time().and_then(to_timestamp));
         let (earliest, latest) =
             window.ok_or_else(|| Failure::refused(format!("RDS names no restorable time of {source}")))?;
-        let wanted = wanted_time(time).map_err(Failure::refused)?;
-        let at = wanted.unwrap_or(latest);
+        let requested = parse_restore_time(time).map_err(Failure::refused)?;
+        let at = requested.unwrap_or(latest);
         if !(earliest..=latest).contains(&at) {
             return Err(Failure::refused(format!(
                 "{source} can be restored from {earliest} to {latest}, and not to {at}"
             )));
         }
-        young_enough(&format!("that state of {source}"), Some(at), self.params.max_age)?;
-        Ok(Backup {
+        check_backup_age(&format!("that state of {source}"), Some(at), self.params.max_age)?;
+        Ok(SelectedBackup {
             from: at.to_string(),
-            placement: self.placement(Some(&found), None),
+            placement: self.placement(Some(&db_cluster), None),
             vpc: None,
-            engine: found.engine.unwrap_or_default(),
+            engine: db_cluster.engine.unwrap_or_default(),
             version: None,
-            time: wanted.map(|at| DateTime::from_millis(at.as_millisecond())),
+            time: requested.map(|at| DateTime::from_millis(at.as_millisecond())),
         })
     }
 
@@ -176,15 +190,16 @@ impl RestoreCluster {
         &self,
         context: &ActionContext,
         client: &Client,
-        backup: &Backup,
-        until: Instant,
+        backup: &SelectedBackup,
+        deadline: Instant,
     ) -> Result<Result<(), Failure>, Denied> {
         let params = self.params.clone();
-        let (tags, groups) = (Some(marks(context, &backup.from, &params.tags)), backup.placement.security_group_ids());
+        let (tags, groups) =
+            (Some(creation_tags(context, &backup.from, &params.tags)), backup.placement.security_group_ids());
         let Placement { subnet_group, parameter_group, .. } = backup.placement.clone();
-        let capacity = params.capacity.map(|[least, most]| {
-            ServerlessV2ScalingConfiguration::builder().min_capacity(least).max_capacity(most).build()
-        });
+        let capacity = params
+            .capacity
+            .map(|[min, max]| ServerlessV2ScalingConfiguration::builder().min_capacity(min).max_capacity(max).build());
         if params.snapshot.is_some() {
             let request = client
                 .restore_db_cluster_from_snapshot()
@@ -198,7 +213,7 @@ impl RestoreCluster {
                 .set_serverless_v2_scaling_configuration(capacity)
                 .set_tags(tags);
             context.permit()?;
-            return Ok(aws::call("rds RestoreDBClusterFromSnapshot", until, request.send()).await.map(drop));
+            return Ok(aws::call("rds RestoreDBClusterFromSnapshot", deadline, request.send()).await.map(drop));
         }
         let request = client
             .restore_db_cluster_to_point_in_time()
@@ -212,88 +227,95 @@ impl RestoreCluster {
             .set_serverless_v2_scaling_configuration(capacity)
             .set_tags(tags);
         context.permit()?;
-        Ok(aws::call("rds RestoreDBClusterToPointInTime", until, request.send()).await.map(drop))
+        Ok(aws::call("rds RestoreDBClusterToPointInTime", deadline, request.send()).await.map(drop))
     }
 
     async fn add_writer(&self, context: &ActionContext) -> Result<Applied, Denied> {
         let name = &self.params.cluster;
-        // RDS takes an instance only once the cluster is available.
-        let (found, client, until) = loop {
-            let until = until(context, CHANGE);
-            let why = match tokio::try_join!(self.look(context, until), self.client(until)) {
-                Ok(((Some(found), _), client)) if status(&found) == "available" => break (found, client, until),
-                Ok(_) => Failure::again(format!("{name} is not available yet")),
+        // RDS accepts a new instance only once the cluster is available.
+        let (db_cluster, client, deadline) = loop {
+            let deadline = call_deadline(context, WRITE_TIMEOUT);
+            let last_failure = match tokio::try_join!(self.fetch_created(context, deadline), self.client(deadline)) {
+                Ok(((Some(db_cluster), _), client)) if cluster_status(&db_cluster) == "available" => {
+                    break (db_cluster, client, deadline);
+                }
+                Ok(_) => Failure::retryable(format!("{name} is not available yet")),
                 Err(failure) => failure,
             };
-            if why.kind.before_sending() != FailureKind::Again || context.left() < PAUSE * 2 {
-                return Ok(Applied::Unknown { reason: format!("{name} has no writer yet: {why}") });
+            if last_failure.kind.before_sending() != FailureKind::Again || context.remaining() < POLL_INTERVAL * 2 {
+                return Ok(Applied::Unknown { reason: format!("{name} has no writer yet: {last_failure}") });
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         let request = client
             .create_db_instance()
-            .db_instance_identifier(self.params.writer())
+            .db_instance_identifier(self.params.writer_identifier())
             .db_cluster_identifier(name)
-            .set_engine(found.engine)
+            .set_engine(db_cluster.engine)
             .db_instance_class(&self.params.class)
             .publicly_accessible(false)
-            .set_tags(Some(marks(context, name, &self.params.tags)));
+            .set_tags(Some(creation_tags(context, name, &self.params.tags)));
         context.permit()?;
-        let sent = aws::call("rds CreateDBInstance", until, request.send()).await;
-        Ok(sent.map_or_else(Failure::applied, |_| Applied::Accepted {
+        let result = aws::call("rds CreateDBInstance", deadline, request.send()).await;
+        Ok(result.map_or_else(Failure::into_applied, |_| Applied::Accepted {
             evidence: format!("{name} is restored, and RDS is creating its writer"),
         }))
     }
 }
 
-const PAUSE: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-fn told(found: &DbCluster, writer: &DbInstance) -> String {
-    format!("the cluster is {}, and its writer is {}", status(found), look::status(writer))
+fn describe(db_cluster: &DbCluster, writer: &DbInstance) -> String {
+    format!("the cluster is {}, and its writer is {}", cluster_status(db_cluster), look::instance_status(writer))
 }
 
 impl Action for RestoreCluster {
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
         let mut params = self.params.clone();
         if params.snapshot.as_deref() == Some("newest") || params.restore_time.as_deref() == Some("latest") {
-            params.max_age.get_or_insert(HumanDuration(look.limits.backup_age));
+            params.max_age.get_or_insert(HumanDuration(context.limits.backup_age));
         }
         let strict = Self { params, clients: Arc::clone(&self.clients) };
-        let (observed, backup) = tokio::join!(strict.observe(&look.context), strict.backup(until(&look.context, LOOK)));
+        let (observed, backup) = tokio::join!(
+            strict.observe(&context.context),
+            strict.select_backup(call_deadline(&context.context, READ_TIMEOUT))
+        );
         let network =
-            backup.ok().and_then(|backup| backup.placement.finding(&self.params.cluster, backup.vpc.as_deref()));
-        std::iter::once(Finding::observed(&look.subject, observed)).chain(network).collect()
+            backup.ok().and_then(|backup| backup.placement.check_network(&self.params.cluster, backup.vpc.as_deref()));
+        std::iter::once(Finding::from_observed(&context.subject, observed)).chain(network).collect()
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let (name, until) = (&self.params.cluster, until(context, LOOK));
+        let (name, deadline) = (&self.params.cluster, call_deadline(context, READ_TIMEOUT));
         let not_done = |evidence| Observed::NotDone { evidence, before: Value::Null };
-        match self.look(context, until).await {
-            Err(failure) => failure.observed(),
-            Ok((None, _)) => self.backup(until).await.map_or_else(Failure::observed, |backup| {
+        match self.fetch_created(context, deadline).await {
+            Err(failure) => failure.into_observed(),
+            Ok((None, _)) => self.select_backup(deadline).await.map_or_else(Failure::into_observed, |backup| {
                 not_done(format!("{name} is not there yet; its backup is {}", backup.from))
             }),
             Ok((Some(_), None)) => not_done(format!("{name} has no writer yet")),
-            Ok((Some(found), Some(writer))) if serves(status(&found)) && serves(look::status(&writer)) => {
-                Observed::Done { evidence: told(&found, &writer) }
+            Ok((Some(db_cluster), Some(writer)))
+                if is_serving(cluster_status(&db_cluster)) && is_serving(look::instance_status(&writer)) =>
+            {
+                Observed::Done { evidence: describe(&db_cluster, &writer) }
             }
-            Ok((Some(found), Some(writer))) => Observed::InProgress { evidence: told(&found, &writer) },
+            Ok((Some(db_cluster), Some(writer))) => Observed::InProgress { evidence: describe(&db_cluster, &writer) },
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let due = async {
-            if self.look(context, until).await?.0.is_some() {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let pending = async {
+            if self.fetch_created(context, deadline).await?.0.is_some() {
                 return Ok::<_, Failure>(None);
             }
-            Ok(Some((self.backup(until).await?, self.client(until).await?)))
+            Ok(Some((self.select_backup(deadline).await?, self.client(deadline).await?)))
         };
-        match due.await {
-            Err(failure) => return Ok(failure.not_sent()),
+        match pending.await {
+            Err(failure) => return Ok(failure.into_not_sent()),
             Ok(Some((backup, client))) => {
-                if let Err(failure) = self.restore(context, &client, &backup, until).await? {
-                    return Ok(failure.applied());
+                if let Err(failure) = self.restore(context, &client, &backup, deadline).await? {
+                    return Ok(failure.into_applied());
                 }
             }
             Ok(None) => {}
@@ -302,12 +324,14 @@ impl Action for RestoreCluster {
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.look(context, until(context, LOOK)).await {
-            Ok((Some(found), Some(writer))) if serves(look::status(&writer)) => serving(&found, told(&found, &writer)),
-            Ok((Some(found), Some(writer))) => Verified::NotYet { evidence: told(&found, &writer) },
-            Ok(_) => Verified::NotYet { evidence: format!("{} is not listed yet", self.params.writer()) },
+        match self.fetch_created(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok((Some(db_cluster), Some(writer))) if is_serving(look::instance_status(&writer)) => {
+                verify_serving(&db_cluster, describe(&db_cluster, &writer))
+            }
+            Ok((Some(db_cluster), Some(writer))) => Verified::NotYet { evidence: describe(&db_cluster, &writer) },
+            Ok(_) => Verified::NotYet { evidence: format!("{} is not listed yet", self.params.writer_identifier()) },
             Err(failure) if failure.kind == FailureKind::Refused => Verified::Failed { reason: failure.reason },
-            Err(failure) => failure.verified(),
+            Err(failure) => failure.into_verified(),
         }
     }
 

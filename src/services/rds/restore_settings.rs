@@ -1,21 +1,21 @@
-//! Amazon RDS: a new instance from a backup.
+//! Parameters of `rds.restore_snapshot` and `rds.restore_point_in_time`.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{identifier, instance, made_tags};
-use crate::services::action::needs::{Need, Needing};
+use super::settings::{check_identifier, creation_tags_condition, instance_arn};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::services::{Output, Parameters};
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty, not_zero};
+use crate::settings::common::{validate_aws_region, validate_nonzero, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
-/// What every action hands on that leads to an instance.
-pub(super) const ENDPOINT: [Output; 3] = [
+/// The outputs of every action that results in a usable instance.
+pub(super) const INSTANCE_OUTPUTS: [Output; 3] = [
     Output { name: "endpoint", meaning: "the host name to connect to", sample: "endpoint.sample.example" },
     Output { name: "port", meaning: "the port to connect to", sample: "5432" },
     Output { name: "instance", meaning: "the DB instance identifier", sample: "sample-instance" },
@@ -83,43 +83,45 @@ pub struct RdsRestoreSnapshot {
 }
 
 impl RdsRestoreSnapshot {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[
-        ENDPOINT[0],
-        ENDPOINT[1],
-        ENDPOINT[2],
+        INSTANCE_OUTPUTS[0],
+        INSTANCE_OUTPUTS[1],
+        INSTANCE_OUTPUTS[2],
         Output { name: "snapshot", meaning: "the snapshot that it was restored from", sample: "sample-snapshot" },
     ];
 }
 
 impl RdsRestoreSnapshot {
-    fn on(&self) -> Vec<Arn> {
-        vec![instance(&self.region, &self.instance)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![instance_arn(&self.region, &self.instance)]
     }
 
-    /// Which snapshot is the newest, only RDS knows.
-    fn backup(&self) -> Arn {
-        let name = if self.snapshot == "newest" { OPEN } else { &self.snapshot };
+    /// Returns the snapshot's ARN. The name of the newest snapshot is left open, since only RDS knows it.
+    fn snapshot_arn(&self) -> Arn {
+        let name = if self.snapshot == "newest" { UNRESOLVED } else { &self.snapshot };
         Arn::new("rds", &self.region, "snapshot:", name)
     }
 }
 
-impl Needing for RdsRestoreSnapshot {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBInstances"], Self::on),
-        Need::aws(&["rds:DescribeDBInstances"], |new: &Self| {
-            vec![instance(&new.region, new.source.as_deref().unwrap_or(OPEN))]
+impl RequiredPermissions for RdsRestoreSnapshot {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances"], Self::arns),
+        Requirement::aws(&["rds:DescribeDBInstances"], |params: &Self| {
+            vec![instance_arn(&params.region, params.source.as_deref().unwrap_or(UNRESOLVED))]
         })
-        .dispensable("for the settings of the source"),
-        Need::aws(&["rds:DescribeDBSnapshots"], |new| {
-            let source = new.source.iter().map(|source| instance(&new.region, source));
-            source.chain([new.backup()]).collect()
+        .optional("for the settings of the source"),
+        Requirement::aws(&["rds:DescribeDBSnapshots"], |params| {
+            let source = params.source.iter().map(|source| instance_arn(&params.region, source));
+            source.chain([params.snapshot_arn()]).collect()
         }),
-        Need::aws(&["rds:RestoreDBInstanceFromDBSnapshot"], |new| {
-            [new.on(), new.settings.beside(&new.region), vec![new.backup()]].concat()
+        Requirement::aws(&["rds:RestoreDBInstanceFromDBSnapshot"], |params| {
+            [params.arns(), params.settings.group_arns(&params.region), vec![params.snapshot_arn()]].concat()
         }),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, |new| made_tags(&new.settings.tags)),
-        super::settings::key(),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |params| {
+            creation_tags_condition(&params.settings.tags)
+        }),
+        super::settings::kms_permissions(),
     ];
 }
 
@@ -145,7 +147,7 @@ impl Parameters for RdsRestoreSnapshot {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -157,10 +159,10 @@ impl Parameters for RdsRestoreSnapshot {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("instance"), &self.instance);
-        not_empty(report, &at.key("snapshot"), &self.snapshot);
-        not_zero(report, &at.key("max_age"), self.max_age);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("instance"), &self.instance);
+        validate_not_empty(report, &at.key("snapshot"), &self.snapshot);
+        validate_nonzero(report, &at.key("max_age"), self.max_age);
         if (self.snapshot == "newest") != self.source.is_some() {
             report.error(
                 "whose_snapshot",
@@ -170,10 +172,10 @@ impl Parameters for RdsRestoreSnapshot {
             );
         }
         if let Some(source) = &self.source {
-            identifier(report, &at.key("source"), source);
+            check_identifier(report, &at.key("source"), source);
         }
-        other_name(report, at, &self.instance, self.source.as_deref());
-        settings(report, &at.key("settings"), &self.settings, self.source.is_some());
+        check_distinct_name(report, at, &self.instance, self.source.as_deref());
+        check_settings(report, &at.key("settings"), &self.settings, self.source.is_some());
     }
 }
 
@@ -214,11 +216,11 @@ pub struct RdsRestorePointInTime {
 }
 
 impl RdsRestorePointInTime {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[
-        ENDPOINT[0],
-        ENDPOINT[1],
-        ENDPOINT[2],
+        INSTANCE_OUTPUTS[0],
+        INSTANCE_OUTPUTS[1],
+        INSTANCE_OUTPUTS[2],
         Output {
             name: "restored_to",
             meaning: "the point in time that was restored; with `latest`, the latest restorable time when the restore was requested",
@@ -228,28 +230,32 @@ impl RdsRestorePointInTime {
 }
 
 impl RdsRestorePointInTime {
-    fn on(&self) -> Vec<Arn> {
-        vec![instance(&self.region, &self.instance)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![instance_arn(&self.region, &self.instance)]
     }
 
-    fn source(&self) -> Vec<Arn> {
-        self.source.iter().map(|source| instance(&self.region, source)).collect()
+    fn source_arns(&self) -> Vec<Arn> {
+        self.source.iter().map(|source| instance_arn(&self.region, source)).collect()
     }
 
-    fn backup(&self) -> Vec<Arn> {
+    fn backup_arns(&self) -> Vec<Arn> {
         self.automated_backup.iter().map(|backup| Arn::new("rds", &self.region, "auto-backup:", backup)).collect()
     }
 }
 
-impl Needing for RdsRestorePointInTime {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBInstances"], |new| [new.on(), new.source()].concat()),
-        Need::aws(&["rds:DescribeDBInstanceAutomatedBackups"], Self::backup).only("with `automated_backup`"),
-        Need::aws(&["rds:RestoreDBInstanceToPointInTime"], |new| {
-            [new.on(), new.settings.beside(&new.region), new.source(), new.backup()].concat()
+impl RequiredPermissions for RdsRestorePointInTime {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances"], |params| [params.arns(), params.source_arns()].concat()),
+        Requirement::aws(&["rds:DescribeDBInstanceAutomatedBackups"], Self::backup_arns)
+            .conditional("with `automated_backup`"),
+        Requirement::aws(&["rds:RestoreDBInstanceToPointInTime"], |params| {
+            [params.arns(), params.settings.group_arns(&params.region), params.source_arns(), params.backup_arns()]
+                .concat()
         }),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, |new| made_tags(&new.settings.tags)),
-        super::settings::key(),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |params| {
+            creation_tags_condition(&params.settings.tags)
+        }),
+        super::settings::kms_permissions(),
     ];
 }
 
@@ -272,7 +278,7 @@ impl Parameters for RdsRestorePointInTime {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -284,9 +290,9 @@ impl Parameters for RdsRestorePointInTime {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("instance"), &self.instance);
-        not_zero(report, &at.key("max_age"), self.max_age);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("instance"), &self.instance);
+        validate_nonzero(report, &at.key("max_age"), self.max_age);
         if self.source.is_some() == self.automated_backup.is_some() {
             report.error(
                 "which_backup",
@@ -296,7 +302,7 @@ impl Parameters for RdsRestorePointInTime {
             );
         }
         if let Some(source) = &self.source {
-            identifier(report, &at.key("source"), source);
+            check_identifier(report, &at.key("source"), source);
         }
         if self.restore_time != "latest" && self.restore_time.parse::<jiff::Timestamp>().is_err() {
             report.error(
@@ -306,12 +312,12 @@ impl Parameters for RdsRestorePointInTime {
                 "write it like `2026-11-01T03:30:00Z`, or `latest`",
             );
         }
-        other_name(report, at, &self.instance, self.source.as_deref());
-        settings(report, &at.key("settings"), &self.settings, self.source.is_some());
+        check_distinct_name(report, at, &self.instance, self.source.as_deref());
+        check_settings(report, &at.key("settings"), &self.settings, self.source.is_some());
     }
 }
 
-fn other_name(report: &mut Report<'_>, at: &Path, instance: &str, source: Option<&str>) {
+fn check_distinct_name(report: &mut Report<'_>, at: &Path, instance: &str, source: Option<&str>) {
     if source.is_some_and(|source| source.eq_ignore_ascii_case(instance)) {
         report.error(
             "restores_over_itself",
@@ -322,8 +328,8 @@ fn other_name(report: &mut Report<'_>, at: &Path, instance: &str, source: Option
     }
 }
 
-fn settings(report: &mut Report<'_>, at: &Path, settings: &RdsRestored, names_source: bool) {
-    if settings.security_groups.is_empty() && !names_source {
+fn check_settings(report: &mut Report<'_>, at: &Path, settings: &RdsRestored, has_source: bool) {
+    if settings.security_groups.is_empty() && !has_source {
         report.warn(
             "default_security_group",
             &at.key("security_groups"),
@@ -331,11 +337,11 @@ fn settings(report: &mut Report<'_>, at: &Path, settings: &RdsRestored, names_so
             "add `settings = { security_groups = [\"sg-…\"] }`",
         );
     }
-    tags(report, at, &settings.tags);
+    check_tags(report, at, &settings.tags);
 }
 
-/// Tags as RDS takes them.
-pub(super) fn tags(report: &mut Report<'_>, at: &Path, tags: &BTreeMap<String, String>) {
+/// Validates tags against the rules of RDS.
+pub(super) fn check_tags(report: &mut Report<'_>, at: &Path, tags: &BTreeMap<String, String>) {
     for (key, value) in tags {
         let reserved = ["aws:", "rds:", "failoverd:"].iter().any(|prefix| key.starts_with(prefix));
         if key.is_empty() || key.chars().count() > 128 || value.chars().count() > 256 || reserved {
@@ -349,15 +355,15 @@ pub(super) fn tags(report: &mut Report<'_>, at: &Path, tags: &BTreeMap<String, S
     }
 }
 
-/// What a new instance is set up with, which AWS wants to be permitted as well. Where it is the default one,
-/// only AWS knows its name.
-pub(super) fn beside(region: &str, subnet_group: Option<&str>, parameter_group: Option<&str>) -> Vec<Arn> {
-    let named = |kind: &str, name: Option<&str>| Arn::new("rds", region, kind, name.unwrap_or(OPEN));
-    vec![named("subgrp:", subnet_group), named("pg:", parameter_group), named("og:", None)]
+/// Returns the ARNs of a new instance's subnet, parameter and option groups, on which AWS also requires permission. The
+/// name of a default group is left open.
+pub(super) fn group_arns(region: &str, subnet_group: Option<&str>, parameter_group: Option<&str>) -> Vec<Arn> {
+    let arn = |kind: &str, name: Option<&str>| Arn::new("rds", region, kind, name.unwrap_or(UNRESOLVED));
+    vec![arn("subgrp:", subnet_group), arn("pg:", parameter_group), arn("og:", None)]
 }
 
 impl RdsRestored {
-    fn beside(&self, region: &str) -> Vec<Arn> {
-        beside(region, self.subnet_group.as_deref(), self.parameter_group.as_deref())
+    fn group_arns(&self, region: &str) -> Vec<Arn> {
+        group_arns(region, self.subnet_group.as_deref(), self.parameter_group.as_deref())
     }
 }

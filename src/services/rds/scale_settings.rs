@@ -3,14 +3,14 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::aurora_settings::cluster;
+use super::aurora_settings::cluster_arn;
 use super::cluster_settings::is_capacity_range;
-use super::restore_settings::beside;
-use super::settings::{identifier, instance};
+use super::restore_settings::group_arns;
+use super::settings::{check_identifier, instance_arn};
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::arn::Arn;
-use crate::settings::common::aws_region;
+use crate::settings::common::validate_aws_region;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -46,8 +46,8 @@ pub struct RdsScaleCluster {
 }
 
 impl RdsScaleCluster {
-    /// A contradiction in the parameters: its code, what is wrong, and what to do.
-    pub(super) fn fault(&self) -> Option<(&'static str, &'static str, &'static str)> {
+    /// Validates the parameters. Returns the error as (code, problem, fix).
+    pub(super) fn validation_error(&self) -> Option<(&'static str, &'static str, &'static str)> {
         if self.instances.is_empty() == self.class.is_some() {
             Some(("bad_class", "`instances` and `class` go together", "write both, or neither"))
         } else if self.instances.is_empty() && self.capacity.is_none() {
@@ -63,26 +63,29 @@ impl RdsScaleCluster {
         }
     }
 
-    fn on_cluster(&self) -> Vec<Arn> {
-        vec![cluster(&self.region, &self.cluster)]
+    fn cluster_arns(&self) -> Vec<Arn> {
+        vec![cluster_arn(&self.region, &self.cluster)]
     }
 
-    fn on_instances(&self) -> Vec<Arn> {
-        self.instances.iter().map(|name| instance(&self.region, name)).collect()
+    fn instance_arns(&self) -> Vec<Arn> {
+        self.instances.iter().map(|name| instance_arn(&self.region, name)).collect()
     }
 }
 
-impl Needing for RdsScaleCluster {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBClusters"], Self::on_cluster),
-        Need::aws(&["rds:ModifyDBCluster"], |it: &Self| it.capacity.map(|_| it.on_cluster()).unwrap_or_default())
-            .only("with `capacity`"),
-        Need::aws(&["rds:DescribeDBInstances", "rds:ModifyDBInstance"], Self::on_instances).only("with `instances`"),
-        Need::aws(&["rds:CreateDBInstance"], |it: &Self| {
-            let all = [it.on_instances(), it.on_cluster(), beside(&it.region, None, None)].concat();
-            if it.instances.is_empty() { Vec::new() } else { all }
+impl RequiredPermissions for RdsScaleCluster {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBClusters"], Self::cluster_arns),
+        Requirement::aws(&["rds:ModifyDBCluster"], |params: &Self| {
+            params.capacity.map(|_| params.cluster_arns()).unwrap_or_default()
         })
-        .only("likewise"),
+        .conditional("with `capacity`"),
+        Requirement::aws(&["rds:DescribeDBInstances", "rds:ModifyDBInstance"], Self::instance_arns)
+            .conditional("with `instances`"),
+        Requirement::aws(&["rds:CreateDBInstance"], |params: &Self| {
+            let arns = [params.instance_arns(), params.cluster_arns(), group_arns(&params.region, None, None)].concat();
+            if params.instances.is_empty() { Vec::new() } else { arns }
+        })
+        .conditional("likewise"),
     ];
 }
 
@@ -101,7 +104,7 @@ impl Parameters for RdsScaleCluster {
 
     fn target(&self) -> String {
         let class = self.class.iter().map(|class| format!("{} as {class}", self.instances.join(", ")));
-        let capacity = self.capacity.map(|[least, most]| format!("{least} to {most} capacity units"));
+        let capacity = self.capacity.map(|[min, max]| format!("{min} to {max} capacity units"));
         format!(
             "DB cluster {} in {}, with {}",
             self.cluster,
@@ -111,7 +114,7 @@ impl Parameters for RdsScaleCluster {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on_cluster().iter().chain(&self.on_instances()).map(Arn::touch).collect()
+        self.cluster_arns().iter().chain(&self.instance_arns()).map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -119,13 +122,13 @@ impl Parameters for RdsScaleCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        identifier(report, &at.key("cluster"), &self.cluster);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("cluster"), &self.cluster);
         for (index, name) in self.instances.iter().enumerate() {
-            identifier(report, &at.key("instances").index(index), name);
+            check_identifier(report, &at.key("instances").index(index), name);
         }
-        if let Some((code, what, fix)) = self.fault() {
-            report.error(code, at, what, fix);
+        if let Some((code, problem, fix)) = self.validation_error() {
+            report.error(code, at, problem, fix);
         }
     }
 }

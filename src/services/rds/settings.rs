@@ -1,4 +1,4 @@
-//! Amazon RDS and Aurora.
+//! Parameters of read replica promotion and switchover, and helpers shared by all `rds.*` parameters.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::action::parameters::service;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::action::parameters::validate_service;
 use crate::settings::arn::Arn;
-use crate::settings::common::aws_region;
+use crate::settings::common::validate_aws_region;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -45,15 +45,16 @@ pub struct RdsPromoteReadReplica {
 }
 
 impl RdsPromoteReadReplica {
-    fn on(&self) -> Vec<Arn> {
-        vec![instance(&self.region, &self.instance)]
+    fn arns(&self) -> Vec<Arn> {
+        vec![instance_arn(&self.region, &self.instance)]
     }
 }
 
-impl Needing for RdsPromoteReadReplica {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBInstances", "rds:PromoteReadReplica"], Self::on),
-        Need::aws_if(&["rds:AddTagsToResource"], Self::on, own_tags).dispensable("for the epoch's tag"),
+impl RequiredPermissions for RdsPromoteReadReplica {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances", "rds:PromoteReadReplica"], Self::arns),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, marker_tags_condition)
+            .optional("for the epoch's tag"),
     ];
 }
 
@@ -75,7 +76,7 @@ impl Parameters for RdsPromoteReadReplica {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -84,7 +85,7 @@ impl Parameters for RdsPromoteReadReplica {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        rds(report, at, self);
+        check_promotion(report, at, self);
     }
 }
 
@@ -113,18 +114,22 @@ pub struct RdsSwitchoverReadReplica {
 }
 
 impl RdsSwitchoverReadReplica {
-    /// The promotion of the same replica, which has the same target and checks.
+    /// Returns the parameters for promoting the same replica, which have the same target and checks.
     pub(super) fn promotion(&self) -> RdsPromoteReadReplica {
         let Self { region, instance, replica_of, service } = self.clone();
         RdsPromoteReadReplica { region, instance, replica_of, service, allow_stopped_replication: false }
     }
 }
 
-impl Needing for RdsSwitchoverReadReplica {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["rds:DescribeDBInstances", "rds:SwitchoverReadReplica"], |it| it.promotion().on()),
-        Need::aws_if(&["rds:AddTagsToResource"], |it: &Self| it.promotion().on(), own_tags)
-            .dispensable("for the epoch's tag"),
+impl RequiredPermissions for RdsSwitchoverReadReplica {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances", "rds:SwitchoverReadReplica"], |params| params.promotion().arns()),
+        Requirement::aws_if(
+            &["rds:AddTagsToResource"],
+            |params: &Self| params.promotion().arns(),
+            marker_tags_condition,
+        )
+        .optional("for the epoch's tag"),
     ];
 }
 
@@ -154,15 +159,15 @@ impl Parameters for RdsSwitchoverReadReplica {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        rds(report, at, &self.promotion());
+        check_promotion(report, at, &self.promotion());
     }
 }
 
-fn rds(report: &mut Report<'_>, at: &Path, promote: &RdsPromoteReadReplica) {
-    aws_region(report, &at.key("region"), &promote.region);
-    service(report, at, promote.service.as_deref());
+fn check_promotion(report: &mut Report<'_>, at: &Path, promote: &RdsPromoteReadReplica) {
+    validate_aws_region(report, &at.key("region"), &promote.region);
+    validate_service(report, at, promote.service.as_deref());
     let instance = &promote.instance;
-    identifier(report, &at.key("instance"), instance);
+    check_identifier(report, &at.key("instance"), instance);
     if promote.replica_of.is_none() {
         report.warn(
             "any_replica",
@@ -175,10 +180,10 @@ fn rds(report: &mut Report<'_>, at: &Path, promote: &RdsPromoteReadReplica) {
     }
 }
 
-/// The identifier of an instance or a cluster: AWS would refuse another one in the middle of an outage.
-pub(crate) fn identifier(report: &mut Report<'_>, at: &Path, text: &str) {
-    let letters = text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-    if !letters || !text.starts_with(|c: char| c.is_ascii_alphabetic()) || text.len() > 63 {
+/// Validates an instance or cluster identifier, which AWS would otherwise reject in the middle of an outage.
+pub(crate) fn check_identifier(report: &mut Report<'_>, at: &Path, text: &str) {
+    let has_valid_chars = text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    if !has_valid_chars || !text.starts_with(|c: char| c.is_ascii_alphabetic()) || text.len() > 63 {
         report.error(
             "bad_instance",
             at,
@@ -188,30 +193,31 @@ pub(crate) fn identifier(report: &mut Report<'_>, at: &Path, text: &str) {
     }
 }
 
-/// A DB instance by its identifier or ARN.
-pub(super) fn instance(region: &str, name: &str) -> Arn {
+/// Returns the ARN of a DB instance given by identifier or ARN.
+pub(super) fn instance_arn(region: &str, name: &str) -> Arn {
     Arn::new("rds", region, "db:", name)
 }
 
-/// That no other tags are written than these.
-pub(super) fn tags<'k>(keys: impl IntoIterator<Item = &'k str>) -> Option<Value> {
+/// Returns an IAM condition that allows only these tag keys.
+pub(super) fn tag_keys_condition<'k>(keys: impl IntoIterator<Item = &'k str>) -> Option<Value> {
     let mut keys: Vec<&str> = keys.into_iter().collect();
     keys.sort_unstable();
     Some(json!({ "ForAllValues:StringEquals": { "aws:TagKeys": keys } }))
 }
 
-/// The tags that an epoch and a failover leave on a database.
-pub(super) fn own_tags<P>(_: &P) -> Option<Value> {
-    tags(["failoverd:epoch", "failoverd:failover"])
+/// Returns the IAM condition for the epoch and failover tags.
+pub(super) fn marker_tags_condition<P>(_: &P) -> Option<Value> {
+    tag_keys_condition(["failoverd:epoch", "failoverd:failover"])
 }
 
-/// The tags of what a run makes.
-pub(super) fn made_tags(more: &BTreeMap<String, String>) -> Option<Value> {
-    let ours = ["failoverd:epoch", "failoverd:from", "failoverd:run", "failoverd:step"];
-    tags(ours.into_iter().chain(more.keys().map(String::as_str)))
+/// Returns the IAM condition for the tags of a resource that a run creates.
+pub(super) fn creation_tags_condition(configured: &BTreeMap<String, String>) -> Option<Value> {
+    let builtin = ["failoverd:epoch", "failoverd:from", "failoverd:run", "failoverd:step"];
+    tag_keys_condition(builtin.into_iter().chain(configured.keys().map(String::as_str)))
 }
 
+/// Returns the KMS permissions for an encrypted database.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/Overview.Encryption.Keys.html>
-pub(super) const fn key<P: crate::services::Parameters>() -> Need<P> {
-    Need::key(&["kms:CreateGrant", "kms:DescribeKey"], "an encrypted database", "rds", P::region)
+pub(super) const fn kms_permissions<P: crate::services::Parameters>() -> Requirement<P> {
+    Requirement::kms_key(&["kms:CreateGrant", "kms:DescribeKey"], "an encrypted database", "rds", P::region)
 }

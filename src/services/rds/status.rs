@@ -1,23 +1,22 @@
-//! What the status of an instance or a cluster, and that of its replication, mean.
+//! Interprets the status of an instance or cluster, and of its replication.
 
 use aws_sdk_rds::types::{DbCluster, DbInstance};
 
-/// Whether a database serves in a status.
+/// The availability of a database in a given status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Availability {
-    Serves,
-    /// It serves, perhaps with interruptions.
+    Serving,
+    /// The database is serving, possibly with interruptions.
     Changing,
     Unavailable,
-    /// The documentation does not say whether it serves.
+    /// AWS does not document whether the database serves in this status.
     Undocumented,
 }
 
-/// What the statuses of instances and clusters mean.
+/// Classifies the status of an instance or cluster.
 ///
-/// After the tables of
-/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/accessing-monitoring.html#Overview.DBInstance.Status>
-/// and
+/// Based on the tables in
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/accessing-monitoring.html#Overview.DBInstance.Status> and
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/accessing-monitoring.html#Aurora.Status>.
 pub(super) fn availability(status: &str) -> Availability {
     match status {
@@ -27,7 +26,7 @@ pub(super) fn availability(status: &str) -> Availability {
         | "configuring-iam-database-auth"
         | "configuring-log-exports"
         | "storage-optimization"
-        | "update-iam-db-auth" => Availability::Serves,
+        | "update-iam-db-auth" => Availability::Serving,
         "converting-to-vpc"
         | "delete-precheck"
         | "failing-over"
@@ -62,31 +61,31 @@ pub(super) fn availability(status: &str) -> Availability {
     }
 }
 
-/// Whether the database works normally. After a promotion or a restore it is `backing-up` for its first, full backup,
-/// and serves meanwhile.
-pub(super) fn serves(status: &str) -> bool {
-    availability(status) == Availability::Serves
+/// True if the database works normally. That includes `backing-up`, its status during the first full backup after a
+/// promotion or restore.
+pub(super) fn is_serving(status: &str) -> bool {
+    availability(status) == Availability::Serving
 }
 
 /// The state of a read replica's replication. The replica itself stays `available` in all of them.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_ReadRepl.Monitoring.html>
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Replication<'a> {
-    /// It replicates, or RDS reports nothing.
+    /// Replication is running, or RDS reports no status.
     Running,
-    /// It does not replicate, and that may be due to the outage or part of a recovery to a stop point.
+    /// Replication is not running, possibly because of the outage or as part of a recovery to a stop point.
     Interrupted(&'a str),
-    /// It was stopped or given up, at a time that RDS does not report.
+    /// Replication was stopped or terminated, at a time that RDS does not report.
     Ended(&'a str),
 }
 
 impl<'a> Replication<'a> {
-    pub(super) fn of_instance(instance: &'a DbInstance) -> Self {
+    pub(super) fn from_instance(instance: &'a DbInstance) -> Self {
         let info = instance.status_infos().iter().find(|info| info.status_type() == Some(READ_REPLICATION));
         info.map_or(Self::Running, |info| Self::new(info.status(), info.normal()))
     }
 
-    pub(super) fn of_cluster(cluster: &'a DbCluster) -> Self {
+    pub(super) fn from_cluster(cluster: &'a DbCluster) -> Self {
         let info = cluster.status_infos().iter().find(|info| info.status_type() == Some(READ_REPLICATION));
         info.map_or(Self::Running, |info| Self::new(info.status(), info.normal()))
     }
@@ -101,7 +100,7 @@ impl<'a> Replication<'a> {
         }
     }
 
-    /// What is wrong with the replica `name`, unless it replicates.
+    /// Describes the problem with the replica `name`, unless it is replicating.
     pub(super) fn problem(self, name: &str) -> Option<String> {
         match self {
             Self::Running => None,
@@ -111,8 +110,8 @@ impl<'a> Replication<'a> {
         }
     }
 
-    /// Why a run does not promote the replica `name`.
-    pub(super) fn refusal(self, name: &str) -> Option<String> {
+    /// Returns the reason why a run must not promote the replica `name`, if any.
+    pub(super) fn promotion_blocker(self, name: &str) -> Option<String> {
         let problem = self.problem(name).filter(|_| matches!(self, Self::Ended(_)))?;
         Some(format!("{problem}: restart the replication, or promote it yourself and retry the step"))
     }

@@ -1,19 +1,19 @@
-//! Readiness: what all actions share in looking whether they could be done.
+//! Readiness checks that all actions share.
 //!
-//! Lives here: what a failed look means, and whether a target serves ([`reach`]). Does not live here: what
-//! one kind of action looks at (its own `ready`), and what findings come to (the brain).
+//! This module converts failed reads to findings and checks that a target serves ([`reach`]). Each action's own `ready`
+//! chooses what to check, and the engine evaluates the findings.
 //!
-//! Nothing here changes anything: a connection for a certificate sends no request.
+//! Everything here is read-only: a connection opened to inspect a certificate sends no request.
 
 pub mod reach;
 
 use crate::clients::{Failure, FailureKind};
 use crate::ports::ReadyContext;
-use crate::services::action::phases::{LOOK, until};
+use crate::services::action::phases::{READ_TIMEOUT, call_deadline};
 use kernel::model::{Aspect, Finding};
 
-/// What a look that failed says of the thing that was looked at.
-pub fn failed(subject: &str, failure: Failure) -> Finding {
+/// Converts a failed read to a finding about `subject`.
+pub fn finding_from_failure(subject: &str, failure: Failure) -> Finding {
     match failure.kind {
         FailureKind::Missing => Finding::not_ready(subject, Aspect::Exists, failure.reason),
         FailureKind::Denied => Finding::not_ready(subject, Aspect::Permitted, failure.reason),
@@ -22,14 +22,15 @@ pub fn failed(subject: &str, failure: Failure) -> Finding {
     }
 }
 
-/// At most so many targets of a record are looked at.
-const TARGETS: usize = 8;
+/// Maximum number of a record's targets that are checked.
+const MAX_TARGETS: usize = 8;
 
-/// Do the targets serve, to which a name would be moved? At 443 with a certificate for that name.
-pub async fn targets_serve(targets: &[String], name: &str, look: &ReadyContext) -> Vec<Finding> {
-    let limits = &look.limits;
+/// Checks that the targets to which `name` would be pointed are serving. On port 443 they need a certificate for that
+/// name.
+pub async fn check_targets(targets: &[String], name: &str, ready_context: &ReadyContext) -> Vec<Finding> {
+    let limits = &ready_context.limits;
     let mut findings = Vec::new();
-    for host in targets.iter().take(TARGETS) {
+    for host in targets.iter().take(MAX_TARGETS) {
         let target = reach::Target {
             host,
             ports: &limits.ports,
@@ -38,7 +39,7 @@ pub async fn targets_serve(targets: &[String], name: &str, look: &ReadyContext) 
             ca_file: None,
             certificate_left: limits.certificate_left,
         };
-        findings.extend(reach::serves(&target, until(&look.context, LOOK)).await);
+        findings.extend(reach::check_serving(&target, call_deadline(&ready_context.context, READ_TIMEOUT)).await);
     }
     findings
 }

@@ -1,5 +1,5 @@
-//! Does a target resolve and serve, with a certificate that its clients will take for a while yet? A
-//! connection is made and, at a TLS port, a handshake; no request is sent.
+//! Checks that a target resolves and serves, with a certificate that is not about to expire. It connects and, on a TLS
+//! port, performs a handshake, but sends no request.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -12,42 +12,44 @@ use tokio_rustls::TlsConnector;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
-use crate::clients::failure::causes;
-use crate::clients::tls::{Check, Trust};
+use crate::clients::failure::format_error_chain;
+use crate::clients::tls::{TrustStore, VerifyMode};
 use crate::clients::{CONNECT_TIMEOUT, dns};
 use kernel::model::{Aspect, Finding, HumanDuration};
 
-/// Read once: the system's authorities are many.
-static TRUST: LazyLock<Trust> = LazyLock::new(Trust::default);
+/// Shared, because loading the system's CA certificates is expensive.
+static TRUST_STORE: LazyLock<TrustStore> = LazyLock::new(TrustStore::default);
 
-/// What has to serve.
+/// A target that must be serving.
 pub struct Target<'t> {
-    /// A name or an address.
+    /// A host name or IP address.
     pub host: &'t str,
-    /// One of these ports is enough.
+    /// The ports to try. One of them is enough.
     pub ports: &'t [u16],
-    /// At which of them is TLS spoken?
+    /// Returns true for the ports that use TLS.
     pub tls: fn(u16) -> bool,
-    /// The name that clients ask for, which the certificate has to bear.
+    /// The name that clients request, which the certificate must match.
     pub name: &'t str,
-    /// The authorities to trust; `None`: the system's.
+    /// The CA certificates to trust, or `None` for the system's.
     pub ca_file: Option<&'t Path>,
-    /// A certificate that ends sooner is not ready.
+    /// Minimum remaining validity of the certificate.
     pub certificate_left: Duration,
 }
 
-/// Looks at a target.
-pub async fn serves(target: &Target<'_>, until: Instant) -> Vec<Finding> {
+/// Checks that a target is serving.
+pub async fn check_serving(target: &Target<'_>, deadline: Instant) -> Vec<Finding> {
     let subject = target.host.to_owned();
     let first = target.ports.first().copied().unwrap_or(443);
-    let addresses = match dns::addresses(target.host, first, until).await {
-        Ok(found) if found.is_empty() => {
+    let addresses = match dns::resolve_host(target.host, first, deadline).await {
+        Ok(resolved) if resolved.is_empty() => {
             return vec![Finding::not_ready(subject, Aspect::Exists, "it resolves to no address")];
         }
-        Ok(found) => found,
-        // getaddrinfo's words for a name that there is not, as opposed to a resolver that failed.
+        Ok(resolved) => resolved,
+        // These getaddrinfo messages mean that the name does not exist, as opposed to a resolver failure.
         Err(failure)
-            if ["Name or service not known", "No address associated"].iter().any(|no| failure.reason.contains(no)) =>
+            if ["Name or service not known", "No address associated"]
+                .iter()
+                .any(|message| failure.reason.contains(message)) =>
         {
             return vec![Finding::not_ready(subject, Aspect::Exists, failure.reason)];
         }
@@ -56,10 +58,10 @@ pub async fn serves(target: &Target<'_>, until: Instant) -> Vec<Finding> {
     let mut errors = Vec::new();
     for port in target.ports {
         for address in &addresses {
-            let (mut address, limit) = (*address, until.min(Instant::now() + CONNECT_TIMEOUT));
+            let (mut address, connect_deadline) = (*address, deadline.min(Instant::now() + CONNECT_TIMEOUT));
             address.set_port(*port);
-            match tokio::time::timeout_at(limit.into(), TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => return accepted(target, *port, stream, until).await,
+            match tokio::time::timeout_at(connect_deadline.into(), TcpStream::connect(address)).await {
+                Ok(Ok(stream)) => return check_connected(target, *port, stream, deadline).await,
                 Ok(Err(error)) => errors.push(format!("{address}: {error}")),
                 Err(_) => errors.push(format!("{address}: no answer in time")),
             }
@@ -69,47 +71,56 @@ pub async fn serves(target: &Target<'_>, until: Instant) -> Vec<Finding> {
     vec![Finding::not_ready(subject, Aspect::Serves, format!("it does not serve: {}", errors.join("; ")))]
 }
 
-/// It took a connection.
-async fn accepted(target: &Target<'_>, port: u16, stream: TcpStream, until: Instant) -> Vec<Finding> {
-    let serves = |wrong: Option<String>| Finding::judged(target.host, Aspect::Serves, wrong).with("port", port);
+/// Checks a target that accepted a connection.
+async fn check_connected(target: &Target<'_>, port: u16, stream: TcpStream, deadline: Instant) -> Vec<Finding> {
+    let serving_finding =
+        |problem: Option<String>| Finding::from_problem(target.host, Aspect::Serves, problem).with("port", port);
     if !(target.tls)(port) {
-        return vec![serves(None)];
+        return vec![serving_finding(None)];
     }
-    let config = match TRUST.config(Check::Full, target.ca_file) {
+    let config = match TRUST_STORE.config(VerifyMode::Full, target.ca_file) {
         Ok(config) => config,
         Err(error) => return vec![Finding::unknown(target.host, Aspect::Serves, error.to_string())],
     };
     let Ok(name) = ServerName::try_from(target.name.trim_end_matches('.').to_owned()) else {
         let text = format!("`{}` is not a name that a certificate can be for", target.name);
-        return vec![serves(Some(text))];
+        return vec![serving_finding(Some(text))];
     };
-    let shaking = TlsConnector::from(Arc::clone(&config)).connect(name, stream);
-    let stream = match tokio::time::timeout_at(until.into(), shaking).await {
+    let handshake = TlsConnector::from(Arc::clone(&config)).connect(name, stream);
+    let stream = match tokio::time::timeout_at(deadline.into(), handshake).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
-            return vec![serves(Some(format!("TLS at port {port} for {}: {}", target.name, causes(&error))))];
+            return vec![serving_finding(Some(format!(
+                "TLS at port {port} for {}: {}",
+                target.name,
+                format_error_chain(&error)
+            )))];
         }
-        Err(_) => return vec![serves(Some(format!("TLS at port {port}: no answer in time")))],
+        Err(_) => return vec![serving_finding(Some(format!("TLS at port {port}: no answer in time")))],
     };
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let subject = format!("certificate of {}", target.host);
     let first = certificates.first().map_or(&[][..], |first| first);
-    vec![serves(None), lasts(subject, first, target.certificate_left).with("for", target.name)]
+    vec![
+        serving_finding(None),
+        check_certificate_expiry(subject, first, target.certificate_left).with("for", target.name),
+    ]
 }
 
-/// Is a certificate (DER) valid for longer than that?
-pub fn lasts(subject: String, certificate: &[u8], longer_than: Duration) -> Finding {
-    let ends = X509Certificate::from_der(certificate).ok().map(|(_, parsed)| parsed.validity().not_after.timestamp());
-    let Some(ends) = ends else {
+/// Checks that a DER certificate remains valid for more than `min_validity`.
+pub fn check_certificate_expiry(subject: String, certificate: &[u8], min_validity: Duration) -> Finding {
+    let not_after =
+        X509Certificate::from_der(certificate).ok().map(|(_, parsed)| parsed.validity().not_after.timestamp());
+    let Some(not_after) = not_after else {
         return Finding::unknown(subject, Aspect::Fresh, "the end of its validity cannot be read");
     };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let left = Duration::from_secs(u64::try_from(ends).unwrap_or_default().saturating_sub(now));
-    let when = Timestamp::from_second(ends).map(|ends| ends.to_string()).unwrap_or_default();
-    let days = left.as_secs() / 86_400;
-    let wrong = (left <= longer_than).then(|| match (left.is_zero(), HumanDuration(longer_than)) {
-        (true, _) => format!("it ended on {when}"),
-        (false, least) => format!("it ends in {days} days, on {when}; less than {least} is not ready"),
+    let remaining = Duration::from_secs(u64::try_from(not_after).unwrap_or_default().saturating_sub(now));
+    let expiry = Timestamp::from_second(not_after).map(|not_after| not_after.to_string()).unwrap_or_default();
+    let days = remaining.as_secs() / 86_400;
+    let problem = (remaining <= min_validity).then(|| match (remaining.is_zero(), HumanDuration(min_validity)) {
+        (true, _) => format!("it ended on {expiry}"),
+        (false, minimum) => format!("it ends in {days} days, on {expiry}; less than {minimum} is not ready"),
     });
-    Finding::judged(subject, Aspect::Fresh, wrong).measuring("ends", when)
+    Finding::from_problem(subject, Aspect::Fresh, problem).with_measurement("ends", expiry)
 }

@@ -6,153 +6,155 @@ use redis::aio::MultiplexedConnection;
 use redis::{Cmd, FromRedisValue, Value as Reply, cmd};
 use serde_json::Value;
 
-use super::command_settings::Treated;
-use super::epoch::When;
+use super::command_settings::CommandKind;
+use super::epoch::WriteOrder;
 use super::{RedisCommand, epoch, rights};
 use crate::clients::redis::{connect, query};
 use crate::clients::{Failure, Redactor};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
-use crate::services::action::phases::{CHANGE, LOOK, only_looks, output, until, value};
+use crate::services::action::phases::{
+    READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, refuse_read_only, sanitize_output, single_output,
+};
 use crate::settings::SecretText;
 use kernel::model::{Applied, Finding, Observed, Readiness, Verified};
 
-/// How much of an answer is told as evidence, in characters.
-const TOLD_CHARS: usize = 120;
+/// Maximum length of a reply in the evidence, in characters.
+const MAX_REPLY_CHARS: usize = 120;
 
-/// One command.
+/// Sends one command.
 pub(super) struct Command {
     params: RedisCommand,
-    treated: Treated,
+    kind: CommandKind,
 }
 
-/// Its words, with the secret ones read; and what keeps them out of sight.
-struct Words {
-    all: Vec<String>,
+/// The command's arguments with secrets resolved, and a redactor for those secrets.
+struct Arguments {
+    values: Vec<String>,
     redactor: Redactor,
 }
 
-impl Words {
-    /// Those from this place on.
-    fn from(&self, place: usize) -> &[String] {
-        self.all.get(place..).unwrap_or_default()
+impl Arguments {
+    /// Returns the arguments from this index on.
+    fn tail(&self, index: usize) -> &[String] {
+        self.values.get(index..).unwrap_or_default()
     }
 
-    fn at(&self, place: usize) -> &str {
-        self.all.get(place).map_or("", String::as_str)
+    fn get(&self, index: usize) -> &str {
+        self.values.get(index).map_or("", String::as_str)
     }
 
-    fn command(&self) -> Cmd {
+    fn to_command(&self) -> Cmd {
         let mut command = Cmd::new();
-        command.arg(&self.all);
+        command.arg(&self.values);
         command
     }
 
-    /// A failure without the secret words: a server may quote them.
-    fn clean(&self, failure: Failure) -> Failure {
+    /// Redacts secret arguments from a failure, because the server may quote them.
+    fn redact(&self, failure: Failure) -> Failure {
         Failure { reason: self.redactor.clean(&failure.reason), ..failure }
     }
 }
 
 impl Command {
     pub(super) fn new(params: RedisCommand) -> Result<Self, String> {
-        let treated = params.treated().map_err(|(message, fix)| format!("{message}; {fix}"))?;
-        Ok(Self { params, treated })
+        let kind = params.classify().map_err(|(message, fix)| format!("{message}; {fix}"))?;
+        Ok(Self { params, kind })
     }
 
-    fn words(&self) -> Result<Words, Failure> {
-        let (mut all, mut redactor) = (Vec::new(), Redactor::default());
+    fn resolve_arguments(&self) -> Result<Arguments, Failure> {
+        let (mut values, mut redactor) = (Vec::new(), Redactor::default());
         for text in &self.params.command {
-            let word = text.read().map_err(|error| Failure::refused(error.to_string()))?;
+            let argument = text.read().map_err(|error| Failure::refused(error.to_string()))?;
             if let SecretText::Reference(_) = text {
-                redactor.hide(&word);
+                redactor.hide(&argument);
             }
-            all.push(word);
+            values.push(argument);
         }
-        Ok(Words { all, redactor })
+        Ok(Arguments { values, redactor })
     }
 
-    /// Is it as the command would have it?
+    /// True if the command's effect is already in place.
     async fn is_done(
         &self,
-        words: &Words,
+        args: &Arguments,
         connection: &mut MultiplexedConnection,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<bool, Failure> {
-        let key = words.at(1);
-        Ok(match self.treated {
-            Treated::Look => false,
-            Treated::Set => {
-                let now: Option<Vec<u8>> = query(connection, cmd("GET").arg(key), until).await?;
-                now.as_deref() == Some(words.at(2).as_bytes())
+        let key = args.get(1);
+        Ok(match self.kind {
+            CommandKind::Read => false,
+            CommandKind::Set => {
+                let current: Option<Vec<u8>> = query(connection, cmd("GET").arg(key), deadline).await?;
+                current.as_deref() == Some(args.get(2).as_bytes())
             }
-            Treated::Members(wanted) => {
+            CommandKind::Members(expected_value) => {
                 let members: Vec<bool> =
-                    query(connection, cmd("SMISMEMBER").arg(key).arg(words.from(2)), until).await?;
-                members.len() == words.from(2).len() && members.iter().all(|member| *member == wanted)
+                    query(connection, cmd("SMISMEMBER").arg(key).arg(args.tail(2)), deadline).await?;
+                members.len() == args.tail(2).len() && members.iter().all(|member| *member == expected_value)
             }
-            Treated::Fields => {
-                let pairs: Vec<_> = words.from(2).chunks_exact(2).collect();
+            CommandKind::Fields => {
+                let pairs: Vec<_> = args.tail(2).chunks_exact(2).collect();
                 let mut command = cmd("HMGET");
                 command.arg(key);
                 for pair in &pairs {
                     command.arg(&pair[0]);
                 }
-                let now: Vec<Option<Vec<u8>>> = query(connection, &command, until).await?;
-                now.len() == pairs.len()
-                    && now.iter().zip(&pairs).all(|(now, pair)| now.as_deref() == Some(pair[1].as_bytes()))
+                let current: Vec<Option<Vec<u8>>> = query(connection, &command, deadline).await?;
+                current.len() == pairs.len()
+                    && current.iter().zip(&pairs).all(|(current, pair)| current.as_deref() == Some(pair[1].as_bytes()))
             }
-            Treated::NoFields => {
-                let now: Vec<Option<Vec<u8>>> =
-                    query(connection, cmd("HMGET").arg(key).arg(words.from(2)), until).await?;
-                now.iter().all(Option::is_none)
+            CommandKind::NoFields => {
+                let current: Vec<Option<Vec<u8>>> =
+                    query(connection, cmd("HMGET").arg(key).arg(args.tail(2)), deadline).await?;
+                current.iter().all(Option::is_none)
             }
-            Treated::NoKeys => query::<u64>(connection, cmd("EXISTS").arg(words.from(1)), until).await? == 0,
-            Treated::Expire => {
-                let left: i64 = query(connection, cmd("TTL").arg(key), until).await?;
-                if left == -2 {
+            CommandKind::NoKeys => query::<u64>(connection, cmd("EXISTS").arg(args.tail(1)), deadline).await? == 0,
+            CommandKind::Expire => {
+                let ttl: i64 = query(connection, cmd("TTL").arg(key), deadline).await?;
+                if ttl == -2 {
                     return Err(Failure::refused("redis: there is no such key, which could expire"));
                 }
-                left >= 0 && self.params.seconds().is_some_and(|seconds| left <= seconds)
+                ttl >= 0 && self.params.seconds().is_some_and(|seconds| ttl <= seconds)
             }
-            Treated::Persist => match query::<i64>(connection, cmd("TTL").arg(key), until).await? {
+            CommandKind::Persist => match query::<i64>(connection, cmd("TTL").arg(key), deadline).await? {
                 -2 => return Err(Failure::refused("redis: there is no such key, which could be kept")),
-                left => left == -1,
+                ttl => ttl == -1,
             },
-            Treated::Setting => {
+            CommandKind::Setting => {
                 let setting = self.params.setting().unwrap_or_default();
-                let now: Vec<String> = query(connection, cmd("CONFIG").arg("GET").arg(setting), until).await?;
-                now.get(1).is_some_and(|now| now.eq_ignore_ascii_case(words.at(3)))
+                let current: Vec<String> = query(connection, cmd("CONFIG").arg("GET").arg(setting), deadline).await?;
+                current.get(1).is_some_and(|current| current.eq_ignore_ascii_case(args.get(3)))
             }
         })
     }
 
-    async fn look(&self, context: &ActionContext) -> Result<bool, Failure> {
-        let until = until(context, LOOK);
-        let words = self.words()?;
-        let looked = async {
-            let mut connection = connect(&self.params.url, until).await?;
-            self.is_done(&words, &mut connection, until).await
+    async fn check_done(&self, context: &ActionContext) -> Result<bool, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let args = self.resolve_arguments()?;
+        let check = async {
+            let mut connection = connect(&self.params.url, deadline).await?;
+            self.is_done(&args, &mut connection, deadline).await
         };
-        looked.await.map_err(|failure| words.clean(failure))
+        check.await.map_err(|failure| args.redact(failure))
     }
 
-    /// The answer to a command that looks; secret words are taken out of it.
-    async fn ask(&self, context: &ActionContext) -> Result<(String, String), Failure> {
-        let until = until(context, LOOK);
-        let words = self.words()?;
-        let asked = async {
-            let mut connection = connect(&self.params.url, until).await?;
-            query::<Reply>(&mut connection, &words.command(), until).await
+    /// Runs a read command. Returns the reply, and a copy with secret arguments redacted.
+    async fn run_read(&self, context: &ActionContext) -> Result<(String, String), Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let args = self.resolve_arguments()?;
+        let request = async {
+            let mut connection = connect(&self.params.url, deadline).await?;
+            query::<Reply>(&mut connection, &args.to_command(), deadline).await
         };
-        let reply = asked.await.map_err(|failure| words.clean(failure))?;
-        let plain = text(reply);
-        let shown = words.redactor.clean(&plain);
-        Ok((plain, shown))
+        let reply = request.await.map_err(|failure| args.redact(failure))?;
+        let raw = reply_to_string(reply);
+        let redacted = args.redactor.clean(&raw);
+        Ok((raw, redacted))
     }
 }
 
-/// An answer as text; what is nothing is empty.
-fn text(reply: Reply) -> String {
+/// Converts a reply to a string. Nil becomes the empty string.
+fn reply_to_string(reply: Reply) -> String {
     match reply {
         Reply::Nil => String::new(),
         Reply::Int(number) => number.to_string(),
@@ -161,17 +163,17 @@ fn text(reply: Reply) -> String {
     }
 }
 
-fn short(text: &str) -> String {
-    format!("{:?}", value(text).chars().take(TOLD_CHARS).collect::<String>())
+fn abbreviate(text: &str) -> String {
+    format!("{:?}", sanitize_output(text).chars().take(MAX_REPLY_CHARS).collect::<String>())
 }
 
 impl Action for Command {
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        let mut findings = vec![Finding::observed(&look.subject, self.observe(&look.context).await)];
-        if let (Ok(words), until) = (self.words(), until(&look.context, LOOK)) {
-            let mut finding = rights::permitted(&look.subject, &self.params.url, &[words.command()], until).await;
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let mut findings = vec![Finding::from_observed(&context.subject, self.observe(&context.context).await)];
+        if let (Ok(args), deadline) = (self.resolve_arguments(), call_deadline(&context.context, READ_TIMEOUT)) {
+            let mut finding = rights::check(&context.subject, &self.params.url, &[args.to_command()], deadline).await;
             if let Readiness::NotReady { reason } | Readiness::Unknown { reason } = &mut finding.verdict {
-                *reason = words.redactor.clean(reason);
+                *reason = args.redactor.clean(reason);
             }
             findings.push(finding);
         }
@@ -179,66 +181,68 @@ impl Action for Command {
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        if self.treated == Treated::Look {
+        if self.kind == CommandKind::Read {
             return Observed::InProgress { evidence: "looking".into() };
         }
-        match self.look(context).await {
-            Ok(true) => Observed::Done { evidence: format!("{}: it is so", self.params.shown()) },
+        match self.check_done(context).await {
+            Ok(true) => Observed::Done { evidence: format!("{}: it is so", self.params.describe()) },
             Ok(false) => Observed::NotDone {
-                evidence: format!("{}: it is not so yet", self.params.shown()),
+                evidence: format!("{}: it is not so yet", self.params.describe()),
                 before: Value::Null,
             },
-            Err(failure) => failure.observed(),
+            Err(failure) => failure.into_observed(),
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        if self.treated == Treated::Look {
-            return Ok(only_looks());
+        if self.kind == CommandKind::Read {
+            return Ok(refuse_read_only());
         }
-        let until = until(context, CHANGE);
-        let ready = async {
-            let words = self.words()?;
-            let connection = connect(&self.params.url, until).await?;
-            Ok((words, connection))
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let prepared = async {
+            let args = self.resolve_arguments()?;
+            let connection = connect(&self.params.url, deadline).await?;
+            Ok((args, connection))
         };
-        let (words, mut connection) = match ready.await {
-            Ok(ready) => ready,
-            Err(failure) => return Ok(Failure::not_sent(failure)),
+        let (args, mut connection) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(Failure::into_not_sent(failure)),
         };
-        let sent = epoch::change(context, &mut connection, &[words.command()], When::Before, until).await?;
-        Ok(match sent {
-            Ok(told) => Applied::Accepted {
-                evidence: format!("{}: it was taken{}", self.params.shown(), words.redactor.clean(&told)),
+        let result =
+            epoch::run_guarded(context, &mut connection, &[args.to_command()], WriteOrder::Before, deadline).await?;
+        Ok(match result {
+            Ok(epoch_note) => Applied::Accepted {
+                evidence: format!("{}: it was taken{}", self.params.describe(), args.redactor.clean(&epoch_note)),
             },
-            Err(Applied::Refused { reason, again }) => {
-                Applied::Refused { reason: words.redactor.clean(&reason), again }
-            }
-            Err(Applied::Unknown { reason }) => Applied::Unknown { reason: words.redactor.clean(&reason) },
+            Err(Applied::Refused { reason, again }) => Applied::Refused { reason: args.redactor.clean(&reason), again },
+            Err(Applied::Unknown { reason }) => Applied::Unknown { reason: args.redactor.clean(&reason) },
             Err(other) => other,
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        if self.treated != Treated::Look {
-            return match self.look(context).await {
-                Ok(true) => Verified::yes(format!("{}: it is so", self.params.shown())),
-                Ok(false) => Verified::NotYet { evidence: format!("{}: it is not so yet", self.params.shown()) },
-                Err(failure) => failure.verified(),
+        if self.kind != CommandKind::Read {
+            return match self.check_done(context).await {
+                Ok(true) => Verified::yes(format!("{}: it is so", self.params.describe())),
+                Ok(false) => Verified::NotYet { evidence: format!("{}: it is not so yet", self.params.describe()) },
+                Err(failure) => failure.into_verified(),
             };
         }
-        match self.ask(context).await {
-            Ok((answer, shown)) => {
-                let expected = self.params.expect.as_ref().is_none_or(|wanted| answer == *wanted);
-                let contained = self.params.contains.as_ref().is_none_or(|wanted| answer.contains(wanted));
-                if expected && contained {
-                    let evidence = format!("{} answered {}", self.params.shown(), short(&shown));
-                    Verified::Yes { evidence, outputs: output("value", &shown) }
+        match self.run_read(context).await {
+            Ok((reply, redacted)) => {
+                let is_equal = self.params.expect.as_ref().is_none_or(|expected_value| reply == *expected_value);
+                let contained =
+                    self.params.contains.as_ref().is_none_or(|expected_value| reply.contains(expected_value));
+                if is_equal && contained {
+                    let evidence = format!("{} answered {}", self.params.describe(), abbreviate(&redacted));
+                    Verified::Yes { evidence, outputs: single_output("value", &redacted) }
                 } else {
-                    Verified::NotYet { evidence: format!("{} answered {}", self.params.shown(), short(&shown)) }
+                    Verified::NotYet {
+                        evidence: format!("{} answered {}", self.params.describe(), abbreviate(&redacted)),
+                    }
                 }
             }
-            Err(failure) => failure.verified(),
+            Err(failure) => failure.into_verified(),
         }
     }
 

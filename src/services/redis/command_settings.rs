@@ -1,17 +1,17 @@
-//! `redis.command`: the commands that may be sent, and how each is seen to be done.
+//! Parameters of `redis.command`: the allowed commands, and how the effect of each is verified.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::services::action::needs::{Endpoint, Need, Needing};
-use crate::services::action::parameters::shown;
+use crate::services::action::needs::{Endpoint, RequiredPermissions, Requirement};
+use crate::services::action::parameters::display_url;
 use crate::services::action::touches::database;
 use crate::services::{Output, Parameters};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
 use crate::settings::secrets;
-use kernel::model::{EffectKind, HumanDuration, Thing, Touch};
+use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
 /// `redis.command` sends one command. Only commands that are safe to repeat are allowed. Every other command is
 /// refused.
@@ -45,7 +45,7 @@ pub struct RedisCommand {
 }
 
 /// The settings that `CONFIG SET` may change.
-const SETTINGS: [&str; 7] = [
+const ALLOWED_SETTINGS: [&str; 7] = [
     "maxmemory-policy",
     "min-replicas-to-write",
     "min-replicas-max-lag",
@@ -55,54 +55,54 @@ const SETTINGS: [&str; 7] = [
     "maxclients",
 ];
 
-/// How a command is treated.
+/// The kind of a command, which determines how it is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Treated {
-    /// It only looks.
-    Look,
-    /// `GET` answers the value.
+pub enum CommandKind {
+    /// A read-only command.
+    Read,
+    /// Done when `GET` returns the value.
     Set,
-    /// All are members; else none is.
+    /// Done when all arguments are members of the set (`true`) or none is (`false`).
     Members(bool),
-    /// All fields have their values.
+    /// Done when all hash fields have their values.
     Fields,
-    /// No field is there.
+    /// Done when none of the hash fields exists.
     NoFields,
-    /// No key is there.
+    /// Done when none of the keys exists.
     NoKeys,
-    /// The key lives no longer than so many seconds.
+    /// Done when the key's TTL is at most the given number of seconds.
     Expire,
-    /// The key does not expire.
+    /// Done when the key has no expiry.
     Persist,
-    /// The setting has the value.
+    /// Done when the setting has the value.
     Setting,
 }
 
 impl RedisCommand {
-    /// How the command is treated.
+    /// Validates and classifies the command.
     ///
     /// # Errors
-    /// What is wrong with it, and the fix.
-    pub fn treated(&self) -> Result<Treated, (String, &'static str)> {
+    /// Returns the message and the fix.
+    pub fn classify(&self) -> Result<CommandKind, (String, &'static str)> {
         let Some(SecretText::Plain(name)) = self.command.first() else {
             return Err(("there is no command".into(), "write its name first, for example `PING`"));
         };
         let name = name.to_uppercase();
         let arguments = self.command.len() - 1;
-        let (treated, fits) = match name.as_str() {
-            "PING" | "DBSIZE" => (Treated::Look, arguments == 0),
-            "INFO" | "GET" | "TTL" | "TYPE" | "LLEN" | "SCARD" => (Treated::Look, arguments == 1),
-            "HGET" | "SISMEMBER" => (Treated::Look, arguments == 2),
-            "EXISTS" => (Treated::Look, arguments >= 1),
-            "SET" => (Treated::Set, arguments == 2),
-            "SADD" => (Treated::Members(true), arguments >= 2),
-            "SREM" => (Treated::Members(false), arguments >= 2),
-            "HSET" => (Treated::Fields, arguments >= 3 && arguments % 2 == 1),
-            "HDEL" => (Treated::NoFields, arguments >= 2),
-            "DEL" | "UNLINK" => (Treated::NoKeys, arguments >= 1),
-            "EXPIRE" => (Treated::Expire, arguments == 2 && self.seconds().is_some()),
-            "PERSIST" => (Treated::Persist, arguments == 1),
-            "CONFIG" => (Treated::Setting, arguments == 3 && self.setting().is_some()),
+        let (kind, has_valid_arguments) = match name.as_str() {
+            "PING" | "DBSIZE" => (CommandKind::Read, arguments == 0),
+            "INFO" | "GET" | "TTL" | "TYPE" | "LLEN" | "SCARD" => (CommandKind::Read, arguments == 1),
+            "HGET" | "SISMEMBER" => (CommandKind::Read, arguments == 2),
+            "EXISTS" => (CommandKind::Read, arguments >= 1),
+            "SET" => (CommandKind::Set, arguments == 2),
+            "SADD" => (CommandKind::Members(true), arguments >= 2),
+            "SREM" => (CommandKind::Members(false), arguments >= 2),
+            "HSET" => (CommandKind::Fields, arguments >= 3 && arguments % 2 == 1),
+            "HDEL" => (CommandKind::NoFields, arguments >= 2),
+            "DEL" | "UNLINK" => (CommandKind::NoKeys, arguments >= 1),
+            "EXPIRE" => (CommandKind::Expire, arguments == 2 && self.seconds().is_some()),
+            "PERSIST" => (CommandKind::Persist, arguments == 1),
+            "CONFIG" => (CommandKind::Setting, arguments == 3 && self.setting().is_some()),
             _ => {
                 return Err((
                     format!("`{name}` is not a command that may be sent"),
@@ -110,55 +110,56 @@ impl RedisCommand {
                 ));
             }
         };
-        if !fits {
+        if !has_valid_arguments {
             return Err((
                 format!("`{name}` does not have the arguments that it needs"),
                 "see `failoverd actions redis.command` for its form",
             ));
         }
-        if treated != Treated::Look && (self.expect.is_some() || self.contains.is_some()) {
+        if kind != CommandKind::Read && (self.expect.is_some() || self.contains.is_some()) {
             return Err((
                 format!("`{name}` changes something, and `expect` and `contains` are for what looks"),
                 "leave them out: it is seen by itself",
             ));
         }
-        Ok(treated)
+        Ok(kind)
     }
 
-    /// A plain argument; 0 is the command.
-    fn plain(&self, place: usize) -> Option<&str> {
-        match self.command.get(place) {
+    /// Returns an argument if it is a literal. Index 0 is the command name.
+    fn literal_argument(&self, index: usize) -> Option<&str> {
+        match self.command.get(index) {
             Some(SecretText::Plain(text)) => Some(text),
             _ => None,
         }
     }
 
-    /// For how long `EXPIRE` lets the key live.
+    /// Returns the TTL that `EXPIRE` sets, in seconds.
     pub fn seconds(&self) -> Option<i64> {
-        self.plain(2)?.parse().ok().filter(|seconds| *seconds > 0)
+        self.literal_argument(2)?.parse().ok().filter(|seconds| *seconds > 0)
     }
 
-    /// The setting that `CONFIG SET` changes.
+    /// Returns the setting that `CONFIG SET` changes.
     pub fn setting(&self) -> Option<String> {
-        let setting = self.plain(2)?.to_lowercase();
-        (self.plain(1)?.eq_ignore_ascii_case("SET") && SETTINGS.contains(&setting.as_str())).then_some(setting)
+        let setting = self.literal_argument(2)?.to_lowercase();
+        (self.literal_argument(1)?.eq_ignore_ascii_case("SET") && ALLOWED_SETTINGS.contains(&setting.as_str()))
+            .then_some(setting)
     }
 
-    /// The command and its first argument, which are all that is shown of it.
-    pub fn shown(&self) -> String {
-        let name = self.plain(0).unwrap_or_default().to_uppercase();
-        let shown = match name.as_str() {
+    /// Formats the command and its first argument. Later arguments are never shown.
+    pub fn describe(&self) -> String {
+        let name = self.literal_argument(0).unwrap_or_default().to_uppercase();
+        let visible = match name.as_str() {
             "CONFIG" => 3,
             _ => 2,
         };
         let mut words = vec![name];
-        for argument in self.command.iter().take(shown).skip(1) {
+        for argument in self.command.iter().take(visible).skip(1) {
             words.push(match argument {
                 SecretText::Plain(text) => text.clone(),
                 SecretText::Reference(_) => "…".into(),
             });
         }
-        if self.command.len() > shown {
+        if self.command.len() > visible {
             words.push("…".into());
         }
         words.join(" ")
@@ -166,29 +167,29 @@ impl RedisCommand {
 }
 
 impl RedisCommand {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] =
         &[Output { name: "value", meaning: "the answer to a read command, at most 1,000 characters", sample: "1" }];
 }
 
-impl Needing for RedisCommand {
-    const NEEDS: &'static [Need<Self>] = &[Need::call(|it| Endpoint::Redis(it.url.clone()))];
+impl RequiredPermissions for RedisCommand {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::call(|params| Endpoint::Redis(params.url.clone()))];
 }
 
 impl Parameters for RedisCommand {
     fn effect(&self) -> EffectKind {
-        match self.treated() {
-            Ok(Treated::Look) => EffectKind::Verify,
+        match self.classify() {
+            Ok(CommandKind::Read) => EffectKind::Verify,
             _ => EffectKind::Call,
         }
     }
 
     fn target(&self) -> String {
-        format!("{} at Redis at {}", self.shown(), shown(&self.url))
+        format!("{} at Redis at {}", self.describe(), display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
-        if self.effect() == EffectKind::Verify { Vec::new() } else { vec![database(Thing::Redis, &self.url)] }
+        if self.effect() == EffectKind::Verify { Vec::new() } else { vec![database(ResourceKind::Redis, &self.url)] }
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -196,12 +197,12 @@ impl Parameters for RedisCommand {
     }
 
     fn outputs(&self) -> &'static [Output] {
-        if self.treated() == Ok(Treated::Look) { Self::OUTPUTS } else { &[] }
+        if self.classify() == Ok(CommandKind::Read) { Self::OUTPUTS } else { &[] }
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["redis", "rediss"]);
-        if let Err((message, fix)) = self.treated() {
+        secrets::validate_url(report, &at.key("url"), &self.url, &["redis", "rediss"]);
+        if let Err((message, fix)) = self.classify() {
             report.error("bad_command", &at.key("command"), message, fix);
         }
     }

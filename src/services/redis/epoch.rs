@@ -1,14 +1,12 @@
-//! The epoch that last changed a server, in a key of its own. It is watched from the look at it until
-//! the change, and written in the same transaction: a newer epoch that came in between makes the server
-//! refuse the whole.
+//! Stores the epoch that last changed a server in a dedicated key. The key is watched from the check until the change,
+//! and written in the same transaction, so a newer epoch in between aborts the whole transaction.
 //!
-//! A replica takes no write, also not in the transaction that makes it a master: Redis refuses it when
-//! it is queued. A script it takes, and looks at what the script writes only when it runs, which is
-//! after the promotion. So the key is written by a script.
+//! A replica rejects a write when it is queued, even in the transaction that promotes it. It does accept a script,
+//! whose writes are checked only when it runs, after the promotion. The key is therefore written by a script.
 //!
-//! What it cannot stop: a user whose rights do not reach so far, a server that answers no looks at all
-//! (`replica-serve-stale-data no` without a master) and a cluster in which the key lies elsewhere get the
-//! change without it, and the evidence says so.
+//! Limits: the change proceeds unguarded, and the evidence says so, if the user lacks the permissions, if the server
+//! serves no reads (`replica-serve-stale-data no` without a master), or if the key belongs to another node of a
+//! cluster.
 
 use std::time::Instant;
 
@@ -18,170 +16,171 @@ use redis::{Cmd, Value as Reply, cmd};
 use crate::clients::redis::query;
 use crate::clients::{Failure, FailureKind};
 use crate::ports::{ActionContext, Denied};
-use crate::services::action::phases::{Halt, fenced};
+use crate::services::action::phases::{FencedReadError, fenced_message};
 use kernel::model::Applied;
 
-/// The key. With the colon in it no step's name leads to it.
-pub(super) const KEY: &str = "failoverd:fence:epoch";
+/// The epoch key. Its second colon ensures that no key derived from a step name collides with it.
+pub(super) const EPOCH_KEY: &str = "failoverd:fence:epoch";
 
-/// Writes the key and answers in any case: what keeps it from being written keeps nothing else from
-/// being done.
-const SCRIPT: &str = "local said = redis.pcall('SET', KEYS[1], ARGV[1]) \
+/// Writes the key and returns any error as its result, so that a failure does not affect the other commands.
+const SET_EPOCH_SCRIPT: &str = "local said = redis.pcall('SET', KEYS[1], ARGV[1]) \
                       if type(said) == 'table' and said.err then return said.err end return 'OK'";
 
-/// When the key is written.
+/// The position of the epoch write in the transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum When {
-    /// While the server still takes writes.
+pub(super) enum WriteOrder {
+    /// Before the change, while the server still accepts writes.
     Before,
-    /// When it does, or has been emptied.
+    /// After the change, once the server accepts writes or has been flushed.
     After,
 }
 
-/// Why a server cannot be asked for its epoch.
-enum Look {
-    Newest(u64),
-    Without(String),
+/// The stored epoch, or the reason why it cannot be read.
+enum StoredEpoch {
+    Value(u64),
+    Unreadable(String),
 }
 
-/// Refuses a server that a higher epoch has changed.
-pub(super) async fn ours(
+/// Fails if a higher epoch has changed the server.
+pub(super) async fn check(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
-    until: Instant,
-) -> Result<(), Halt> {
-    match look(connection, until).await? {
-        Look::Newest(newest) => judged(context, newest),
-        Look::Without(_) => Ok(()),
+    deadline: Instant,
+) -> Result<(), FencedReadError> {
+    match read_epoch(connection, deadline).await? {
+        StoredEpoch::Value(newest) => check_not_overtaken(context, newest),
+        StoredEpoch::Unreadable(_) => Ok(()),
     }
 }
 
-fn judged(context: &ActionContext, newest: u64) -> Result<(), Halt> {
+fn check_not_overtaken(context: &ActionContext, newest: u64) -> Result<(), FencedReadError> {
     // A dry run has no epoch of its own yet.
     if context.run.is_some() && newest > context.epoch.0 {
-        return Err(Halt::Overtaken(fenced("the server", newest, context.epoch.0)));
+        return Err(FencedReadError::Overtaken(fenced_message("the server", newest, context.epoch.0)));
     }
     Ok(())
 }
 
-async fn look(connection: &mut MultiplexedConnection, until: Instant) -> Result<Look, Failure> {
-    let held: Option<Vec<u8>> = match query(connection, cmd("GET").arg(KEY), until).await {
-        Ok(held) => held,
+async fn read_epoch(connection: &mut MultiplexedConnection, deadline: Instant) -> Result<StoredEpoch, Failure> {
+    let stored: Option<Vec<u8>> = match query(connection, cmd("GET").arg(EPOCH_KEY), deadline).await {
+        Ok(stored) => stored,
         Err(failure) if failure.kind == FailureKind::Unknown => return Err(failure),
-        Err(failure) => return Ok(Look::Without(failure.reason)),
+        Err(failure) => return Ok(StoredEpoch::Unreadable(failure.reason)),
     };
-    let Some(held) = held else { return Ok(Look::Newest(0)) };
-    let number = std::str::from_utf8(&held).ok().and_then(|text| text.parse().ok());
-    number.map(Look::Newest).ok_or_else(|| Failure::refused(format!("redis: the key {KEY} holds no number; remove it")))
+    let Some(stored) = stored else { return Ok(StoredEpoch::Value(0)) };
+    let number = std::str::from_utf8(&stored).ok().and_then(|text| text.parse().ok());
+    number
+        .map(StoredEpoch::Value)
+        .ok_or_else(|| Failure::refused(format!("redis: the key {EPOCH_KEY} holds no number; remove it")))
 }
 
-/// Makes a change of one command or several, all or nothing, unless a higher epoch has changed the
-/// server: what came of it, and what there is to say of the epoch. The permit is asked for immediately
-/// before that which makes it happen.
-pub(super) async fn change(
+/// Runs one or more commands atomically, unless a higher epoch has changed the server. Returns the epoch note for the
+/// evidence, or the outcome of a failure. The permit is checked immediately before the command that takes effect.
+pub(super) async fn run_guarded(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
     commands: &[Cmd],
-    when: When,
-    until: Instant,
+    order: WriteOrder,
+    deadline: Instant,
 ) -> Result<Result<String, Applied>, Denied> {
-    let without = match prepared(context, connection, commands, when, until).await {
-        Ok(None) => return executed(context, connection, when, until).await,
-        Ok(Some(without)) => without,
-        Err(halt) => return Ok(Err(halt.not_sent())),
+    let unguarded_reason = match prepare_transaction(context, connection, commands, order, deadline).await {
+        Ok(None) => return exec_transaction(context, connection, order, deadline).await,
+        Ok(Some(unguarded_reason)) => unguarded_reason,
+        Err(halt) => return Ok(Err(halt.into_not_sent())),
     };
-    let told = format!("; an older epoch is not kept away: {without}");
-    let [one] = commands else {
+    let note = format!("; an older epoch is not kept away: {unguarded_reason}");
+    let [command] = commands else {
         let multi = [cmd("MULTI")].into_iter().chain(commands.iter().cloned()).collect::<Vec<_>>();
-        if let Err(failure) = queue(connection, &multi, until).await {
-            return Ok(Err(failure.not_sent()));
+        if let Err(failure) = queue(connection, &multi, deadline).await {
+            return Ok(Err(failure.into_not_sent()));
         }
         context.permit()?;
-        let sent = query::<Reply>(connection, &cmd("EXEC"), until).await;
-        return Ok(sent.map(|_| told).map_err(Failure::applied));
+        let result = query::<Reply>(connection, &cmd("EXEC"), deadline).await;
+        return Ok(result.map(|_| note).map_err(Failure::into_applied));
     };
     context.permit()?;
-    Ok(query::<Reply>(connection, one, until).await.map(|_| told).map_err(Failure::applied))
+    Ok(query::<Reply>(connection, command, deadline).await.map(|_| note).map_err(Failure::into_applied))
 }
 
-/// Queues the change and the key. `Some` is why it has to go without the key.
-async fn prepared(
+/// Queues the change and the epoch write. Returns `Some` with the reason if the change must proceed unguarded.
+async fn prepare_transaction(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
     commands: &[Cmd],
-    when: When,
-    until: Instant,
-) -> Result<Option<String>, Halt> {
-    match query::<Reply>(connection, cmd("WATCH").arg(KEY), until).await {
+    order: WriteOrder,
+    deadline: Instant,
+) -> Result<Option<String>, FencedReadError> {
+    match query::<Reply>(connection, cmd("WATCH").arg(EPOCH_KEY), deadline).await {
         Ok(_) => {}
         Err(failure) if failure.kind == FailureKind::Unknown => return Err(failure.into()),
         Err(failure) => return Ok(Some(failure.reason)),
     }
-    match look(connection, until).await? {
-        Look::Newest(newest) => judged(context, newest)?,
-        Look::Without(reason) => return Ok(Some(reason)),
+    match read_epoch(connection, deadline).await? {
+        StoredEpoch::Value(newest) => check_not_overtaken(context, newest)?,
+        StoredEpoch::Unreadable(reason) => return Ok(Some(reason)),
     }
     let mut write = cmd("EVAL");
-    write.arg(SCRIPT).arg(1).arg(KEY).arg(context.epoch.0);
-    let mut all = commands.to_vec();
-    all.insert(if when == When::Before { 0 } else { all.len() }, write);
-    let Err(failure) = query::<Reply>(connection, &cmd("MULTI"), until).await.map(drop) else {
-        return queued(connection, &all, until).await;
+    write.arg(SET_EPOCH_SCRIPT).arg(1).arg(EPOCH_KEY).arg(context.epoch.0);
+    let mut transaction = commands.to_vec();
+    transaction.insert(if order == WriteOrder::Before { 0 } else { transaction.len() }, write);
+    let Err(failure) = query::<Reply>(connection, &cmd("MULTI"), deadline).await.map(drop) else {
+        return queue_or_discard(connection, &transaction, deadline).await;
     };
     if failure.kind == FailureKind::Unknown { Err(failure.into()) } else { Ok(Some(failure.reason)) }
 }
 
-/// Queues them all. `Some` is why it has to go without the key.
-async fn queued(
+/// Queues all commands. Returns `Some` with the reason if the change must proceed unguarded.
+async fn queue_or_discard(
     connection: &mut MultiplexedConnection,
     commands: &[Cmd],
-    until: Instant,
-) -> Result<Option<String>, Halt> {
-    if let Err(failure) = queue(connection, commands, until).await {
+    deadline: Instant,
+) -> Result<Option<String>, FencedReadError> {
+    if let Err(failure) = queue(connection, commands, deadline).await {
         if failure.kind == FailureKind::Unknown {
             return Err(failure.into());
         }
-        // Without EXEC nothing is done. Is it the key, or is it the change itself, that is refused? The
-        // change says so once more when it goes alone.
-        query::<Reply>(connection, &cmd("DISCARD"), until).await?;
+        // Nothing takes effect without EXEC. If the change itself was rejected, rather than the epoch write, it fails
+        // again when it is sent alone.
+        query::<Reply>(connection, &cmd("DISCARD"), deadline).await?;
         return Ok(Some(failure.reason));
     }
     Ok(None)
 }
 
-/// One after the other: what is refused while it is queued would else not be told in its own words.
-async fn queue(connection: &mut MultiplexedConnection, commands: &[Cmd], until: Instant) -> Result<(), Failure> {
+/// Queues the commands one at a time, so that a rejected one reports its own error.
+async fn queue(connection: &mut MultiplexedConnection, commands: &[Cmd], deadline: Instant) -> Result<(), Failure> {
     for command in commands {
-        query::<Reply>(connection, command, until).await?;
+        query::<Reply>(connection, command, deadline).await?;
     }
     Ok(())
 }
 
-async fn executed(
+async fn exec_transaction(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
-    when: When,
-    until: Instant,
+    order: WriteOrder,
+    deadline: Instant,
 ) -> Result<Result<String, Applied>, Denied> {
     context.permit()?;
-    let answers = match query::<Reply>(connection, &cmd("EXEC"), until).await {
-        Ok(Reply::Array(answers)) => answers,
+    let replies = match query::<Reply>(connection, &cmd("EXEC"), deadline).await {
+        Ok(Reply::Array(replies)) => replies,
         Ok(_) => {
-            // The key was written since we looked at it, so that nothing was done.
-            let newer = ours(context, connection, until).await.map_err(Halt::not_sent);
-            let again = || Failure::again(format!("redis: the key {KEY} was written in between")).applied();
-            return Ok(newer.and_then(|()| Err(again())));
+            // The key was written after it was read, so the transaction was aborted.
+            let newer = check(context, connection, deadline).await.map_err(FencedReadError::into_not_sent);
+            let retry =
+                || Failure::retryable(format!("redis: the key {EPOCH_KEY} was written in between")).into_applied();
+            return Ok(newer.and_then(|()| Err(retry())));
         }
-        Err(failure) => return Ok(Err(failure.applied())),
+        Err(failure) => return Ok(Err(failure.into_applied())),
     };
-    let said = if when == When::Before { answers.first() } else { answers.last() };
-    Ok(Ok(match said {
-        Some(Reply::BulkString(said)) if said == b"OK" => String::new(),
-        Some(Reply::SimpleString(said)) if said == "OK" => String::new(),
+    let script_reply = if order == WriteOrder::Before { replies.first() } else { replies.last() };
+    Ok(Ok(match script_reply {
+        Some(Reply::BulkString(script_reply)) if script_reply == b"OK" => String::new(),
+        Some(Reply::SimpleString(script_reply)) if script_reply == "OK" => String::new(),
         Some(Reply::Okay) => String::new(),
-        Some(Reply::BulkString(said)) => {
-            let said = Failure::refused(String::from_utf8_lossy(said)).reason;
-            format!("; the epoch could not be written down: {said}")
+        Some(Reply::BulkString(script_reply)) => {
+            let script_reply = Failure::refused(String::from_utf8_lossy(script_reply)).reason;
+            format!("; the epoch could not be written down: {script_reply}")
         }
         _ => "; the epoch could not be written down".to_owned(),
     }))

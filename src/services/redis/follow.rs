@@ -6,12 +6,12 @@ use redis::aio::MultiplexedConnection;
 use redis::cmd;
 use serde_json::Value;
 
-use super::epoch::When;
-use super::{RedisFollow, Role, epoch, field, rights, role};
+use super::epoch::WriteOrder;
+use super::{RedisFollow, Role, epoch, fetch_role, info_field, rights};
 use crate::clients::Failure;
-use crate::clients::redis::{Address, Place, connect, query};
+use crate::clients::redis::{Address, ServerEndpoint, connect, query};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// Makes a server a replica.
@@ -19,12 +19,12 @@ pub(super) struct Follow {
     params: RedisFollow,
 }
 
-/// What a server says of itself.
-struct Itself {
+/// A server's identity according to `INFO`.
+struct ServerIdentity {
     run_id: String,
-    /// Which history of writes it has, and which it went on from.
-    history: String,
-    earlier: String,
+    /// The current replication ID, followed by the previous one.
+    replid: String,
+    previous_replid: String,
 }
 
 impl Follow {
@@ -32,28 +32,30 @@ impl Follow {
         Self { params }
     }
 
-    /// The host and port of the master, as the server will be told them.
-    fn master(&self) -> Result<(String, u16), Failure> {
+    /// Returns the master's host and port, as passed to `REPLICAOF`.
+    fn master_address(&self) -> Result<(String, u16), Failure> {
         let text = self.params.master.read().map_err(|error| Failure::refused(error.to_string()))?;
         match Address::parse(&text).map(|address| address.place) {
-            Ok(Place::Tcp { host, port, .. }) => Ok((host, port)),
-            Ok(Place::Unix(_)) => Err(Failure::refused("redis: the master's address is a socket, and has no host")),
+            Ok(ServerEndpoint::Tcp { host, port, .. }) => Ok((host, port)),
+            Ok(ServerEndpoint::Unix(_)) => {
+                Err(Failure::refused("redis: the master's address is a socket, and has no host"))
+            }
             Err(reason) => Err(Failure::refused(format!("redis: the master's address {reason}"))),
         }
     }
 
-    /// May the server follow this master? Its data is dropped then, so it must not be the one that
-    /// was promoted.
-    async fn may_follow(&self, ours: &mut MultiplexedConnection, until: Instant) -> Result<(), Failure> {
-        let mut theirs = connect(&self.params.master, until).await?;
-        if let Role::Replica { host, port, .. } = role(&mut theirs, until).await? {
+    /// Checks that the server may follow the master. Following discards its data, so it must not be the server that was
+    /// promoted.
+    async fn check_can_follow(&self, local: &mut MultiplexedConnection, deadline: Instant) -> Result<(), Failure> {
+        let mut master = connect(&self.params.master, deadline).await?;
+        if let Role::Replica { host, port, .. } = fetch_role(&mut master, deadline).await? {
             return Err(Failure::refused(format!("the master is itself a replica of {host}:{port}")));
         }
-        let (ours, theirs) = (itself(ours, until).await?, itself(&mut theirs, until).await?);
-        if ours.run_id == theirs.run_id {
+        let (local, master) = (fetch_identity(local, deadline).await?, fetch_identity(&mut master, deadline).await?);
+        if local.run_id == master.run_id {
             return Err(Failure::refused("both addresses lead to the same server, which cannot follow itself"));
         }
-        if ours.earlier == theirs.history {
+        if local.previous_replid == master.replid {
             return Err(Failure::refused(
                 "this server was promoted from the one that it is to follow: what was written since would be \
                  lost; are `url` and `master` mixed up?",
@@ -62,25 +64,29 @@ impl Follow {
         Ok(())
     }
 
-    async fn look(&self, until: Instant) -> Result<(MultiplexedConnection, Role, bool), Failure> {
-        let (host, port) = self.master()?;
-        let mut connection = connect(&self.params.url, until).await?;
-        let role = role(&mut connection, until).await?;
-        let follows = matches!(&role, Role::Replica { host: at, port: on, .. } if *at == host && *on == port);
-        Ok((connection, role, follows))
+    async fn fetch_state(&self, deadline: Instant) -> Result<(MultiplexedConnection, Role, bool), Failure> {
+        let (host, port) = self.master_address()?;
+        let mut connection = connect(&self.params.url, deadline).await?;
+        let role = fetch_role(&mut connection, deadline).await?;
+        let is_following = matches!(&role, Role::Replica { host: at, port: on, .. } if *at == host && *on == port);
+        Ok((connection, role, is_following))
     }
 }
 
-async fn itself(connection: &mut MultiplexedConnection, until: Instant) -> Result<Itself, Failure> {
-    let info: String = query(connection, cmd("INFO").arg("everything"), until).await?;
+async fn fetch_identity(connection: &mut MultiplexedConnection, deadline: Instant) -> Result<ServerIdentity, Failure> {
+    let info: String = query(connection, cmd("INFO").arg("everything"), deadline).await?;
     let get = |name| {
         let missing = || Failure::unknown(format!("redis: INFO does not tell {name}"));
-        field(&info, name).map(str::to_owned).ok_or_else(missing)
+        info_field(&info, name).map(str::to_owned).ok_or_else(missing)
     };
-    Ok(Itself { run_id: get("run_id")?, history: get("master_replid")?, earlier: get("master_replid2")? })
+    Ok(ServerIdentity {
+        run_id: get("run_id")?,
+        replid: get("master_replid")?,
+        previous_replid: get("master_replid2")?,
+    })
 }
 
-fn told(role: &Role) -> String {
+fn describe_role(role: &Role) -> String {
     match role {
         Role::Master { replicas } => format!("it is master of {replicas} replicas"),
         Role::Replica { host, port, link, offset } => {
@@ -90,68 +96,71 @@ fn told(role: &Role) -> String {
 }
 
 impl Action for Follow {
-    async fn ready(&self, look: &ReadyContext) -> Vec<Finding> {
-        let mut findings = vec![Finding::observed(&look.subject, self.observe(&look.context).await)];
-        if let Ok((host, port)) = self.master() {
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let mut findings = vec![Finding::from_observed(&context.subject, self.observe(&context.context).await)];
+        if let Ok((host, port)) = self.master_address() {
             let command = cmd("REPLICAOF").arg(&host).arg(port).to_owned();
-            let until = until(&look.context, LOOK);
-            findings.push(rights::permitted(&look.subject, &self.params.url, &[command], until).await);
+            let deadline = call_deadline(&context.context, READ_TIMEOUT);
+            findings.push(rights::check(&context.subject, &self.params.url, &[command], deadline).await);
         }
         findings
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let until = until(context, LOOK);
-        let looked = async {
-            let (mut connection, role, follows) = self.look(until).await?;
-            if !follows {
-                self.may_follow(&mut connection, until).await?;
-                epoch::ours(context, &mut connection, until).await?;
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let fetch = async {
+            let (mut connection, role, is_following) = self.fetch_state(deadline).await?;
+            if !is_following {
+                self.check_can_follow(&mut connection, deadline).await?;
+                epoch::check(context, &mut connection, deadline).await?;
             }
-            Ok::<_, Halt>((role, follows))
+            Ok::<_, FencedReadError>((role, is_following))
         };
-        match looked.await {
+        match fetch.await {
             Ok((Role::Replica { link, .. }, true)) if link != "connected" => {
                 Observed::InProgress { evidence: format!("it follows already; link {link}") }
             }
-            Ok((role, true)) => Observed::Done { evidence: told(&role) },
-            Ok((role, false)) => Observed::NotDone { evidence: told(&role), before: Value::Null },
-            Err(halt) => halt.observed(),
+            Ok((role, true)) => Observed::Done { evidence: describe_role(&role) },
+            Ok((role, false)) => Observed::NotDone { evidence: describe_role(&role), before: Value::Null },
+            Err(halt) => halt.into_observed(),
         }
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let ready = async {
-            let (mut connection, role, follows) = self.look(until).await?;
-            if follows {
-                return Err(Failure::again(told(&role)));
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let prepared = async {
+            let (mut connection, role, is_following) = self.fetch_state(deadline).await?;
+            if is_following {
+                return Err(Failure::retryable(describe_role(&role)));
             }
-            self.may_follow(&mut connection, until).await?;
-            Ok((connection, self.master()?))
+            self.check_can_follow(&mut connection, deadline).await?;
+            Ok((connection, self.master_address()?))
         };
-        let (mut connection, (host, port)) = match ready.await {
-            Ok(ready) => ready,
-            Err(failure) => return Ok(failure.not_sent()),
+        let (mut connection, (host, port)) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
         let command = cmd("REPLICAOF").arg(&host).arg(port).to_owned();
-        let sent = epoch::change(context, &mut connection, &[command], When::Before, until).await?;
-        Ok(match sent {
-            Ok(told) => Applied::Accepted { evidence: format!("REPLICAOF {host} {port} was taken{told}") },
+        let result = epoch::run_guarded(context, &mut connection, &[command], WriteOrder::Before, deadline).await?;
+        Ok(match result {
+            Ok(epoch_note) => Applied::Accepted { evidence: format!("REPLICAOF {host} {port} was taken{epoch_note}") },
             Err(outcome) => outcome,
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.look(until(context, LOOK)).await {
+        match self.fetch_state(call_deadline(context, READ_TIMEOUT)).await {
             Ok((_, role @ Role::Replica { .. }, true)) => match &role {
-                Role::Replica { link, .. } if link == "connected" => Verified::yes(told(&role)),
+                Role::Replica { link, .. } if link == "connected" => Verified::yes(describe_role(&role)),
                 _ => Verified::NotYet {
-                    evidence: format!("{} (a password that the master asks for is `masterauth` here)", told(&role)),
+                    evidence: format!(
+                        "{} (a password that the master asks for is `masterauth` here)",
+                        describe_role(&role)
+                    ),
                 },
             },
-            Ok((_, role, _)) => Verified::NotYet { evidence: told(&role) },
-            Err(failure) => failure.verified(),
+            Ok((_, role, _)) => Verified::NotYet { evidence: describe_role(&role) },
+            Err(failure) => failure.into_verified(),
         }
     }
 

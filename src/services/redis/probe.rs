@@ -1,7 +1,7 @@
-//! A Redis server: does it answer PING, which role has it, does its link to the primary live.
+//! Probes a Redis server: its response to PING, its role and its replication link.
 //!
-//! Commands: <https://redis.io/docs/latest/commands/role/>,
-//! <https://redis.io/docs/latest/commands/info/> (section `replication`).
+//! Commands: <https://redis.io/docs/latest/commands/role/>, <https://redis.io/docs/latest/commands/info/> (section
+//! `replication`).
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -14,22 +14,22 @@ use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 
 use super::RedisProbe;
-use crate::clients::redis::{Address, Place, Refusal, all_keys, refusal, said};
+use crate::clients::redis::{Address, Refusal, ServerEndpoint, classify_refusal, count_keys, server_error};
 use crate::ports::Probe;
-use crate::probing::classify::{Fault, find, io_fault};
+use crate::probing::classify::{ProbeError, classify_chain, classify_io};
 use crate::probing::dial::dial;
-use crate::probing::kept::{Keeper, Kept};
-use crate::probing::stage::{Stage, waiting_for};
+use crate::probing::kept::{CachedConnection, ConnectionCache};
+use crate::probing::stage::{Stage, in_stage};
 use crate::probing::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
 use crate::settings::SecretText;
 use kernel::model::{CauseKind, Facts, HumanDuration, Lag, Observation, Role};
 
-/// A primary says something every 10 s (`repl-ping-replica-period`), and a replica holds on to its
-/// link for 60 s (`repl-timeout`). After this long the stream has ended, whatever the replica says.
-const SILENT: Duration = Duration::from_secs(15);
+/// Silence after which the stream counts as ended, whatever the replica reports. A primary pings every 10 s
+/// (`repl-ping-replica-period`), but a replica keeps its link up for 60 s (`repl-timeout`).
+const MAX_LINK_SILENCE: Duration = Duration::from_secs(15);
 
-/// It comes with the connection or not at all.
-const GREETING: Duration = Duration::from_millis(300);
+/// Timeout for an unsolicited error, which arrives right after connecting or not at all.
+const GREETING_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// See [`RedisProbe`].
 pub struct Redis {
@@ -37,14 +37,14 @@ pub struct Redis {
     expect: Option<Role>,
     max_lag: Option<HumanDuration>,
     clients: ProbeClients,
-    keeper: Keeper<MultiplexedConnection>,
+    pool: ConnectionCache<MultiplexedConnection>,
 }
 
 impl Redis {
-    /// Checks the parameters; a URL by reference is only looked at when it is used.
+    /// Creates the probe. A URL given by reference is validated only when it is used.
     ///
     /// # Errors
-    /// Names the parameter that cannot be used.
+    /// Names the invalid parameter.
     pub fn new(config: &RedisProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if let SecretText::Plain(text) = &config.url {
             Address::parse(text).map_err(|reason| ProbeBuildError::new("url", reason))?;
@@ -54,93 +54,100 @@ impl Redis {
             expect: config.expect,
             max_lag: config.max_lag,
             clients: context.clients.clone(),
-            keeper: Keeper::new(context.nudge.clone()),
+            pool: ConnectionCache::new(context.nudge.clone()),
         })
     }
 
-    async fn connect(&self) -> Result<Kept<MultiplexedConnection>, Fault> {
+    async fn connect(&self) -> Result<CachedConnection<MultiplexedConnection>, ProbeError> {
         let text = read_secret(&self.url).await?;
-        let credentials = |reason: String| Fault::ours(CauseKind::LocalCredentials, reason);
+        let credentials = |reason: String| ProbeError::local(CauseKind::LocalCredentials, reason);
         let address = Address::parse(&text).map_err(|reason| credentials(format!("the url {reason}")))?;
         match &address.place {
-            Place::Tcp { host, port, tls: None } => {
+            ServerEndpoint::Tcp { host, port, tls: None } => {
                 let stream = dial(&self.clients.names, host, *port).await?;
                 self.log_in(&address, stream).await
             }
-            Place::Tcp { host, port, tls: Some(check) } => {
+            ServerEndpoint::Tcp { host, port, tls: Some(check) } => {
                 let tls = self.clients.trust.config(*check, None).map_err(|error| credentials(error.to_string()))?;
                 let name = ServerName::try_from(host.clone())
-                    .map_err(|_| Fault::theirs(CauseKind::Tls, "the host is not a server name"))?;
+                    .map_err(|_| ProbeError::target(CauseKind::Tls, "the host is not a server name"))?;
                 let stream = dial(&self.clients.names, host, *port).await?;
-                let stream = waiting_for(Stage::Handshake, TlsConnector::from(tls).connect(name, stream)).await;
-                self.log_in(&address, stream.map_err(|error| io_fault(&error))?).await
+                let stream = in_stage(Stage::Handshake, TlsConnector::from(tls).connect(name, stream)).await;
+                self.log_in(&address, stream.map_err(|error| classify_io(&error))?).await
             }
-            Place::Unix(path) => {
-                let stream = UnixStream::connect(path).await.map_err(|error| io_fault(&error))?;
+            ServerEndpoint::Unix(path) => {
+                let stream = UnixStream::connect(path).await.map_err(|error| classify_io(&error))?;
                 self.log_in(&address, stream).await
             }
         }
     }
 
-    async fn log_in<S>(&self, address: &Address, stream: S) -> Result<Kept<MultiplexedConnection>, Fault>
+    async fn log_in<S>(
+        &self,
+        address: &Address,
+        stream: S,
+    ) -> Result<CachedConnection<MultiplexedConnection>, ProbeError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let (client, driver) = address.over(stream).await.map_err(|error| fault_of(&error))?;
-        let mut kept = self.keeper.adopt(client, driver);
-        waiting_for(Stage::Handshake, address.log_in(&mut kept.client)).await.map_err(|error| login_fault(&error))?;
-        Ok(kept)
+        let (client, driver) = address.wrap_stream(stream).await.map_err(|error| classify_error(&error))?;
+        let mut pooled = self.pool.adopt(client, driver);
+        in_stage(Stage::Handshake, address.log_in(&mut pooled.client))
+            .await
+            .map_err(|error| classify_login_error(&error))?;
+        Ok(pooled)
     }
 
-    async fn facts(&self) -> Result<Facts, Fault> {
-        if let Some(mut kept) = self.keeper.take() {
-            match look(&mut kept.client).await {
-                // Cut since the last attempt: the server may stand again, so we look afresh.
-                Err(fault) if fault.is_cut() => {}
-                looked => {
-                    self.keeper.give_back(kept);
-                    return looked;
+    async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
+        if let Some(mut pooled) = self.pool.take() {
+            match query_facts(&mut pooled.client).await {
+                // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
+                Err(fault) if fault.is_connection_reset() => {}
+                result => {
+                    self.pool.put_back(pooled);
+                    return result;
                 }
             }
         }
-        match self.look_afresh().await {
-            Err(fault) if fault.is_cut() => Err(self.said_at_once().await.unwrap_or(fault)),
-            looked => looked,
+        match self.query_new_connection().await {
+            Err(fault) if fault.is_connection_reset() => Err(self.read_greeting_error().await.unwrap_or(fault)),
+            result => result,
         }
     }
 
-    async fn look_afresh(&self) -> Result<Facts, Fault> {
-        let mut kept = self.connect().await?;
-        let looked = look(&mut kept.client).await;
-        if looked.is_ok() {
-            self.keeper.give_back(kept);
+    async fn query_new_connection(&self) -> Result<Facts, ProbeError> {
+        let mut pooled = self.connect().await?;
+        let result = query_facts(&mut pooled.client).await;
+        if result.is_ok() {
+            self.pool.put_back(pooled);
         }
-        looked
+        result
     }
 
-    /// A server that is full says so as soon as it is connected to, and hangs up. What we had sent by then makes
-    /// the system forget what it said, so that it is asked once more by who only listens.
-    async fn said_at_once(&self) -> Option<Fault> {
+    /// Detects a server at its client limit, which sends an error on connect and closes. If the client has already sent
+    /// data, the kernel discards that error, so this connects again and only reads.
+    async fn read_greeting_error(&self) -> Option<ProbeError> {
         let address = Address::parse(&read_secret(&self.url).await.ok()?).ok()?;
-        let Place::Tcp { host, port, tls: None } = &address.place else { return None };
+        let ServerEndpoint::Tcp { host, port, tls: None } = &address.place else { return None };
         let mut stream = dial(&self.clients.names, host, *port).await.ok()?;
-        let mut said = [0; 200];
-        let length = tokio::time::timeout(GREETING, stream.read(&mut said)).await.ok()?.ok()?;
-        let text = String::from_utf8_lossy(&said[..length]);
-        let (code, rest) = text.trim_end().strip_prefix('-')?.split_once(' ')?;
-        (refusal(code, rest) == Refusal::Full).then(|| Fault::ours(CauseKind::Full, format!("{code} {rest}")))
+        let mut buffer = [0; 200];
+        let length = tokio::time::timeout(GREETING_TIMEOUT, stream.read(&mut buffer)).await.ok()?.ok()?;
+        let text = String::from_utf8_lossy(&buffer[..length]);
+        let (code, message) = text.trim_end().strip_prefix('-')?.split_once(' ')?;
+        (classify_refusal(code, message) == Refusal::Full)
+            .then(|| ProbeError::local(CauseKind::Full, format!("{code} {message}")))
     }
 
-    fn judge(&self, facts: &Facts) -> Result<(), Fault> {
+    fn evaluate(&self, facts: &Facts) -> Result<(), ProbeError> {
         crate::probing::check_role(self.expect, facts.role)?;
         match (self.max_lag, facts.lag) {
-            (Some(HumanDuration(most)), Some(lag)) if lag.time > most => {
+            (Some(HumanDuration(limit)), Some(lag)) if lag.time > limit => {
                 let text = format!(
                     "its primary was silent for {}, more than {}",
                     HumanDuration(lag.time),
-                    HumanDuration(most)
+                    HumanDuration(limit)
                 );
-                Err(Fault::theirs(CauseKind::LagTooHigh, text))
+                Err(ProbeError::target(CauseKind::LagTooHigh, text))
             }
             _ => Ok(()),
         }
@@ -150,34 +157,34 @@ impl Redis {
 impl Probe for Redis {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        match self.facts().await {
-            Ok(facts) => crate::probing::with_facts(self.judge(&facts), facts, started.elapsed()),
+        match self.fetch_facts().await {
+            Ok(facts) => crate::probing::with_facts(self.evaluate(&facts), facts, started.elapsed()),
             Err(fault) => fault.into(),
         }
     }
 }
 
-/// PING, ROLE and INFO in one round trip. Before Redis 7, INFO takes one section at a time.
-async fn look(connection: &mut MultiplexedConnection) -> Result<Facts, Fault> {
+/// Sends PING, ROLE and INFO in one round trip. Before Redis 7, INFO takes one section at a time.
+async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, ProbeError> {
     let mut pipe = redis::pipe();
     pipe.cmd("PING").ignore().cmd("ROLE").cmd("INFO").arg("replication").cmd("INFO").arg("keyspace");
-    let answer: Result<(redis::Value, String, String), RedisError> = pipe.query_async(connection).await;
-    let (role, info, keyspace) = answer.map_err(|error| fault_of(&error))?;
+    let reply: Result<(redis::Value, String, String), RedisError> = pipe.query_async(connection).await;
+    let (role, info, keyspace) = reply.map_err(|error| classify_error(&error))?;
     let role = match &role {
-        redis::Value::Array(parts) => parts.first().and_then(word),
+        redis::Value::Array(parts) => parts.first().and_then(as_string),
         _ => None,
     };
     let role = match role.as_deref() {
         Some("master") => Role::Primary,
         Some("slave") => Role::Replica,
         // A sentinel holds no data.
-        Some(other) => return Err(Fault::theirs(CauseKind::WrongRole, format!("it is a {}", short(other)))),
-        None => return Err(Fault::theirs(CauseKind::Protocol, "ROLE gave no role")),
+        Some(other) => return Err(ProbeError::target(CauseKind::WrongRole, format!("it is a {}", truncate(other)))),
+        None => return Err(ProbeError::target(CauseKind::Protocol, "ROLE gave no role")),
     };
-    Ok(Facts { keys: Some(all_keys(&keyspace)), ..facts(role, &info) })
+    Ok(Facts { keys: Some(count_keys(&keyspace)), ..parse_replication(role, &info) })
 }
 
-fn word(value: &redis::Value) -> Option<String> {
+fn as_string(value: &redis::Value) -> Option<String> {
     match value {
         redis::Value::BulkString(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
         redis::Value::SimpleString(text) => Some(text.clone()),
@@ -185,15 +192,15 @@ fn word(value: &redis::Value) -> Option<String> {
     }
 }
 
-fn short(text: &str) -> String {
+fn truncate(text: &str) -> String {
     text.chars().take(40).collect()
 }
 
-/// Reads `INFO replication`.
-fn facts(role: Role, info: &str) -> Facts {
+/// Parses `INFO replication`.
+fn parse_replication(role: Role, info: &str) -> Facts {
     let fields: HashMap<&str, &str> = info.lines().filter_map(|line| line.trim_end().split_once(':')).collect();
     let number = |name: &str| fields.get(name).and_then(|text| text.parse::<u64>().ok());
-    let history = fields.get("master_replid").map(|text| short(text));
+    let history = fields.get("master_replid").map(|text| truncate(text));
     let mut facts = Facts { role: Some(role), cluster: history.clone(), history, ..Facts::default() };
     match role {
         Role::Primary => {
@@ -203,28 +210,28 @@ fn facts(role: Role, info: &str) -> Facts {
                 name.strip_prefix("slave").is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
                     && value.split(',').any(|part| part == "state=online")
             }));
-            // Replication is asynchronous, whatever `min-replicas-to-write` says of the past.
+            // Replication is always asynchronous, regardless of `min-replicas-to-write`.
             facts.synchronous = Some(false);
         }
         Role::Replica => {
             facts.offset = number("slave_repl_offset");
-            // `-1` would mean that it never spoke.
+            // `-1` means that the primary has never sent anything.
             let silence = number("master_last_io_seconds_ago").map(Duration::from_secs);
-            // Whole seconds, cut off: it may be almost one more.
+            // Redis truncates to whole seconds, so the true age can be almost one second more.
             let age = silence.map(|silence| silence.saturating_add(Duration::from_secs(1)));
             let linked = fields.get("master_link_status") == Some(&"up");
-            let streaming = linked && silence.is_none_or(|silence| silence <= SILENT);
+            let streaming = linked && silence.is_none_or(|silence| silence <= MAX_LINK_SILENCE);
             facts.streaming = Some(streaming);
             facts.last_message = age.filter(|_| linked);
-            // While nothing comes nobody here knows what was not received.
+            // While the replica is not streaming, it cannot know how much it has not received.
             if streaming {
-                // What was written before the primary last spoke is here.
+                // The replica has everything that was written before the primary's last message.
                 facts.lag = silence.map(|time| Lag {
                     time,
-                    // Read from the link, not applied yet (since Redis 7).
+                    // Bytes read from the link but not applied yet (Redis 7 or later).
                     bytes: number("slave_read_repl_offset")
                         .zip(facts.offset)
-                        .map(|(read, done)| read.saturating_sub(done)),
+                        .map(|(read, applied)| read.saturating_sub(applied)),
                 });
             }
         }
@@ -232,37 +239,36 @@ fn facts(role: Role, info: &str) -> Facts {
     facts
 }
 
-/// What the server's refusal of a login means. Where it is not full, it is alive, and does not
-/// take what we sent.
-fn login_fault(error: &RedisError) -> Fault {
-    let fault = fault_of(error);
-    if fault.kind == CauseKind::QueryFailed && said(error).is_some_and(|(code, _)| code == "ERR") {
-        return Fault::ours(CauseKind::AuthenticationFailed, fault.detail);
+/// Classifies a login error. Unless the server is full, it is alive and has rejected the credentials.
+fn classify_login_error(error: &RedisError) -> ProbeError {
+    let fault = classify_error(error);
+    if fault.kind == CauseKind::QueryFailed && server_error(error).is_some_and(|(code, _)| code == "ERR") {
+        return ProbeError::local(CauseKind::AuthenticationFailed, fault.detail);
     }
     fault
 }
 
-fn fault_of(error: &RedisError) -> Fault {
-    if let Some((code, rest)) = said(error) {
-        let text = format!("{code} {rest}");
-        return match refusal(&code, &rest) {
-            Refusal::Credentials => Fault::ours(CauseKind::AuthenticationFailed, text),
-            Refusal::Full => Fault::ours(CauseKind::Full, text),
-            Refusal::Other => Fault::theirs(CauseKind::QueryFailed, text),
+fn classify_error(error: &RedisError) -> ProbeError {
+    if let Some((code, message)) = server_error(error) {
+        let text = format!("{code} {message}");
+        return match classify_refusal(&code, &message) {
+            Refusal::Credentials => ProbeError::local(CauseKind::AuthenticationFailed, text),
+            Refusal::Full => ProbeError::local(CauseKind::Full, text),
+            Refusal::Other => ProbeError::target(CauseKind::QueryFailed, text),
         };
     }
-    match (error.kind(), find(error)) {
+    match (error.kind(), classify_chain(error)) {
         (_, Some(fault)) => fault,
-        (ErrorKind::Io, None) => Fault::theirs(CauseKind::ConnectionReset, "the server closed the connection"),
-        (_, None) => Fault::theirs(CauseKind::Protocol, error.category().to_owned()),
+        (ErrorKind::Io, None) => ProbeError::target(CauseKind::ConnectionReset, "the server closed the connection"),
+        (_, None) => ProbeError::target(CauseKind::Protocol, error.category().to_owned()),
     }
 }
 
-/// What a server says of its replication, in each role.
+/// Fuzzing entry point: parses `INFO replication` for each role.
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) fn told(text: &str) {
+pub(crate) fn fuzz_info(text: &str) {
     for role in [Role::Primary, Role::Replica] {
-        let _facts = facts(role, text);
+        let _facts = parse_replication(role, text);
     }
 }
 
@@ -271,37 +277,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_with_its_link_up_has_a_bounded_lag() {
+    fn linked_replica_has_bounded_lag() {
         let info = "# Replication\r\nrole:slave\r\nmaster_link_status:up\r\nmaster_last_io_seconds_ago:3\r\n\
                     slave_read_repl_offset:120\r\nslave_repl_offset:100\r\nmaster_replid:abc\r\n";
-        let facts = facts(Role::Replica, info);
+        let facts = parse_replication(Role::Replica, info);
         assert_eq!(facts.lag, Some(Lag { time: Duration::from_secs(3), bytes: Some(20) }));
         assert_eq!((facts.streaming, facts.offset, facts.cluster.as_deref()), (Some(true), Some(100), Some("abc")));
-        // The seconds are cut off.
+        // The truncated seconds are rounded up.
         assert_eq!(facts.last_message, Some(Duration::from_secs(4)));
     }
 
     #[test]
-    fn a_replica_without_its_link_has_unknown_lag() {
+    fn unlinked_replica_has_unknown_lag() {
         let info = "master_link_status:down\r\nmaster_last_io_seconds_ago:-1\r\nslave_repl_offset:100\r\n";
-        let facts = facts(Role::Replica, info);
+        let facts = parse_replication(Role::Replica, info);
         assert_eq!((facts.lag, facts.streaming, facts.last_message), (None, Some(false), None));
     }
 
     #[test]
-    fn a_primary_that_hangs_leaves_a_replica_with_unknown_lag() {
+    fn silent_primary_makes_lag_unknown() {
         for (silence, streaming) in [(15, true), (16, false), (59, false)] {
             let info =
                 format!("master_link_status:up\r\nmaster_last_io_seconds_ago:{silence}\r\nslave_repl_offset:1\r\n");
-            let facts = facts(Role::Replica, &info);
+            let facts = parse_replication(Role::Replica, &info);
             assert_eq!((facts.streaming, facts.lag.is_some()), (Some(streaming), streaming), "{silence}");
         }
     }
 
     #[test]
-    fn a_primary_streams_while_a_replica_is_online() {
+    fn primary_streams_while_a_replica_is_online() {
         let online = "slave0:ip=127.0.0.1,port=1,state=online,offset=1,lag=0\r\nmaster_repl_offset:9";
-        assert_eq!(facts(Role::Primary, online).streaming, Some(true));
-        assert_eq!(facts(Role::Primary, "slave_priority:100\r\n").streaming, Some(false));
+        assert_eq!(parse_replication(Role::Primary, online).streaming, Some(true));
+        assert_eq!(parse_replication(Role::Primary, "slave_priority:100\r\n").streaming, Some(false));
     }
 }

@@ -1,13 +1,13 @@
-//! A Redis server.
+//! Parameters of the Redis probe.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{CONNECTION, OURS, down, unknown};
+use crate::services::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::lag_of_primary;
+use crate::settings::common::warn_lag_on_primary;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::{SecretText, secrets};
@@ -31,7 +31,7 @@ pub struct RedisProbe {
     pub max_lag: Option<HumanDuration>,
 }
 
-const REDIS: &[CauseRow] = &[
+const REDIS_CAUSES: &[CauseRow] = &[
     down(CauseKind::WrongRole, "the server does not have the role `expect`, or is a Sentinel"),
     down(CauseKind::LagTooHigh, "the replica has not heard from its primary for longer than `max_lag`"),
     down(CauseKind::QueryFailed, "`PING` or `ROLE` failed, or the server is still loading its data"),
@@ -43,16 +43,16 @@ const REDIS: &[CauseRow] = &[
 
 impl ProbeParameters for RedisProbe {
     const ABOUT: &'static str = "Checks a Redis server, its role and its replication lag.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[REDIS, CONNECTION, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[REDIS_CAUSES, CONNECTION, LOCAL];
 
     fn url(&self) -> Option<&SecretText> {
         Some(&self.url)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        secrets::address(report, &at.key("url"), &self.url, &["redis", "rediss"]);
+        secrets::validate_url(report, &at.key("url"), &self.url, &["redis", "rediss"]);
         if self.expect == Some(Role::Primary) && self.max_lag.is_some() {
-            lag_of_primary(report, &at.key("max_lag"));
+            warn_lag_on_primary(report, &at.key("max_lag"));
         }
     }
 

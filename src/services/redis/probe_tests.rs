@@ -3,26 +3,26 @@ use serde_json::json;
 use crate::services::probe::tests::*;
 
 #[tokio::test]
-async fn a_redis_error_is_down_unless_it_is_for_who_we_are() {
-    for (words, health, kind) in [
+async fn error_reply_is_down_unless_client_specific() {
+    for (reply, health, kind) in [
         ("-LOADING Redis is loading the dataset in memory", Health::Down, CauseKind::QueryFailed),
         ("-ERR max number of clients reached", Health::Unknown, CauseKind::Full),
         ("-BUSY Redis is busy running a script", Health::Down, CauseKind::QueryFailed),
         ("-NOAUTH Authentication required.", Health::Unknown, CauseKind::AuthenticationFailed),
         ("-NOPERM this user has no permissions", Health::Unknown, CauseKind::AuthenticationFailed),
-        // The client hangs up on what is no Redis at all.
+        // The client disconnects from a server that does not speak the Redis protocol.
         ("HTTP/1.1 400 Bad Request", Health::Down, CauseKind::ConnectionReset),
     ] {
         let server = Server::start(move |_, mut stream| async move {
             let mut buffer = [0; 4096];
             while stream.read(&mut buffer).await.is_ok_and(|n| n > 0) {
-                // One answer for each of the four commands.
-                let _ = stream.write_all(format!("{words}\r\n").repeat(4).as_bytes()).await;
+                // One reply for each of the four commands.
+                let _ = stream.write_all(format!("{reply}\r\n").repeat(4).as_bytes()).await;
             }
         })
         .await;
         let url = format!("redis://{}/", server.address);
-        let seen = attempt(&*probe(json!({ "redis": { "url": url } })), LONG).await;
-        assert_saw(&seen, health, kind);
+        let observation = attempt(&*probe(json!({ "redis": { "url": url } })), LONG_TIMEOUT).await;
+        assert_observed(&observation, health, kind);
     }
 }

@@ -1,5 +1,5 @@
-//! May our user give these commands, and does the server have them? Found out without giving one: within a
-//! transaction Redis refuses what it would not do when it is queued, and DISCARD forgets the rest.
+//! Checks that the server knows a set of commands and that the user may run them, without running any. Inside a
+//! transaction, Redis rejects such commands when they are queued, and DISCARD drops the rest.
 //! <https://redis.io/docs/latest/develop/using-commands/transactions/#errors-inside-a-transaction>
 
 use std::time::Instant;
@@ -12,85 +12,85 @@ use crate::clients::{Failure, FailureKind};
 use crate::settings::SecretText;
 use kernel::model::{Aspect, Finding};
 
-/// On a connection of its own: what is between MULTI and DISCARD is nobody else's.
-pub(super) async fn permitted(name: &str, url: &SecretText, commands: &[Cmd], until: Instant) -> Finding {
-    let tried = async {
-        let mut connection = connect(url, until).await?;
-        tried(&mut connection, commands, until).await
+/// Checks the commands on a dedicated connection, so that no other command ends up between MULTI and DISCARD.
+pub(super) async fn check(name: &str, url: &SecretText, commands: &[Cmd], deadline: Instant) -> Finding {
+    let attempt = async {
+        let mut connection = connect(url, deadline).await?;
+        check_by_queueing(&mut connection, commands, deadline).await
     };
-    match tried.await {
-        Ok(refused) => Finding::judged(name, Aspect::Permitted, refused),
+    match attempt.await {
+        Ok(refused) => Finding::from_problem(name, Aspect::Permitted, refused),
         Err(failure) => Finding::unknown(name, Aspect::Permitted, failure.reason),
     }
 }
 
-/// Why the first of them that would be refused would be.
-async fn tried(
+/// Returns the reason why the first rejected command would be rejected, if any.
+async fn check_by_queueing(
     connection: &mut MultiplexedConnection,
     commands: &[Cmd],
-    until: Instant,
+    deadline: Instant,
 ) -> Result<Option<String>, Failure> {
-    if let Err(failure) = query::<Reply>(connection, &cmd("MULTI"), until).await {
+    if let Err(failure) = query::<Reply>(connection, &cmd("MULTI"), deadline).await {
         if failure.kind != FailureKind::Denied {
             return Err(failure);
         }
-        return asked(connection, commands, until).await;
+        return check_by_acl(connection, commands, deadline).await;
     }
-    // A proxy that knows no transactions would carry out what comes next.
-    let queued: String = query(connection, &cmd("PING"), until).await?;
+    // A proxy without transaction support would execute the commands that follow.
+    let queued: String = query(connection, &cmd("PING"), deadline).await?;
     if queued != "QUEUED" {
         return Err(Failure::unknown("redis: nobody can tell what is permitted: it does not queue what follows MULTI"));
     }
     for command in commands {
-        match query::<Reply>(connection, command, until).await {
+        match query::<Reply>(connection, command, deadline).await {
             Ok(_) => {}
             Err(failure) if failure.kind == FailureKind::Unknown => return Err(failure),
-            // It does not know the command, or does not let us. That it takes no write now (a replica, a full
-            // disk) may be another thing by then.
+            // The command is unknown or forbidden. Other rejections of a write (a replica, a full disk) may no longer
+            // apply when the step runs.
             Err(failure) if failure.kind == FailureKind::Denied || failure.code.as_deref() == Some("ERR") => {
-                return Ok(Some(format!("{} would be refused: {}", word(command), failure.reason)));
+                return Ok(Some(format!("{} would be refused: {}", command_name(command), failure.reason)));
             }
             Err(_) => {}
         }
     }
-    query::<Reply>(connection, &cmd("DISCARD"), until).await.map(|_| None)
+    query::<Reply>(connection, &cmd("DISCARD"), deadline).await.map(|_| None)
 }
 
-/// For a user without transactions: by its rules (since Redis 7).
-async fn asked(
+/// Checks the commands with `ACL DRYRUN` (Redis 7 or later), for a user who may not use transactions.
+async fn check_by_acl(
     connection: &mut MultiplexedConnection,
     commands: &[Cmd],
-    until: Instant,
+    deadline: Instant,
 ) -> Result<Option<String>, Failure> {
     for command in commands {
-        let cannot_tell = |failure: Failure| {
-            let word = word(command);
+        let inconclusive = |failure: Failure| {
+            let name = command_name(command);
             Failure {
                 reason: format!(
-                    "nobody can tell whether {word} is permitted: grant our user +multi and +discard: {}",
+                    "nobody can tell whether {name} is permitted: grant our user +multi and +discard: {}",
                     failure.reason
                 ),
                 ..failure
             }
         };
-        let user: String = query(connection, cmd("ACL").arg("WHOAMI"), until).await.map_err(cannot_tell)?;
-        let mut question = cmd("ACL");
-        question.arg("DRYRUN").arg(user);
+        let user: String = query(connection, cmd("ACL").arg("WHOAMI"), deadline).await.map_err(inconclusive)?;
+        let mut dry_run = cmd("ACL");
+        dry_run.arg("DRYRUN").arg(user);
         for argument in command.args_iter() {
             if let redis::Arg::Simple(argument) = argument {
-                question.arg(argument);
+                dry_run.arg(argument);
             }
         }
-        let said: String = query(connection, &question, until).await.map_err(cannot_tell)?;
-        if said != "OK" {
-            return Ok(Some(said));
+        let reply: String = query(connection, &dry_run, deadline).await.map_err(inconclusive)?;
+        if reply != "OK" {
+            return Ok(Some(reply));
         }
     }
     Ok(None)
 }
 
-/// The name of a command; its arguments may be secret.
-fn word(command: &Cmd) -> String {
+/// Returns only the command's name, because its arguments may be secret.
+fn command_name(command: &Cmd) -> String {
     match command.args_iter().next() {
         Some(redis::Arg::Simple(name)) => String::from_utf8_lossy(name).into_owned(),
         _ => String::new(),

@@ -1,17 +1,17 @@
-//! Redis, asked directly.
+//! Parameters of `redis.promote`, `redis.follow` and `redis.flush`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Endpoint, Need, Needing};
-use crate::services::action::parameters::{service, shown};
+use crate::services::action::needs::{Endpoint, RequiredPermissions, Requirement};
+use crate::services::action::parameters::{display_url, validate_service};
 use crate::services::action::touches::{database, server};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
 use crate::settings::secrets;
-use kernel::model::{EffectKind, HumanDuration, Thing, Touch};
+use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
 /// `redis.promote` promotes a replica to a master (`REPLICAOF NO ONE`). Done when `ROLE` reports `master` and the
 /// server has accepted a write: `DEL` of a key that does not exist. With an ACL, the user needs
@@ -32,8 +32,8 @@ pub struct RedisPromote {
     pub service: Option<String>,
 }
 
-impl Needing for RedisPromote {
-    const NEEDS: &'static [Need<Self>] = &[Need::call(|it| Endpoint::Redis(it.url.clone()))];
+impl RequiredPermissions for RedisPromote {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::call(|params| Endpoint::Redis(params.url.clone()))];
 }
 
 impl Parameters for RedisPromote {
@@ -46,11 +46,11 @@ impl Parameters for RedisPromote {
     }
 
     fn target(&self) -> String {
-        format!("Redis at {}", shown(&self.url))
+        format!("Redis at {}", display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
-        vec![server(Thing::Redis, &self.url)]
+        vec![server(ResourceKind::Redis, &self.url)]
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -58,8 +58,8 @@ impl Parameters for RedisPromote {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["redis", "rediss"]);
-        service(report, at, self.service.as_deref());
+        secrets::validate_url(report, &at.key("url"), &self.url, &["redis", "rediss"]);
+        validate_service(report, at, self.service.as_deref());
     }
 }
 
@@ -85,8 +85,8 @@ pub struct RedisFollow {
     pub master: SecretText,
 }
 
-impl Needing for RedisFollow {
-    const NEEDS: &'static [Need<Self>] = &[Need::call(|it| Endpoint::Redis(it.url.clone()))];
+impl RequiredPermissions for RedisFollow {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::call(|params| Endpoint::Redis(params.url.clone()))];
 }
 
 impl Parameters for RedisFollow {
@@ -95,11 +95,11 @@ impl Parameters for RedisFollow {
     }
 
     fn target(&self) -> String {
-        format!("Redis at {} as a replica of {}", shown(&self.url), shown(&self.master))
+        format!("Redis at {} as a replica of {}", display_url(&self.url), display_url(&self.master))
     }
 
     fn touches(&self) -> Vec<Touch> {
-        vec![server(Thing::Redis, &self.url)]
+        vec![server(ResourceKind::Redis, &self.url)]
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -107,8 +107,8 @@ impl Parameters for RedisFollow {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["redis", "rediss"]);
-        secrets::address(report, &at.key("master"), &self.master, &["redis", "rediss"]);
+        secrets::validate_url(report, &at.key("url"), &self.url, &["redis", "rediss"]);
+        secrets::validate_url(report, &at.key("master"), &self.master, &["redis", "rediss"]);
         if self.url == self.master {
             report.error("same", &at.key("master"), "a server cannot follow itself", "name the other one");
         }
@@ -145,8 +145,8 @@ pub enum FlushScope {
     All,
 }
 
-impl Needing for RedisFlush {
-    const NEEDS: &'static [Need<Self>] = &[Need::call(|it| Endpoint::Redis(it.url.clone()))];
+impl RequiredPermissions for RedisFlush {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::call(|params| Endpoint::Redis(params.url.clone()))];
 }
 
 impl Parameters for RedisFlush {
@@ -159,17 +159,17 @@ impl Parameters for RedisFlush {
     }
 
     fn target(&self) -> String {
-        let what = match self.scope {
+        let scope = match self.scope {
             FlushScope::Database => "one database",
             FlushScope::All => "all databases",
         };
-        format!("{what} of Redis at {}", shown(&self.url))
+        format!("{scope} of Redis at {}", display_url(&self.url))
     }
 
     fn touches(&self) -> Vec<Touch> {
         vec![match self.scope {
-            FlushScope::Database => database(Thing::Redis, &self.url),
-            FlushScope::All => server(Thing::Redis, &self.url),
+            FlushScope::Database => database(ResourceKind::Redis, &self.url),
+            FlushScope::All => server(ResourceKind::Redis, &self.url),
         }]
     }
 
@@ -178,6 +178,6 @@ impl Parameters for RedisFlush {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secrets::address(report, &at.key("url"), &self.url, &["redis", "rediss"]);
+        secrets::validate_url(report, &at.key("url"), &self.url, &["redis", "rediss"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Any action: one of those of the services in the list.
+//! The configuration of any action, across all services.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use crate::clients::Clients;
 use crate::outside::redact::redact;
 use crate::ports::AnyAction;
-use crate::services::{Family, Kind, Needs, Parameters, with_actions};
+use crate::services::{Family, Kind, Parameters, Requirements, with_actions};
 use crate::settings::layers::Layers;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{ActionKind, ActionSpec, Syntax, WrongValue};
+use kernel::model::{ActionKind, ActionSpec, InvalidValue, Syntax};
 
-/// Declares an action as one of a service, and what follows from the list of them.
+/// Declares the action enum and its dispatch methods from the list of services.
 macro_rules! action {
     ({} $( $key:ident: $family:ident($actions:ident), )+) => {
         /// An action. In the file: `rds.promote_read_replica = { … }`.
@@ -26,46 +26,46 @@ macro_rules! action {
             $( $family(crate::services::$key::$actions), )+
         }
 
-        /// The kinds of all actions, by family.
+        /// All action kinds, ordered by family.
         pub static KINDS: LazyLock<Vec<&'static Kind>> =
             LazyLock::new(|| [$( <crate::services::$key::$actions>::KINDS, )+].into_iter().flatten().collect());
 
-        /// The families, as keys of a step.
+        /// The family names, as used for keys in a step.
         pub const FAMILIES: &[&str] = &[$( stringify!($key), )+];
 
         impl ActionConfig {
-            /// `family.verb`, as in the file.
+            /// Returns the name as spelled in the configuration: `family.verb`.
             pub fn kind(&self) -> ActionKind {
                 ActionKind::new(match self {
                     $( Self::$family(action) => action.kind(), )+
                 })
             }
 
-            /// What its parameters tell.
+            /// Returns the action's parameters.
             pub fn parameters(&self) -> &dyn Parameters {
                 match self {
                     $( Self::$family(action) => action.parameters(), )+
                 }
             }
 
-            /// The same, to fill in what follows from the rest of the file.
+            /// Returns the parameters for filling in values derived from the rest of the configuration.
             pub fn parameters_mut(&mut self) -> &mut dyn Parameters {
                 match self {
                     $( Self::$family(action) => action.parameters_mut(), )+
                 }
             }
 
-            /// What it needs in order to work.
-            pub fn needs(&self) -> Needs {
+            /// Returns the permissions and servers that the action requires.
+            pub fn needs(&self) -> Requirements {
                 match self {
                     $( Self::$family(action) => action.needs(), )+
                 }
             }
 
-            /// What carries it out.
+            /// Builds the executable action.
             ///
             /// # Errors
-            /// Where its parameters contradict each other.
+            /// Fails if the parameters contradict each other.
             pub fn build(self, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
                 match self {
                     $( Self::$family(action) => crate::services::$key::build(action, clients), )+
@@ -77,27 +77,27 @@ macro_rules! action {
 
 with_actions!(action!);
 
-/// The kind of this name.
-pub fn kind_of(name: &str) -> Option<&'static Kind> {
+/// Returns the action kind called `name`.
+pub fn find_kind(name: &str) -> Option<&'static Kind> {
     KINDS.iter().find(|kind| kind.name == name).copied()
 }
 
-/// Does an action of this kind work on something in the region that it calls?
+/// Returns true if actions of this kind operate on a resource in the region that they call.
 pub fn is_regional(kind: &ActionKind) -> bool {
-    kind_of(kind.as_str()).is_some_and(|kind| kind.regional)
+    find_kind(kind.as_str()).is_some_and(|kind| kind.regional)
 }
 
 /// The families whose actions call AWS.
-pub static OF_AWS: LazyLock<BTreeSet<&'static str>> = LazyLock::new(|| {
-    let theirs = KINDS.iter().filter(|kind| (kind.calls_aws)());
-    theirs.filter_map(|kind| Some(kind.name.split_once('.')?.0)).collect()
+pub static AWS_FAMILIES: LazyLock<BTreeSet<&'static str>> = LazyLock::new(|| {
+    let aws_kinds = KINDS.iter().filter(|kind| (kind.calls_aws)());
+    aws_kinds.filter_map(|kind| Some(kind.name.split_once('.')?.0)).collect()
 });
 
 impl ActionConfig {
-    /// The specification that a plan holds.
+    /// Converts the action to the specification that a plan stores.
     ///
     /// # Errors
-    /// One line, where the parameters cannot be written as JSON (a path that is not UTF-8).
+    /// Returns a one-line reason if the parameters cannot be serialized as JSON, such as a path that is not UTF-8.
     pub fn to_spec(&self) -> Result<ActionSpec, String> {
         let parameters = self.parameters();
         Ok(ActionSpec {
@@ -118,22 +118,22 @@ impl ActionConfig {
         })
     }
 
-    /// The parameters that are messages, from the root of the specification's parameters.
+    /// Returns pointers to the message parameters, relative to the root of the specification's parameters.
     fn message_pointers(&self) -> Vec<String> {
-        let at: String = self.kind().as_str().split('.').map(|part| format!("/{part}")).collect();
-        self.parameters().messages().iter().map(|pointer| format!("{at}{pointer}")).collect()
+        let prefix: String = self.kind().as_str().split('.').map(|part| format!("/{part}")).collect();
+        self.parameters().messages().iter().map(|pointer| format!("{prefix}{pointer}")).collect()
     }
 
-    /// By which rules the text at a place of the specification's parameters is read.
+    /// Returns the syntax of the string at `pointer` in the specification's parameters.
     pub fn syntax_at(&self, pointer: &str) -> Option<Syntax> {
-        let at: String = self.kind().as_str().split('.').map(|part| format!("/{part}")).collect();
-        self.parameters().syntax(pointer.strip_prefix(&at)?)
+        let prefix: String = self.kind().as_str().split('.').map(|part| format!("/{part}")).collect();
+        self.parameters().syntax(pointer.strip_prefix(&prefix)?)
     }
 
-    /// The action of a specification.
+    /// Parses the action from a specification.
     ///
     /// # Errors
-    /// One line, where the parameters are those of another version of this program.
+    /// Returns a one-line reason if the parameters come from another version of failoverd.
     pub fn from_spec(spec: &ActionSpec) -> Result<Self, String> {
         let action: Self = serde_path_to_error::deserialize(&spec.params).map_err(|error| {
             format!("the parameters of {} cannot be read: {}: {}", spec.kind, error.path(), error.inner())
@@ -145,22 +145,22 @@ impl ActionConfig {
         }
     }
 
-    /// What [`Self::check`] would call an error if it stood in the file. Looks at no file that it names.
-    pub fn errors(&self) -> Vec<WrongValue> {
+    /// Returns the errors that [`Self::validate`] would report, without inspecting any referenced file.
+    pub fn errors(&self) -> Vec<InvalidValue> {
         let layers = Layers::default();
         let mut report = Report::new(&layers, false);
-        self.check(&Path::default(), &mut report);
-        let told = |(at, what, fix): (&Path, &str, &str)| {
+        self.validate(&Path::default(), &mut report);
+        let to_invalid_value = |(path, message, fix): (&Path, &str, &str)| {
             let fix = if fix.is_empty() { String::new() } else { format!("; {fix}") };
-            WrongValue { pointer: at.pointer(), why: redact(&format!("{what}{fix}"), &[]) }
+            InvalidValue { pointer: path.pointer(), why: redact(&format!("{message}{fix}"), &[]) }
         };
-        report.errors().map(told).collect()
+        report.errors().map(to_invalid_value).collect()
     }
 
-    /// Tells what is wrong with its parameters; `step` is the path of its step.
-    pub fn check(&self, step: &Path, report: &mut Report<'_>) {
-        let at = self.kind().as_str().split('.').fold(step.clone(), |path, part| path.key(part));
-        self.parameters().check(&at, report);
+    /// Validates the parameters of the step at the path `step`.
+    pub fn validate(&self, step: &Path, report: &mut Report<'_>) {
+        let params_path = self.kind().as_str().split('.').fold(step.clone(), |path, part| path.key(part));
+        self.parameters().check(&params_path, report);
     }
 }
 

@@ -1,4 +1,4 @@
-//! From the specification of a step to what carries it out.
+//! Builds executable actions from step specifications.
 
 use std::sync::Arc;
 
@@ -7,48 +7,47 @@ use crate::ports::AnyAction;
 use crate::services::ActionConfig;
 use crate::services::registry::touches;
 use kernel::ActionFacts;
-use kernel::model::{ActionKind, ActionSpec, WrongValue};
+use kernel::model::{ActionKind, ActionSpec, InvalidValue};
 
-/// Why an action cannot be built. `check` finds it before a run does.
+/// An error building an action. `check` reports it before any run.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// The parameters are not those of the kind.
+    /// The parameters do not match the action's kind.
     #[error("{0}")]
     Params(String),
     /// The parameters contradict each other.
     #[error("{kind}: {reason}")]
     Invalid {
-        /// The kind.
+        /// The kind of the action.
         kind: ActionKind,
-        /// Why.
+        /// A description of the contradiction.
         reason: String,
     },
 }
 
-/// What is wrong with an action whose values are all known, as `check` says it. Reads nothing and calls
-/// nothing.
-pub fn wrong(spec: &ActionSpec, clients: &Arc<Clients>) -> Vec<WrongValue> {
-    let whole = |why: String| vec![WrongValue { pointer: String::new(), why }];
+/// Validates an action whose values are all resolved, as `check` would. Performs no I/O.
+pub fn validate_spec(spec: &ActionSpec, clients: &Arc<Clients>) -> Vec<InvalidValue> {
+    let root_error = |reason: String| vec![InvalidValue { pointer: String::new(), why: reason }];
     let errors = match ActionConfig::from_spec(spec) {
         Ok(action) => action.errors(),
-        Err(why) => return whole(why),
+        Err(reason) => return root_error(reason),
     };
     match build(spec, clients) {
-        Err(why) if errors.is_empty() => whole(why.to_string()),
+        Err(reason) if errors.is_empty() => root_error(reason.to_string()),
         _ => errors,
     }
 }
 
-/// What the brain has to know of actions.
-pub fn facts(clients: &Arc<Clients>) -> ActionFacts {
+/// Returns the callbacks through which the engine validates actions and gets their touches.
+pub fn action_facts(clients: &Arc<Clients>) -> ActionFacts {
     let clients = Arc::clone(clients);
-    ActionFacts::new(move |spec| wrong(spec, &clients), touches)
+    ActionFacts::new(move |spec| validate_spec(spec, &clients), touches)
 }
 
-/// Builds the action that a step names. Reads nothing and calls nothing.
+/// Builds the action of a step. Performs no I/O.
 ///
 /// # Errors
-/// [`BuildError`].
+/// Returns [`BuildError`] if the parameters are invalid.
 pub fn build(spec: &ActionSpec, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, BuildError> {
     let config = ActionConfig::from_spec(spec).map_err(BuildError::Params)?;
     let clients = match &spec.role {

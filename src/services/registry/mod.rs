@@ -1,4 +1,5 @@
-//! All services together, made of the lists in `services/mod.rs`. It stands above them: no service uses it.
+//! The registry of all services, generated from the lists in `services/mod.rs`. It depends on the services; none of
+//! them depends on it.
 
 pub mod actions;
 mod builder;
@@ -7,5 +8,5 @@ pub(crate) mod examples;
 mod possible;
 pub mod probes;
 
-pub use builder::{BuildError, build, facts, wrong};
-pub use possible::{possible, touches};
+pub use builder::{BuildError, action_facts, build, validate_spec};
+pub use possible::{possible_actions, touches};

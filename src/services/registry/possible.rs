@@ -1,5 +1,5 @@
-//! An action that is partly open, as all the actions that it may come to be: values that a person gives or
-//! an earlier step hands on are known only in a run, and what the action needs and touches is asked before.
+//! Expands an action with unresolved values into all the actions that it can become. Operator inputs and outputs of
+//! earlier steps are known only during a run, but permissions and touches are needed before.
 
 use std::collections::BTreeSet;
 
@@ -7,82 +7,87 @@ use serde_json::Value;
 
 use crate::services::ActionConfig;
 use kernel::model::reference::resolve;
-use kernel::model::{ActionSpec, Given, OPEN, Parameter, ParameterKind, Reference, Touch};
-use kernel::run::given::named_by_target;
+use kernel::model::{ActionSpec, Arguments, Parameter, ParameterKind, Reference, Touch, UNRESOLVED};
+use kernel::run::given::touches_from_target;
 
-/// So many of them are told apart; beyond that a value is any.
-const MOST: usize = 400;
+/// Maximum number of combinations. Beyond it, a parameter is treated as having any value.
+const MAX_COMBINATIONS: usize = 400;
 
-/// All that an action may come to be. [`OPEN`] stands for a text that nobody knows beforehand.
+/// Returns every action that `spec` can resolve to. [`UNRESOLVED`] stands for a string that is not known in advance.
 ///
 /// # Errors
-/// One line, where the parameters are those of another version of this program.
-pub fn possible(spec: &ActionSpec, parameters: &[Parameter]) -> Result<Vec<ActionConfig>, String> {
+/// Returns a one-line reason if the parameters come from another version of failoverd.
+pub fn possible_actions(spec: &ActionSpec, parameters: &[Parameter]) -> Result<Vec<ActionConfig>, String> {
     let mut names = BTreeSet::new();
-    Reference::all_in(&spec.params).iter().for_each(|(_, reference)| named(reference, &mut names));
-    let mut all = vec![Given::new()];
+    Reference::find_all(&spec.params).iter().for_each(|(_, reference)| collect_parameter_names(reference, &mut names));
+    let mut combinations = vec![Arguments::new()];
     for name in names {
         let parameter = parameters.iter().find(|parameter| parameter.name == name);
-        let mut values = parameter.map_or_else(|| vec![any()], choices);
-        if all.len() * values.len() > MOST {
-            values = parameter.map_or_else(|| vec![any()], |parameter| of_kind(parameter.kind));
+        let mut values = parameter.map_or_else(|| vec![wildcard()], choices);
+        if combinations.len() * values.len() > MAX_COMBINATIONS {
+            values = parameter.map_or_else(|| vec![wildcard()], |parameter| values_of_kind(parameter.kind));
         }
-        let with = |given: &Given, value: &Value| {
-            let mut given = given.clone();
-            given.insert(name.clone(), value.clone());
-            given
+        let extend = |arguments: &Arguments, value: &Value| {
+            let mut arguments = arguments.clone();
+            arguments.insert(name.clone(), value.clone());
+            arguments
         };
-        all = all.iter().flat_map(|given| values.iter().map(|value| with(given, value)).collect::<Vec<_>>()).collect();
+        combinations = combinations
+            .iter()
+            .flat_map(|arguments| values.iter().map(|value| extend(arguments, value)).collect::<Vec<_>>())
+            .collect();
     }
-    let filled = |given: &Given| {
+    let resolve_action = |arguments: &Arguments| {
         let mut look_up = |reference: &Reference| {
-            let known = match reference {
-                Reference::Parameter(name) => given.get(name).cloned(),
+            let resolved = match reference {
+                Reference::Parameter(name) => arguments.get(name).cloned(),
                 Reference::Output { .. } | Reference::Join(_) | Reference::Item(_) => None,
             };
-            Ok(Some(known.unwrap_or_else(any)))
+            Ok(Some(resolved.unwrap_or_else(wildcard)))
         };
         ActionConfig::from_spec(&ActionSpec { params: resolve(&spec.params, &mut look_up)?, ..spec.clone() })
     };
-    all.iter().map(filled).collect()
+    combinations.iter().map(resolve_action).collect()
 }
 
-/// All that an action changes, whatever its open values come to be.
+/// Returns everything that an action can change, for all values of its unresolved references.
 pub fn touches(spec: &ActionSpec, parameters: &[Parameter]) -> BTreeSet<Touch> {
-    match possible(spec, parameters) {
-        Ok(all) => all.iter().flat_map(|action| action.parameters().touches()).collect(),
-        Err(_) => named_by_target(spec),
+    match possible_actions(spec, parameters) {
+        Ok(actions) => actions.iter().flat_map(|action| action.parameters().touches()).collect(),
+        Err(_) => touches_from_target(spec),
     }
 }
 
-fn any() -> Value {
-    OPEN.into()
+fn wildcard() -> Value {
+    UNRESOLVED.into()
 }
 
-/// The values that a parameter may have, as far as the plan says.
+/// Returns the values that the plan allows for a parameter.
 fn choices(parameter: &Parameter) -> Vec<Value> {
     match &parameter.value {
         _ if !parameter.one_of.is_empty() => parameter.one_of.clone(),
-        Some(usual) => vec![usual.clone()],
-        None => of_kind(parameter.kind),
+        Some(default_value) => vec![default_value.clone()],
+        None => values_of_kind(parameter.kind),
     }
 }
 
-fn of_kind(kind: ParameterKind) -> Vec<Value> {
+fn values_of_kind(kind: ParameterKind) -> Vec<Value> {
     match kind {
-        ParameterKind::Text => vec![any()],
+        ParameterKind::Text => vec![wildcard()],
         ParameterKind::Boolean => vec![true.into(), false.into()],
         ParameterKind::Integer | ParameterKind::Duration | ParameterKind::Time => vec![kind.sample()],
     }
 }
 
-/// The parameters of the plan that a reference names.
-pub fn named(reference: &Reference, names: &mut BTreeSet<String>) {
+/// Collects the names of the plan parameters that a reference uses.
+pub fn collect_parameter_names(reference: &Reference, names: &mut BTreeSet<String>) {
     match reference {
         Reference::Parameter(name) => {
             names.insert(name.clone());
         }
-        Reference::Join(parts) => parts.iter().filter_map(Reference::of).for_each(|part| named(&part, names)),
+        Reference::Join(parts) => {
+            parts.iter().filter_map(Reference::from_value).for_each(|part| collect_parameter_names(&part, names))
+        }
         Reference::Output { .. } | Reference::Item(_) => {}
     }
 }

@@ -1,4 +1,4 @@
-//! Any probe: one of the kinds in the list.
+//! The configuration of any probe, across all kinds.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,24 +6,24 @@ use sha2::{Digest, Sha256};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::{CauseRow, Needs, ProbeParameters, with_probes};
+use crate::services::{CauseRow, ProbeParameters, Requirements, with_probes};
 use crate::settings::SecretText;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{HumanDuration, TargetHash};
 
-/// A kind of probe.
+/// Static metadata of one probe kind.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// As written in the file.
+    /// The name as spelled in the configuration.
     pub name: &'static str,
-    /// What it does, in one line.
+    /// A one-line description.
     pub about: &'static str,
-    /// What it can see besides Up; the first row of a cause holds.
+    /// The causes that the kind can report. If a cause is listed twice, the first row applies.
     pub causes: &'static [&'static [CauseRow]],
 }
 
-/// Declares a probe as one of its kinds, and what follows from the list.
+/// Declares the probe enum and its dispatch methods from the list of kinds.
 macro_rules! kind {
     ({} $( $key:ident: $kind:ident($service:ident::$parameters:ident), )+) => {
         /// What a probe asks. In the file: `http = { … }`, `tcp = { … }`, …; exactly one.
@@ -34,7 +34,7 @@ macro_rules! kind {
             $( $kind(crate::services::$service::$parameters), )+
         }
 
-        /// All kinds.
+        /// All probe kinds.
         pub const KINDS: &[Row] = &[$( Row {
             name: stringify!($key),
             about: crate::services::$service::$parameters::ABOUT,
@@ -42,29 +42,29 @@ macro_rules! kind {
         }, )+];
 
         impl ProbeKind {
-            /// The kind as written in the file.
+            /// Returns the kind as spelled in the configuration.
             pub fn name(&self) -> &'static str {
                 match self {
                     $( Self::$kind(_) => stringify!($key), )+
                 }
             }
 
-            /// Everything that a probe of this kind can see besides Up; the first row of a cause holds.
+            /// Returns the causes that this probe can report. If a cause is listed twice, the first row applies.
             pub fn causes(&self) -> Vec<CauseRow> {
                 match self {
                     $( Self::$kind(parameters) => parameters.causes(), )+
                 }
             }
 
-            /// The key of `[limits]` under which a cloud's API is asked, and how many calls a second it lets
-            /// through where nothing else is written; `None` where no cloud is asked.
+            /// Returns the `[limits]` key of the cloud API that the probe calls and its default rate per second, or
+            /// `None` if it calls no cloud API.
             pub fn cloud_limit(&self) -> Option<(&'static str, u32)> {
                 match self {
                     $( Self::$kind(_) => crate::services::$service::$parameters::CLOUD, )+
                 }
             }
 
-            /// Tells what is wrong with its parameters; `probe` is the path of its probe.
+            /// Validates the parameters of the probe at the path `probe`.
             pub fn check(&self, probe: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
                 let at = probe.key(self.name());
                 match self {
@@ -72,24 +72,24 @@ macro_rules! kind {
                 }
             }
 
-            /// The URL of the server that it watches.
+            /// Returns the URL of the probed server.
             pub fn url(&self) -> Option<&SecretText> {
                 match self {
                     $( Self::$kind(parameters) => ProbeParameters::url(parameters), )+
                 }
             }
 
-            /// What it has to be permitted in order to look.
-            pub fn needs(&self) -> Needs {
+            /// Returns the permissions that the probe requires.
+            pub fn needs(&self) -> Requirements {
                 match self {
                     $( Self::$kind(parameters) => parameters.needs(), )+
                 }
             }
 
-            /// What looks, with these parameters. Does not connect and reads no secret.
+            /// Builds the probe without connecting or reading any secret.
             ///
             /// # Errors
-            /// [`ProbeBuildError`] names the parameter that cannot be used.
+            /// Returns a [`ProbeBuildError`] that names the invalid parameter.
             pub fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
                 match self {
                     $( Self::$kind(parameters) => parameters.build(context), )+
@@ -102,18 +102,18 @@ macro_rules! kind {
 with_probes!(kind!);
 
 impl ProbeKind {
-    /// Does it ask somebody? Else the brain computes it from what other probes saw.
-    pub fn asks(&self) -> bool {
+    /// Returns true if the probe contacts a target. Otherwise the engine derives it from other probes.
+    pub fn is_active(&self) -> bool {
         !matches!(self, Self::Window(_))
     }
 
-    /// SHA-256 of what is asked, in hexadecimal: another target has another one. A secret goes into
-    /// it by its reference, never by its value.
+    /// Returns the hexadecimal SHA-256 of the parameters, which identifies the target. Secrets contribute their
+    /// reference, never their value.
     pub fn fingerprint(&self) -> TargetHash {
         self.fingerprint_in("")
     }
 
-    /// The same in another account of AWS, where the same name is another target.
+    /// Like `fingerprint`, but for another AWS account, where the same name is a different target.
     pub fn fingerprint_in(&self, account: &str) -> TargetHash {
         let mut json = serde_json::to_vec(self).unwrap_or_default();
         json.extend_from_slice(account.as_bytes());

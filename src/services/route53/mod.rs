@@ -29,15 +29,15 @@ actions! {
     }
 }
 
-/// Builds the action of these parameters.
+/// Builds a `route53.*` action.
 ///
 /// # Errors
-/// Where they contradict each other.
+/// Fails if the parameters are inconsistent.
 pub fn build(action: Route53Action, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     Ok(Box::new(match action {
         Route53Action::UpsertAlias(params) => {
-            zone::Records::new(&params.named(), upsert_alias::Upsert::new(&params)?, clients)
+            zone::RecordAction::new(&params.scope(), upsert_alias::Upsert::new(&params)?, clients)
         }
-        Route53Action::Shift(params) => zone::Records::new(&params.named(), params.clone(), clients),
+        Route53Action::Shift(params) => zone::RecordAction::new(&params.scope(), params.clone(), clients),
     }))
 }

@@ -1,6 +1,7 @@
-//! Groups requests that wait for the same rate limit: whoever gets the next turn makes one call for all of them.
+//! Batches requests that wait for the same rate limit: the caller that gets the next slot makes one call for all of
+//! them.
 //!
-//! Nobody waits for a group to fill, so that a request is delayed only by the limit. There is no background task.
+//! No caller waits for a batch to fill, so only the limit delays a request. There is no background task.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,8 +11,8 @@ use tokio::sync::oneshot;
 
 use crate::clients::Failure;
 
-/// Requests of type `Q` that wait for a turn, each for an answer of type `A`.
-pub(super) struct Queue<Q, A> {
+/// A queue of requests of type `Q` that wait for a rate limit slot, each expecting a response of type `A`.
+pub(super) struct BatchQueue<Q, A> {
     waiting: Mutex<Vec<Waiter<Q, A>>>,
     next_id: AtomicU64,
 }
@@ -19,75 +20,76 @@ pub(super) struct Queue<Q, A> {
 struct Waiter<Q, A> {
     id: u64,
     request: Q,
-    /// Signals that the request is part of a group, and where its answer will arrive.
-    taken: oneshot::Sender<oneshot::Receiver<A>>,
+    /// Signals that the request has joined a group, and delivers the channel for its response.
+    joined: oneshot::Sender<oneshot::Receiver<A>>,
 }
 
-/// The requests of one call, each with the channel for its answer.
+/// The requests of one call, each with the channel for its response.
 pub(super) type Group<Q, A> = Vec<(Q, oneshot::Sender<A>)>;
 
-impl<Q, A> Default for Queue<Q, A> {
+impl<Q, A> Default for BatchQueue<Q, A> {
     fn default() -> Self {
         Self { waiting: Mutex::default(), next_id: AtomicU64::new(0) }
     }
 }
 
-impl<Q, A> Queue<Q, A> {
+impl<Q, A> BatchQueue<Q, A> {
     fn lock(&self) -> MutexGuard<'_, Vec<Waiter<Q, A>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for `turn`, or until another caller takes the request along. With the turn, it passes its own request
-    /// and then each other one to `admit`, and runs `call` for those that were admitted, its own first.
+    /// Waits for `slot`, or until another caller includes the request in its group. On getting the slot, passes its own
+    /// request and then each other one to `admit`, and runs `call` for the admitted ones, its own first.
     ///
     /// # Errors
-    /// That of `turn` if the request was not sent; an unknown outcome if its group had no answer by `until`.
+    /// Returns the error of `slot` if the request was not sent, or an unknown outcome if its group got no response by
+    /// the deadline.
     pub(super) async fn submit<F: Future<Output = ()>>(
         &self,
         request: Q,
-        turn: impl Future<Output = Result<(), Failure>>,
+        slot: impl Future<Output = Result<(), Failure>>,
         mut admit: impl FnMut(&Q) -> bool,
         call: impl FnOnce(Group<Q, A>) -> F,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<A, Failure> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let (taken, mut notice) = oneshot::channel();
-        self.lock().push(Waiter { id, request, taken });
-        let answer = tokio::select! {
+        let (joined, mut joined_rx) = oneshot::channel();
+        self.lock().push(Waiter { id, request, joined });
+        let response = tokio::select! {
             biased;
-            answer = &mut notice => answer,
-            turn = turn => {
-                let group = self.take(id, turn, &mut admit)?;
+            response = &mut joined_rx => response,
+            slot = slot => {
+                let group = self.form_group(id, slot, &mut admit)?;
                 if !group.is_empty() {
                     call(group).await;
                 }
-                notice.await
+                joined_rx.await
             }
         };
-        let lost = || Failure::unknown("route53: no answer in time");
-        let answer = tokio::time::timeout_at(until.into(), answer.map_err(|_| lost())?).await;
-        answer.ok().and_then(Result::ok).ok_or_else(lost)
+        let timed_out = || Failure::unknown("route53: no answer in time");
+        let response = tokio::time::timeout_at(deadline.into(), response.map_err(|_| timed_out())?).await;
+        response.ok().and_then(Result::ok).ok_or_else(timed_out)
     }
 
     /// Forms the group of the waiter `id`. It is empty if another caller has just taken that waiter.
-    fn take(
+    fn form_group(
         &self,
         id: u64,
-        turn: Result<(), Failure>,
+        slot: Result<(), Failure>,
         admit: &mut impl FnMut(&Q) -> bool,
     ) -> Result<Group<Q, A>, Failure> {
         let mut waiting = self.lock();
-        waiting.retain(|waiter| !waiter.taken.is_closed());
+        waiting.retain(|waiter| !waiter.joined.is_closed());
         let Some(position) = waiting.iter().position(|waiter| waiter.id == id) else { return Ok(Vec::new()) };
-        let own = waiting.remove(position);
-        turn?;
-        admit(&own.request);
+        let leader = waiting.remove(position);
+        slot?;
+        admit(&leader.request);
         let others = waiting.extract_if(.., |waiter| admit(&waiter.request));
         let notify = |waiter: Waiter<Q, A>| {
-            let (answer, receiver) = oneshot::channel();
-            waiter.taken.send(receiver).ok().map(|()| (waiter.request, answer))
+            let (response, receiver) = oneshot::channel();
+            waiter.joined.send(receiver).ok().map(|()| (waiter.request, response))
         };
-        Ok(std::iter::once(own).chain(others).filter_map(notify).collect())
+        Ok(std::iter::once(leader).chain(others).filter_map(notify).collect())
     }
 }
 
@@ -101,34 +103,34 @@ mod tests {
     use super::*;
     use crate::clients::FailureKind;
 
-    /// Answers each request with the sum of its group.
+    /// Responds to each request with the sum of its group.
     async fn sum(group: Group<u32, u32>) {
         let sum = group.iter().map(|(request, _)| request).sum();
-        for (_, answer) in group {
-            answer.send(sum).unwrap();
+        for (_, response) in group {
+            response.send(sum).unwrap();
         }
     }
 
     #[tokio::test]
-    async fn turn_serves_the_admitted_requests_that_still_wait() {
-        let (queue, until) = (Queue::default(), Instant::now() + Duration::from_secs(60));
-        let wait = |request| Box::pin(queue.submit(request, pending(), |_| true, sum, until));
+    async fn slot_serves_admitted_requests_still_waiting() {
+        let (queue, deadline) = (BatchQueue::default(), Instant::now() + Duration::from_secs(60));
+        let wait = |request| Box::pin(queue.submit(request, pending(), |_| true, sum, deadline));
         let (mut follower, mut cancelled, mut left_out) = (wait(1), wait(2), wait(4));
         for waiter in [&mut follower, &mut cancelled, &mut left_out] {
             assert!(waiter.now_or_never().is_none());
         }
         drop(cancelled);
-        let no_turn = queue.submit(8, ready(Err(Failure::again("no turn"))), |_| true, sum, until).await;
-        assert_eq!(no_turn.unwrap_err().kind, FailureKind::Again);
-        assert_eq!(queue.submit(16, ready(Ok(())), |request| *request != 4, sum, until).await, Ok(17));
+        let no_slot = queue.submit(8, ready(Err(Failure::retryable("no turn"))), |_| true, sum, deadline).await;
+        assert_eq!(no_slot.unwrap_err().kind, FailureKind::Again);
+        assert_eq!(queue.submit(16, ready(Ok(())), |request| *request != 4, sum, deadline).await, Ok(17));
         assert_eq!(follower.await, Ok(17));
 
-        // A leader that is dropped during its call leaves the outcome of its followers open.
+        // If a leader is dropped during its call, the outcome for its followers is unknown.
         let hang = |group| async move {
             pending::<()>().await;
             sum(group).await;
         };
-        assert!(queue.submit(32, ready(Ok(())), |_| true, hang, until).now_or_never().is_none());
+        assert!(queue.submit(32, ready(Ok(())), |_| true, hang, deadline).now_or_never().is_none());
         assert_eq!(left_out.await.unwrap_err().kind, FailureKind::Unknown);
     }
 }

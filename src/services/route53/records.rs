@@ -1,5 +1,5 @@
-//! The records of `route53.upsert_alias`: the one that traffic follows, and the TXT record that
-//! holds the epoch (the sentinel). Pure; nothing is called here.
+//! The records of `route53.upsert_alias`: the one that routes traffic, and the TXT record that holds the epoch (the
+//! sentinel). This module does no I/O.
 
 use aws_sdk_route53::error::BuildError;
 use aws_sdk_route53::types::{AliasTarget, Change, ChangeAction, ResourceRecord, ResourceRecordSet, RrType};
@@ -9,82 +9,86 @@ use super::{Route53UpsertAlias, target_zones};
 use crate::services::dns::RouteRecordType;
 use kernel::model::{Epoch, RunId};
 
-/// The time to live of a new plain record, in seconds, where none is given.
-const TTL: i64 = 60;
+/// The default TTL of a new plain record, in seconds.
+const DEFAULT_TTL_SECS: i64 = 60;
 
-/// The time to live of the sentinel, in seconds. Nobody resolves it.
-const SENTINEL_TTL: i64 = 60;
+/// The TTL of the sentinel, in seconds. No client resolves it.
+const SENTINEL_TTL_SECS: i64 = 60;
 
-/// A record without a routing policy; what `compensate` brings back.
+/// A record without its routing policy. `compensate` restores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
-    /// Lower case, without the last dot.
+    /// The name, in lower case and without the trailing dot.
     pub name: String,
-    /// `A`, `AAAA`, `CNAME`.
+    /// The record type: `A`, `AAAA` or `CNAME`.
     pub record: String,
-    /// Where it leads.
+    /// The record's target.
     pub to: Target,
-    /// The health check that it hangs on.
+    /// The ID of the associated health check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_check: Option<String>,
 }
 
-/// Where a record leads.
+/// The target of a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
-    /// To another record of Route 53 or a resource of AWS.
+    /// An alias to another Route 53 record or an AWS resource.
     Alias {
-        /// Lower case, without the last dot.
+        /// The target's name, in lower case and without the trailing dot.
         name: String,
-        /// Its hosted zone.
+        /// The target's hosted zone.
         zone: String,
-        /// Does Route 53 look at its health?
+        /// True if Route 53 evaluates the target's health.
         evaluate_health: bool,
     },
-    /// To these values.
+    /// A list of literal values.
     Values {
-        /// In seconds.
+        /// The TTL, in seconds.
         ttl: i64,
-        /// Sorted.
+        /// The values, sorted.
         values: Vec<String>,
     },
 }
 
-/// A name as Route 53 compares it: lower case, without the last dot, `*` written plainly.
+/// Normalizes a name as Route 53 compares it: lower case, without the trailing dot, and with `*` unescaped.
 /// <https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/DomainNameFormat.html>
-pub fn plain_name(name: &str) -> String {
+pub fn normalize_name(name: &str) -> String {
     name.trim_end_matches('.').to_ascii_lowercase().replace("\\052", "*")
 }
 
-/// Whether `name` is `above` or a name below it.
-pub(super) fn is_below(name: &str, above: &str) -> bool {
-    name.strip_suffix(above).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+/// True if `name` is `parent` or one of its subdomains.
+pub(super) fn is_in_domain(name: &str, parent: &str) -> bool {
+    name.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
-/// The id of a zone without the path that the API puts before it.
-pub fn plain_zone(zone: &str) -> &str {
+/// Strips the path prefix that the API adds to a zone ID.
+pub fn bare_zone_id(zone: &str) -> &str {
     zone.rsplit('/').next().unwrap_or(zone)
 }
 
 impl Route {
-    /// The record that the parameters ask for.
+    /// Builds the desired record from the parameters.
     ///
     /// # Errors
-    /// Where they name no target, or two, or a target that no record of this type can have.
-    pub fn wanted(params: &Route53UpsertAlias) -> Result<Self, String> {
+    /// Fails if they give no target, two targets, or a target that is invalid for the record type.
+    pub fn from_params(params: &Route53UpsertAlias) -> Result<Self, String> {
         let record = params.record.as_str();
-        let given = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
-        let written = given(&params.target_zone);
-        let zone =
-            target_zones::chosen(params.target.as_deref().unwrap_or_default(), written.as_deref().map(plain_zone));
-        let to = match (given(&params.target), zone, params.values.is_empty()) {
+        let non_blank = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
+        let configured_zone = non_blank(&params.target_zone);
+        let zone = target_zones::resolve(
+            params.target.as_deref().unwrap_or_default(),
+            configured_zone.as_deref().map(bare_zone_id),
+        );
+        let to = match (non_blank(&params.target), zone, params.values.is_empty()) {
             (Some(name), Some(zone), true) => Target::Alias {
-                name: plain_name(&name),
+                name: normalize_name(&name),
                 zone: zone.to_owned(),
                 evaluate_health: params.evaluate_target_health && zone != target_zones::CLOUDFRONT,
             },
-            (None, None, false) => Target::Values { ttl: ttl(params)?, values: values(params.record, &params.values)? },
+            (None, None, false) => {
+                Target::Values { ttl: ttl_secs(params)?, values: validate_values(params.record, &params.values)? }
+            }
             (Some(_), None, true) => {
                 return Err("an alias needs `target_zone`, the hosted zone id of its target".into());
             }
@@ -92,37 +96,38 @@ impl Route {
             (None, None, true) => return Err("it leads nowhere: give `target` and `target_zone`, or `values`".into()),
             (_, _, false) => return Err("`target` and `values` exclude each other".into()),
         };
-        let name = plain_name(&params.name);
+        let name = normalize_name(&params.name);
         if name.is_empty() {
             return Err("`name` is empty".into());
         }
         Ok(Self { name, record: record.into(), to, health_check: params.health_check.clone() })
     }
 
-    /// What stands in the zone, but for its routing policy.
-    pub fn standing(set: &ResourceRecordSet) -> Self {
-        let (name, record) = (plain_name(set.name()), set.r#type().as_str().to_owned());
+    /// Converts an existing record set, ignoring its routing policy.
+    pub fn from_record_set(set: &ResourceRecordSet) -> Self {
+        let (name, record) = (normalize_name(set.name()), set.r#type().as_str().to_owned());
         let to = match set.alias_target() {
             Some(alias) => Target::Alias {
-                name: plain_name(alias.dns_name()),
+                name: normalize_name(alias.dns_name()),
                 zone: alias.hosted_zone_id().to_owned(),
                 evaluate_health: alias.evaluate_target_health(),
             },
             None => {
-                let mut values: Vec<String> = set.resource_records().iter().map(|one| one.value().to_owned()).collect();
+                let mut values: Vec<String> =
+                    set.resource_records().iter().map(|entry| entry.value().to_owned()).collect();
                 values.sort();
-                Target::Values { ttl: set.ttl().unwrap_or(TTL), values }
+                Target::Values { ttl: set.ttl().unwrap_or(DEFAULT_TTL_SECS), values }
             }
         };
         Self { name, record, to, health_check: set.health_check_id().map(str::to_owned) }
     }
 
-    /// Do both lead to the same place? `CNAME` values are names and compared as such.
-    pub fn same(&self, other: &Self) -> bool {
+    /// True if both records are equivalent. `CNAME` values are compared as DNS names.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
         let comparable = |route: &Self| {
             let mut route = route.clone();
             if let Target::Values { values, .. } = &mut route.to {
-                values.iter_mut().for_each(|value| *value = plain_name(value));
+                values.iter_mut().for_each(|value| *value = normalize_name(value));
                 values.sort();
             }
             route
@@ -130,7 +135,7 @@ impl Route {
         comparable(self) == comparable(other)
     }
 
-    /// The names or addresses that it leads to.
+    /// Returns the names or addresses that the record points to.
     pub fn targets(&self) -> &[String] {
         match &self.to {
             Target::Alias { name, .. } => std::slice::from_ref(name),
@@ -138,11 +143,11 @@ impl Route {
         }
     }
 
-    /// As the API wants it.
+    /// Converts the record to the API's record set.
     ///
     /// # Errors
-    /// Where the SDK finds it incomplete; it never is.
-    pub fn set(&self) -> Result<ResourceRecordSet, BuildError> {
+    /// Fails if the SDK finds a required field missing, which cannot happen.
+    pub fn to_record_set(&self) -> Result<ResourceRecordSet, BuildError> {
         let mut set = ResourceRecordSet::builder()
             .name(&self.name)
             .r#type(RrType::from(self.record.as_str()))
@@ -177,20 +182,20 @@ impl std::fmt::Display for Route {
     }
 }
 
-fn ttl(params: &Route53UpsertAlias) -> Result<i64, String> {
-    let Some(ttl) = params.ttl else { return Ok(TTL) };
+fn ttl_secs(params: &Route53UpsertAlias) -> Result<i64, String> {
+    let Some(ttl) = params.ttl else { return Ok(DEFAULT_TTL_SECS) };
     let seconds = i64::try_from(ttl.0.as_secs()).unwrap_or(i64::MAX);
-    // The API's own bounds.
+    // These are the API's limits.
     if (0..=2_147_483_647).contains(&seconds) { Ok(seconds) } else { Err("`ttl` is too long".into()) }
 }
 
-fn values(record: RouteRecordType, values: &[String]) -> Result<Vec<String>, String> {
-    let fits = |value: &str| match record {
+fn validate_values(record: RouteRecordType, values: &[String]) -> Result<Vec<String>, String> {
+    let is_valid = |value: &str| match record {
         RouteRecordType::A => value.parse::<std::net::Ipv4Addr>().is_ok(),
         RouteRecordType::Aaaa => value.parse::<std::net::Ipv6Addr>().is_ok(),
         RouteRecordType::Cname => !value.trim().is_empty(),
     };
-    if let Some(value) = values.iter().find(|value| !fits(value)) {
+    if let Some(value) = values.iter().find(|value| !is_valid(value)) {
         return Err(format!("`{value}` cannot be the value of such a record"));
     }
     if matches!(record, RouteRecordType::Cname) && values.len() > 1 {
@@ -202,36 +207,35 @@ fn values(record: RouteRecordType, values: &[String]) -> Result<Vec<String>, Str
     Ok(values)
 }
 
-/// The sentinel as it stands: the record, kept whole since a DELETE must match it exactly, and the
-/// epoch in it.
+/// An existing sentinel and its epoch. The whole record set is retained, because a DELETE must match it exactly.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sentinel {
-    /// The record.
+    /// The TXT record set.
     pub set: ResourceRecordSet,
-    /// The epoch that last wrote.
+    /// The epoch of the last writer.
     pub epoch: u64,
 }
 
 impl Sentinel {
-    /// Reads the epoch out of a TXT record.
+    /// Parses the epoch from a TXT record.
     ///
     /// # Errors
-    /// Where the record is not one of ours.
-    pub fn read(set: &ResourceRecordSet) -> Result<Self, String> {
+    /// Fails if failoverd did not write the record.
+    pub fn parse(set: &ResourceRecordSet) -> Result<Self, String> {
         let epoch = match set.resource_records() {
-            [one] => parse_epoch(one.value()),
+            [entry] => parse_epoch(entry.value()),
             _ => None,
         };
-        let name = plain_name(set.name());
+        let name = normalize_name(set.name());
         epoch
             .map(|epoch| Self { set: set.clone(), epoch })
             .ok_or_else(|| format!("the TXT record {name} is not failoverd's; choose another name with `sentinel`"))
     }
 }
 
-/// The value of a sentinel: `"epoch=7 run=RUN-20261101-001"`, with the quotes that TXT needs.
+/// Formats the value of a sentinel, with the quotes that TXT requires: `"epoch=7 run=RUN-20261101-001"`.
 pub fn sentinel_value(epoch: Epoch, run: Option<&RunId>) -> String {
-    // The name of a run is ours and has no quotes; a foreign one must not break out of them.
+    // Generated run IDs contain no quotes, but any other ID must not be able to escape the quoting.
     let run: String = run
         .map(RunId::as_str)
         .unwrap_or("none")
@@ -250,31 +254,31 @@ pub(crate) fn parse_epoch(value: &str) -> Option<u64> {
     Some(epoch)
 }
 
-/// The changes that replace the sentinel. Deleting the old one exactly as it was read makes the
-/// whole batch a compare-and-swap: it fails where anybody has written in between.
+/// Returns the changes that replace the sentinel. Deleting the old one exactly as it was read makes the whole batch a
+/// compare-and-swap, which fails after any concurrent write.
 ///
 /// # Errors
-/// Where the SDK finds a record incomplete; it never is.
+/// Fails if the SDK finds a required field missing, which cannot happen.
 pub fn swap_sentinel(name: &str, old: Option<&Sentinel>, value: &str) -> Result<Vec<Change>, BuildError> {
     let new = ResourceRecordSet::builder()
         .name(name)
         .r#type(RrType::Txt)
-        .ttl(SENTINEL_TTL)
+        .ttl(SENTINEL_TTL_SECS)
         .resource_records(ResourceRecord::builder().value(value).build()?)
         .build()?;
     let mut changes = Vec::new();
     if let Some(old) = old {
-        changes.push(change(ChangeAction::Delete, old.set.clone())?);
+        changes.push(build_change(ChangeAction::Delete, old.set.clone())?);
     }
-    changes.push(change(ChangeAction::Create, new)?);
+    changes.push(build_change(ChangeAction::Create, new)?);
     Ok(changes)
 }
 
-/// One change of a batch.
+/// Builds one change of a batch.
 ///
 /// # Errors
-/// Where the SDK finds it incomplete; it never is.
-pub fn change(action: ChangeAction, set: ResourceRecordSet) -> Result<Change, BuildError> {
+/// Fails if the SDK finds a required field missing, which cannot happen.
+pub fn build_change(action: ChangeAction, set: ResourceRecordSet) -> Result<Change, BuildError> {
     Change::builder().action(action).resource_record_set(set).build()
 }
 
@@ -283,13 +287,13 @@ mod tests {
     use super::*;
 
     fn params(json: serde_json::Value) -> Route53UpsertAlias {
-        let mut all = serde_json::json!({ "zone": "Z1", "name": "API.shop.example." });
-        all.as_object_mut().expect("a table").extend(json.as_object().expect("a table").clone());
-        serde_json::from_value(all).expect("parameters")
+        let mut table = serde_json::json!({ "zone": "Z1", "name": "API.shop.example." });
+        table.as_object_mut().expect("a table").extend(json.as_object().expect("a table").clone());
+        serde_json::from_value(table).expect("parameters")
     }
 
     #[test]
-    fn a_record_that_leads_nowhere_or_twice_is_refused() {
+    fn rejects_missing_or_conflicting_targets() {
         for json in [
             serde_json::json!({}),
             serde_json::json!({ "values": [] }),
@@ -302,38 +306,38 @@ mod tests {
             serde_json::json!({ "record": "CNAME", "values": ["a.example", "b.example"] }),
             serde_json::json!({ "record": "CNAME", "values": [" "] }),
         ] {
-            assert!(Route::wanted(&params(json.clone())).is_err(), "{json}");
+            assert!(Route::from_params(&params(json.clone())).is_err(), "{json}");
         }
     }
 
     #[test]
-    fn a_record_goes_to_the_api_and_back() {
+    fn record_round_trips_through_api_and_json() {
         for json in [
             serde_json::json!({ "target": "LB.example.", "target_zone": "/hostedzone/Z2", "evaluate_target_health": true }),
             serde_json::json!({ "values": ["10.0.0.2", "10.0.0.1"], "ttl": "30s" }),
             serde_json::json!({ "record": "CNAME", "values": ["backup.example"] }),
         ] {
-            let wanted = Route::wanted(&params(json)).expect("wanted");
-            let standing = Route::standing(&wanted.set().expect("complete"));
-            assert!(standing.same(&wanted), "{standing} is not {wanted}");
-            let kept: Route = serde_json::from_value(serde_json::to_value(&wanted).expect("JSON")).expect("back");
-            assert_eq!(kept, wanted);
+            let desired = Route::from_params(&params(json)).expect("wanted");
+            let converted = Route::from_record_set(&desired.to_record_set().expect("complete"));
+            assert!(converted.is_equivalent(&desired), "{converted} is not {desired}");
+            let decoded: Route = serde_json::from_value(serde_json::to_value(&desired).expect("JSON")).expect("back");
+            assert_eq!(decoded, desired);
         }
     }
 
     #[test]
-    fn names_are_compared_as_route_53_does() {
-        assert_eq!(plain_name("\\052.Shop.Example."), "*.shop.example");
-        assert_eq!(plain_zone("/hostedzone/Z1"), "Z1");
+    fn names_are_normalized_like_route_53() {
+        assert_eq!(normalize_name("\\052.Shop.Example."), "*.shop.example");
+        assert_eq!(bare_zone_id("/hostedzone/Z1"), "Z1");
         let cname = |value: &str| {
-            Route::wanted(&params(serde_json::json!({ "record": "CNAME", "values": [value] }))).expect("wanted")
+            Route::from_params(&params(serde_json::json!({ "record": "CNAME", "values": [value] }))).expect("wanted")
         };
-        assert!(cname("Backup.example.").same(&cname("backup.example")));
-        assert!(!cname("backup.example").same(&cname("primary.example")));
+        assert!(cname("Backup.example.").is_equivalent(&cname("backup.example")));
+        assert!(!cname("backup.example").is_equivalent(&cname("primary.example")));
     }
 
     #[test]
-    fn a_sentinel_is_ours_or_refused() {
+    fn foreign_sentinel_is_rejected() {
         let value = sentinel_value(Epoch(7), Some(&"RUN-20261101-001".into()));
         assert_eq!(value, "\"epoch=7 run=RUN-20261101-001\"");
         assert_eq!(parse_epoch(&value), Some(7));
@@ -345,11 +349,11 @@ mod tests {
     }
 
     #[test]
-    fn a_swap_deletes_what_was_read_and_creates_the_new() {
+    fn swap_deletes_old_sentinel_and_creates_new() {
         let first = swap_sentinel("_failoverd.a.example", None, &sentinel_value(Epoch(1), None)).expect("changes");
         assert_eq!(first.len(), 1);
         let set = first[0].resource_record_set().expect("a record").clone();
-        let old = Sentinel::read(&set).expect("ours");
+        let old = Sentinel::parse(&set).expect("ours");
         assert_eq!(old.epoch, 1);
         let second =
             swap_sentinel("_failoverd.a.example", Some(&old), &sentinel_value(Epoch(2), None)).expect("changes");

@@ -1,4 +1,4 @@
-//! Amazon Route 53.
+//! Parameters of `route53.upsert_alias`, and the parts shared with `route53.shift`.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use super::target_zones;
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::services::action::touches::record;
 use crate::services::dns::RouteRecordType;
 use crate::settings::arn::{Arn, Partition};
-use crate::settings::common::{aws_region, not_zero};
+use crate::settings::common::{validate_aws_region, validate_nonzero};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// `route53.upsert_alias` creates or changes an alias record or a plain record. Done when the record has the new target
 /// and Route 53 reports the change as `INSYNC`.
@@ -74,11 +74,11 @@ pub struct Route53UpsertAlias {
     pub region: Option<String>,
 }
 
-/// Where Route 53's control plane is.
+/// The region of the Route 53 control plane.
 pub const ROUTE53_REGION: &str = "us-east-1";
 
 /// The records of one name that a step changes.
-pub(super) struct Named<'p> {
+pub(super) struct RecordScope<'p> {
     pub zone: &'p str,
     pub name: &'p String,
     pub sentinel: &'p Option<String>,
@@ -87,35 +87,35 @@ pub(super) struct Named<'p> {
 }
 
 impl Route53UpsertAlias {
-    pub(super) fn named(&self) -> Named<'_> {
+    pub(super) fn scope(&self) -> RecordScope<'_> {
         let types = if self.dual_stack { vec!["A", "AAAA"] } else { vec![self.record.as_str()] };
-        Named { zone: &self.zone, name: &self.name, sentinel: &self.sentinel, region: &self.region, types }
+        RecordScope { zone: &self.zone, name: &self.name, sentinel: &self.sentinel, region: &self.region, types }
     }
 
-    /// The same for each of its records alone.
-    pub(super) fn each(&self) -> Vec<Self> {
-        let of = |record, is_v6| {
+    /// Splits a dual-stack step into one set of parameters per record.
+    pub(super) fn per_record(&self) -> Vec<Self> {
+        let for_record = |record, is_v6| {
             let values = self.values.iter().filter(|value| value.contains(':') == is_v6).cloned().collect();
             Self { record, values, dual_stack: false, ..self.clone() }
         };
         if self.dual_stack {
-            vec![of(RouteRecordType::A, false), of(RouteRecordType::Aaaa, true)]
+            vec![for_record(RouteRecordType::A, false), for_record(RouteRecordType::Aaaa, true)]
         } else {
             vec![self.clone()]
         }
     }
 }
 
-impl Named<'_> {
-    pub(super) fn changes(&self) -> Vec<Arn> {
-        vec![Arn::unique("route53", &self.called(), "change/*")]
+impl RecordScope<'_> {
+    pub(super) fn change_arns(&self) -> Vec<Arn> {
+        vec![Arn::unique("route53", &self.api_region(), "change/*")]
     }
 
     pub(super) fn touches(&self) -> Vec<Touch> {
         vec![record("route53", self.zone_id(), self.name)]
     }
 
-    pub(super) fn called(&self) -> String {
+    pub(super) fn api_region(&self) -> String {
         self.region.clone().unwrap_or_else(|| ROUTE53_REGION.into())
     }
 
@@ -123,38 +123,46 @@ impl Named<'_> {
         self.zone.rsplit('/').next().unwrap_or_default()
     }
 
-    pub(super) fn on(&self) -> Vec<Arn> {
-        vec![Arn::unique("route53", &self.called(), &format!("hostedzone/{}", self.zone_id()))]
+    pub(super) fn zone_arns(&self) -> Vec<Arn> {
+        vec![Arn::unique("route53", &self.api_region(), &format!("hostedzone/{}", self.zone_id()))]
     }
 
-    /// One name and its sentinel, by the keys that Route 53 has for it.
+    /// Returns the IAM condition that limits changes to this name and its sentinel.
     /// <https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/specifying-rrset-conditions.html>
-    pub(super) fn one_name(&self) -> Value {
+    pub(super) fn iam_condition(&self) -> Value {
         let sentinel = self.sentinel.clone().unwrap_or_else(|| format!("_failoverd.{}", self.name));
-        let names: Vec<String> =
-            [self.name, &sentinel].into_iter().filter(|name| !name.is_empty()).map(|name| normalized(name)).collect();
+        let names: Vec<String> = [self.name, &sentinel]
+            .into_iter()
+            .filter(|name| !name.is_empty())
+            .map(|name| iam_record_name(name))
+            .collect();
         let mut types = self.types.clone();
         types.extend((!sentinel.is_empty()).then_some("TXT"));
         types.sort_unstable();
-        let how = if self.name.contains(OPEN) || sentinel.contains(OPEN) { "StringLike" } else { "StringEquals" };
+        let operator =
+            if self.name.contains(UNRESOLVED) || sentinel.contains(UNRESOLVED) { "StringLike" } else { "StringEquals" };
         let mut condition = json!({ "ForAllValues:StringEquals": {
             "route53:ChangeResourceRecordSetsRecordTypes": types,
-            // The record is set, and deleted where an undo finds that there was none; the sentinel is deleted as
-            // it was read, and created anew.
+            // The record is upserted, and deleted by an undo if it did not exist before. The sentinel is deleted as it
+            // was read, and created again.
             "route53:ChangeResourceRecordSetsActions": ["CREATE", "DELETE", "UPSERT"],
         } });
-        condition[format!("ForAllValues:{how}")]["route53:ChangeResourceRecordSetsNormalizedRecordNames"] =
+        condition[format!("ForAllValues:{operator}")]["route53:ChangeResourceRecordSetsNormalizedRecordNames"] =
             json!(names);
         condition
     }
 }
 
-impl Needing for Route53UpsertAlias {
+impl RequiredPermissions for Route53UpsertAlias {
     const REGIONAL: bool = false;
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["route53:ListResourceRecordSets"], |it| it.named().on()),
-        Need::aws_if(&["route53:ChangeResourceRecordSets"], |it| it.named().on(), |it| Some(it.named().one_name())),
-        Need::aws(&["route53:GetChange"], |it| it.named().changes()),
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["route53:ListResourceRecordSets"], |params| params.scope().zone_arns()),
+        Requirement::aws_if(
+            &["route53:ChangeResourceRecordSets"],
+            |params| params.scope().zone_arns(),
+            |params| Some(params.scope().iam_condition()),
+        ),
+        Requirement::aws(&["route53:GetChange"], |params| params.scope().change_arns()),
     ];
 }
 
@@ -180,7 +188,7 @@ impl Parameters for Route53UpsertAlias {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.named().touches()
+        self.scope().touches()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -189,14 +197,15 @@ impl Parameters for Route53UpsertAlias {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        route53(report, at, self);
+        check_upsert(report, at, self);
     }
 }
 
-fn route53(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
-    check_name(report, at, &alias.named());
-    let lacks_one = !alias.values.is_empty() && alias.each().iter().any(|one| one.values.is_empty());
-    if alias.dual_stack && (alias.record != RouteRecordType::A || lacks_one) {
+fn check_upsert(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
+    check_name(report, at, &alias.scope());
+    let lacks_address_family =
+        !alias.values.is_empty() && alias.per_record().iter().any(|record| record.values.is_empty());
+    if alias.dual_stack && (alias.record != RouteRecordType::A || lacks_address_family) {
         report.error(
             "bad_record",
             &at.key("dual_stack"),
@@ -217,12 +226,12 @@ fn route53(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
             "this leads nowhere",
             "add `target` and `target_zone` for an alias, or `values` for a plain record",
         ),
-        (Some(_), true) => alias_record(report, at, alias),
-        (None, false) => plain_record(report, at, alias),
+        (Some(_), true) => check_alias_record(report, at, alias),
+        (None, false) => check_plain_record(report, at, alias),
     }
 }
 
-pub(super) fn check_name(report: &mut Report<'_>, at: &Path, alias: &Named<'_>) {
+pub(super) fn check_name(report: &mut Report<'_>, at: &Path, alias: &RecordScope<'_>) {
     let zone = alias.zone.trim_start_matches("/hostedzone/");
     if zone.is_empty() || !zone.chars().all(|c| c.is_ascii_alphanumeric()) {
         report.error(
@@ -241,7 +250,7 @@ pub(super) fn check_name(report: &mut Report<'_>, at: &Path, alias: &Named<'_>) 
         );
     }
     if let Some(region) = &alias.region {
-        aws_region(report, &at.key("region"), region);
+        validate_aws_region(report, &at.key("region"), region);
     }
     if alias.sentinel.as_deref() == Some("") {
         report.warn(
@@ -253,16 +262,17 @@ pub(super) fn check_name(report: &mut Report<'_>, at: &Path, alias: &Named<'_>) 
     }
 }
 
-fn alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
+fn check_alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
     let target = alias.target.as_deref().unwrap_or_default();
-    let known = target_zones::of(target);
-    if let Some((known, written)) =
-        known.zip(alias.target_zone.as_ref()).filter(|(known, written)| !written.ends_with(known))
+    let known_zone = target_zones::infer(target);
+    if let Some((known_zone, configured)) =
+        known_zone.zip(alias.target_zone.as_ref()).filter(|(known_zone, configured)| !configured.ends_with(known_zone))
     {
-        let what = format!("{target} is in the zone {known}, and Route 53 refuses an alias to it in {written}");
-        report.warn("bad_zone", &at.key("target_zone"), what, "leave `target_zone` out");
+        let problem =
+            format!("{target} is in the zone {known_zone}, and Route 53 refuses an alias to it in {configured}");
+        report.warn("bad_zone", &at.key("target_zone"), problem, "leave `target_zone` out");
     }
-    if alias.target_zone.is_none() && known.is_none() {
+    if alias.target_zone.is_none() && known_zone.is_none() {
         report.error(
             "missing_key",
             &at.key("target"),
@@ -271,10 +281,10 @@ fn alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) 
         );
     }
 
-    if alias.evaluate_target_health && known == Some(target_zones::CLOUDFRONT) {
+    if alias.evaluate_target_health && known_zone == Some(target_zones::CLOUDFRONT) {
         // <https://docs.aws.amazon.com/Route53/latest/APIReference/API_AliasTarget.html>
-        let what = "Route 53 refuses it for an alias to a CloudFront distribution, so it is not sent";
-        report.warn("bad_record", &at.key("evaluate_target_health"), what, "leave it out");
+        let problem = "Route 53 refuses it for an alias to a CloudFront distribution, so it is not sent";
+        report.warn("bad_record", &at.key("evaluate_target_health"), problem, "leave it out");
     }
     if alias.record == RouteRecordType::Cname {
         report.error(
@@ -289,35 +299,35 @@ fn alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) 
     }
 }
 
-fn plain_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
-    for (key, given) in
+fn check_plain_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
+    for (key, is_set) in
         [("target_zone", alias.target_zone.is_some()), ("evaluate_target_health", alias.evaluate_target_health)]
     {
-        if given {
+        if is_set {
             report.error("bad_record", &at.key(key), format!("`{key}` is for an alias only"), "leave it out");
         }
     }
     let values = at.key("values");
-    for (place, value) in alias.values.iter().enumerate() {
-        let (well, wanted) = match alias.record {
+    for (index, value) in alias.values.iter().enumerate() {
+        let (is_valid, expected) = match alias.record {
             _ if alias.dual_stack => (value.parse::<std::net::IpAddr>().is_ok(), "an IP address"),
             RouteRecordType::A => (value.parse::<Ipv4Addr>().is_ok(), "an IPv4 address"),
             RouteRecordType::Aaaa => (value.parse::<Ipv6Addr>().is_ok(), "an IPv6 address"),
             RouteRecordType::Cname => (!value.is_empty() && !value.contains(['/', ':', ' ']), "a name"),
         };
-        if !well {
+        if !is_valid {
             let fix = if alias.record == RouteRecordType::Cname || value.parse::<std::net::IpAddr>().is_ok() {
-                format!("write {wanted}")
+                format!("write {expected}")
             } else {
-                format!("write {wanted}, or `record = \"CNAME\"`")
+                format!("write {expected}, or `record = \"CNAME\"`")
             };
-            report.error("bad_record", &values.index(place), format!("`{value}` is not {wanted}"), fix);
+            report.error("bad_record", &values.index(index), format!("`{value}` is not {expected}"), fix);
         }
     }
     if alias.record == RouteRecordType::Cname && alias.values.len() > 1 {
         report.error("bad_record", &values.index(1), "a CNAME leads to exactly one name", "leave the others out");
     }
-    not_zero(report, &at.key("ttl"), alias.ttl);
+    validate_nonzero(report, &at.key("ttl"), alias.ttl);
     if alias.ttl.is_some_and(|ttl| ttl > HumanDuration::secs(300)) {
         report.warn(
             "long_ttl",
@@ -328,16 +338,16 @@ fn plain_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) 
     }
 }
 
-/// A name of a record as the condition keys have it: in small letters, without the last dot, and what is
-/// none of `a-z`, `0-9`, `-`, `_`, `.` in octal.
-pub fn normalized(name: &str) -> String {
-    let plain = |part: &str| -> String {
-        let written = |byte| match byte {
+/// Normalizes a record name for IAM condition keys: lower case, no trailing dot, and octal escapes for characters other
+/// than `a-z`, `0-9`, `-`, `_` and `.`.
+pub fn iam_record_name(name: &str) -> String {
+    let encode = |part: &str| -> String {
+        let escape = |byte| match byte {
             b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' => char::from(byte).to_string(),
             other => format!("\\{other:03o}"),
         };
-        part.to_ascii_lowercase().bytes().map(written).collect()
+        part.to_ascii_lowercase().bytes().map(escape).collect()
     };
-    // What is not known is any.
-    name.trim_end_matches('.').split(OPEN).map(plain).collect::<Vec<_>>().join("*")
+    // Parts that are not known yet become wildcards.
+    name.trim_end_matches('.').split(UNRESOLVED).map(encode).collect::<Vec<_>>().join("*")
 }

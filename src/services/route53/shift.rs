@@ -5,23 +5,23 @@ use serde_json::{Value, json};
 
 use super::Route53Shift;
 use super::records::Route;
-use super::zone::{Changes, Compared, Wish};
+use super::zone::{Changes, DesiredRecords, RecordDiff};
 
-/// `A east`.
-fn key(set: &ResourceRecordSet) -> String {
+/// Returns the type and set identifier of a record set, such as `A east`.
+fn set_key(set: &ResourceRecordSet) -> String {
     format!("{} {}", set.r#type().as_str(), set.set_identifier().unwrap_or_default())
 }
 
-/// Its weight, or its role among failover records.
+/// Returns the record set's weight, or its role if it is a failover record.
 fn share(set: &ResourceRecordSet) -> Value {
     set.failover().map_or_else(|| json!(set.weight()), |role| json!(role.as_str()))
 }
 
-/// All are deleted as they were read and then created: the batch fails where somebody has written in between, and there
-/// are never two primaries.
-fn replaced(all: &[(&ResourceRecordSet, Value)]) -> Changes {
-    let old = all.iter().map(|(set, _)| (ChangeAction::Delete, (*set).clone()));
-    let new = all.iter().map(|(set, share)| {
+/// Returns changes that delete all record sets as they were read and then create them again. The batch fails after a
+/// concurrent write, and there are never two primaries.
+fn replace_all(entries: &[(&ResourceRecordSet, Value)]) -> Changes {
+    let old = entries.iter().map(|(set, _)| (ChangeAction::Delete, (*set).clone()));
+    let new = entries.iter().map(|(set, share)| {
         let mut set = (*set).clone();
         (set.weight, set.failover) = (share.as_i64(), share.as_str().map(Into::into));
         (ChangeAction::Create, set)
@@ -30,76 +30,87 @@ fn replaced(all: &[(&ResourceRecordSet, Value)]) -> Changes {
 }
 
 impl Route53Shift {
-    /// Each record that it is about, with the share that it shall have.
-    fn shares<'s>(&self, here: &'s [ResourceRecordSet]) -> Result<Vec<(&'s ResourceRecordSet, Value)>, String> {
-        let (name, mut all) = (&self.name, Vec::new());
-        for kind in self.named().types {
-            let sets: Vec<&ResourceRecordSet> = here.iter().filter(|set| set.r#type().as_str() == kind).collect();
+    /// Returns each affected record set with its desired share.
+    fn desired_shares<'s>(
+        &self,
+        existing: &'s [ResourceRecordSet],
+    ) -> Result<Vec<(&'s ResourceRecordSet, Value)>, String> {
+        let (name, mut entries) = (&self.name, Vec::new());
+        for record_type in self.scope().types {
+            let sets: Vec<&ResourceRecordSet> =
+                existing.iter().filter(|set| set.r#type().as_str() == record_type).collect();
             if sets.is_empty() {
                 continue;
             }
-            let fits = |set: &ResourceRecordSet| {
+            let has_policy = |set: &ResourceRecordSet| {
                 if self.primary.is_some() { set.failover.is_some() } else { set.weight.is_some() }
             };
-            let is_there = |id: &String| sets.iter().any(|set| set.set_identifier.as_ref() == Some(id) && fits(set));
-            if let Some(id) = self.weights.keys().chain(&self.primary).find(|id| !is_there(id)) {
-                return Err(format!("{name} {kind} has no {} record with the set identifier {id}", self.which()));
+            let exists =
+                |id: &String| sets.iter().any(|set| set.set_identifier.as_ref() == Some(id) && has_policy(set));
+            if let Some(id) = self.weights.keys().chain(&self.primary).find(|id| !exists(id)) {
+                return Err(format!(
+                    "{name} {record_type} has no {} record with the set identifier {id}",
+                    self.label()
+                ));
             }
-            let wanted = |set: &ResourceRecordSet| match self.primary {
+            let desired = |set: &ResourceRecordSet| match self.primary {
                 Some(_) => Some(json!(if set.set_identifier == self.primary { "PRIMARY" } else { "SECONDARY" })),
                 None => self.weights.get(set.set_identifier()?).map(|weight| json!(weight)),
             };
-            if sets.iter().all(|set| wanted(set).unwrap_or_else(|| share(set)) == 0) {
+            if sets.iter().all(|set| desired(set).unwrap_or_else(|| share(set)) == 0) {
                 return Err(format!(
-                    "all weights of {name} {kind} would be 0, and Route 53 then answers with each of them"
+                    "all weights of {name} {record_type} would be 0, and Route 53 then answers with each of them"
                 ));
             }
-            all.extend(sets.iter().filter_map(|set| Some((*set, wanted(set)?))));
+            entries.extend(sets.iter().filter_map(|set| Some((*set, desired(set)?))));
         }
-        if all.is_empty() { Err(format!("{name} has no {} records", self.which())) } else { Ok(all) }
+        if entries.is_empty() { Err(format!("{name} has no {} records", self.label())) } else { Ok(entries) }
     }
 }
 
-impl Wish for Route53Shift {
-    fn which(&self) -> String {
+impl DesiredRecords for Route53Shift {
+    fn label(&self) -> String {
         if self.primary.is_some() { "failover" } else { "weighted" }.to_owned()
     }
 
-    fn compare(&self, here: &[ResourceRecordSet]) -> Result<Compared, String> {
-        let wanted = self.shares(here)?;
-        let now: Vec<_> = wanted.iter().map(|(set, _)| (*set, share(set))).collect();
-        let told = |all: &[(&ResourceRecordSet, Value)]| {
+    fn compare(&self, existing: &[ResourceRecordSet]) -> Result<RecordDiff, String> {
+        let desired = self.desired_shares(existing)?;
+        let current: Vec<_> = desired.iter().map(|(set, _)| (*set, share(set))).collect();
+        let describe = |entries: &[(&ResourceRecordSet, Value)]| {
             format!(
                 "{} {}",
                 self.name,
-                all.iter().map(|(set, share)| format!("{} = {share}", key(set))).collect::<Vec<_>>().join(", ")
+                entries.iter().map(|(set, share)| format!("{} = {share}", set_key(set))).collect::<Vec<_>>().join(", ")
             )
         };
-        let gaining = wanted.iter().filter(|(set, share)| share == "PRIMARY" || share.as_i64() > set.weight);
-        let mut targets: Vec<String> = gaining.flat_map(|(set, _)| Route::standing(set).targets().to_vec()).collect();
+        let gaining = desired.iter().filter(|(set, share)| share == "PRIMARY" || share.as_i64() > set.weight);
+        let mut targets: Vec<String> =
+            gaining.flat_map(|(set, _)| Route::from_record_set(set).targets().to_vec()).collect();
         targets.dedup();
-        let before = now.iter().map(|(set, share)| (key(set), share.clone())).collect();
-        Ok(Compared {
-            is_met: now == wanted,
-            now: told(&now),
-            then: told(&wanted),
+        let before = current.iter().map(|(set, share)| (set_key(set), share.clone())).collect();
+        Ok(RecordDiff {
+            is_met: current == desired,
+            current: describe(&current),
+            desired: describe(&desired),
             before,
-            changes: replaced(&wanted),
+            changes: replace_all(&desired),
             targets,
-            ..Compared::default()
+            ..RecordDiff::default()
         })
     }
 
-    fn way_back(&self, here: &[ResourceRecordSet], before: &Value) -> Result<Changes, String> {
-        let mut back = Vec::new();
-        for (set, ours) in self.shares(here)? {
-            let stood = before.get(key(set)).ok_or("it is not known what stood before")?;
+    fn undo_changes(&self, existing: &[ResourceRecordSet], before: &Value) -> Result<Changes, String> {
+        let mut reverts = Vec::new();
+        for (set, desired) in self.desired_shares(existing)? {
+            let previous = before.get(set_key(set)).ok_or("it is not known what stood before")?;
             match share(set) {
-                now if now == *stood => {}
-                now if now == ours => back.push((set, stood.clone())),
-                now => return Err(format!("somebody else has set {} to {now}; it is left alone", key(set))),
+                current if current == *previous => {}
+                current if current == desired => reverts.push((set, previous.clone())),
+                current => {
+                    return Err(format!("somebody else has set {} to {current}; it is left alone", set_key(set)));
+                }
             }
         }
-        Ok(replaced(&back))
+        Ok(replace_all(&reverts))
     }
 }

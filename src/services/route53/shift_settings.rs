@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{Named, check_name};
+use super::settings::{RecordScope, check_name};
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::arn::Partition;
-use crate::settings::common::one_of;
+use crate::settings::common::validate_exactly_one;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -46,8 +46,8 @@ pub struct Route53Shift {
 }
 
 impl Route53Shift {
-    pub(super) fn named(&self) -> Named<'_> {
-        Named {
+    pub(super) fn scope(&self) -> RecordScope<'_> {
+        RecordScope {
             zone: &self.zone,
             name: &self.name,
             sentinel: &self.sentinel,
@@ -57,12 +57,16 @@ impl Route53Shift {
     }
 }
 
-impl Needing for Route53Shift {
+impl RequiredPermissions for Route53Shift {
     const REGIONAL: bool = false;
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["route53:ListResourceRecordSets"], |it| it.named().on()),
-        Need::aws_if(&["route53:ChangeResourceRecordSets"], |it| it.named().on(), |it| Some(it.named().one_name())),
-        Need::aws(&["route53:GetChange"], |it| it.named().changes()),
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["route53:ListResourceRecordSets"], |params| params.scope().zone_arns()),
+        Requirement::aws_if(
+            &["route53:ChangeResourceRecordSets"],
+            |params| params.scope().zone_arns(),
+            |params| Some(params.scope().iam_condition()),
+        ),
+        Requirement::aws(&["route53:GetChange"], |params| params.scope().change_arns()),
     ];
 }
 
@@ -72,7 +76,7 @@ impl Parameters for Route53Shift {
     }
 
     fn region(&self) -> Option<String> {
-        Some(self.named().called())
+        Some(self.scope().api_region())
     }
 
     fn use_partition(&mut self, partition: Partition) {
@@ -90,7 +94,7 @@ impl Parameters for Route53Shift {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.named().touches()
+        self.scope().touches()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -98,8 +102,8 @@ impl Parameters for Route53Shift {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_name(report, at, &self.named());
-        one_of(report, at, &[("weights", !self.weights.is_empty()), ("primary", self.primary.is_some())]);
+        check_name(report, at, &self.scope());
+        validate_exactly_one(report, at, &[("weights", !self.weights.is_empty()), ("primary", self.primary.is_some())]);
         for (id, _) in self.weights.iter().filter(|(_, weight)| **weight > 255) {
             report.error("bad_record", &at.key("weights").key(id), "a weight is from 0 to 255", "write a smaller one");
         }

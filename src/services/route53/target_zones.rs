@@ -4,9 +4,9 @@
 pub(super) const CLOUDFRONT: &str = "Z2FDTNDATAQYW2";
 const GLOBAL_ACCELERATOR: &str = "Z2BJ6XQ5FK7U4H";
 
-/// The region, the zone of its Application and Classic Load Balancers, and that of its Network Load Balancers.
-/// <https://docs.aws.amazon.com/general/latest/gr/elb.html>
-const BALANCERS: &[[&str; 3]] = &[
+/// For each region: its name, the zone of its Application and Classic Load Balancers, and the zone of its Network Load
+/// Balancers. <https://docs.aws.amazon.com/general/latest/gr/elb.html>
+const LOAD_BALANCER_ZONES: &[[&str; 3]] = &[
     ["af-south-1", "Z268VQBMOI5EKX", "Z203XCE67M25HM"],
     ["ap-east-1", "Z3DQVH9N71FHZ0", "Z12Y7K3UBGUAD1"],
     ["ap-east-2", "Z02789141MW7T1WBU19PO", "Z09176273OC2HWIAUNYW"],
@@ -47,10 +47,10 @@ const BALANCERS: &[[&str; 3]] = &[
     ["us-west-2", "Z1H1FL5HABSF5", "Z18D5FSROUN65G"],
 ];
 
-/// The zone of a target, where its name tells it.
-pub(super) fn of(target: &str) -> Option<&'static str> {
+/// Infers a target's hosted zone from its name, if possible.
+pub(super) fn infer(target: &str) -> Option<&'static str> {
     let name = target.trim_end_matches('.').to_ascii_lowercase();
-    let row = |region: &str| BALANCERS.iter().find(|row| row[0] == region);
+    let row = |region: &str| LOAD_BALANCER_ZONES.iter().find(|row| row[0] == region);
     match name.trim_end_matches(".cn").split('.').collect::<Vec<_>>()[..] {
         [.., "cloudfront", "net"] => Some(CLOUDFRONT),
         [.., "awsglobalaccelerator", "com"] => Some(GLOBAL_ACCELERATOR),
@@ -60,11 +60,12 @@ pub(super) fn of(target: &str) -> Option<&'static str> {
     }
 }
 
-/// The zone to use. One that is written holds, unless it is known to be that of something else.
-pub(super) fn chosen<'z>(target: &str, written: Option<&'z str>) -> Option<&'z str> {
-    let is_known =
-        |zone: &str| BALANCERS.iter().flatten().chain(&[CLOUDFRONT, GLOBAL_ACCELERATOR]).any(|known| *known == zone);
-    written.filter(|zone| !is_known(zone)).or(of(target)).or(written)
+/// Returns the zone to use. A configured zone wins, unless it is known to belong to another service or region.
+pub(super) fn resolve<'z>(target: &str, configured: Option<&'z str>) -> Option<&'z str> {
+    let is_known = |zone: &str| {
+        LOAD_BALANCER_ZONES.iter().flatten().chain(&[CLOUDFRONT, GLOBAL_ACCELERATOR]).any(|known| *known == zone)
+    };
+    configured.filter(|zone| !is_known(zone)).or(infer(target)).or(configured)
 }
 
 #[cfg(test)]
@@ -72,15 +73,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_a_target_tells_its_zone() {
-        for (target, written, zone) in [
+    fn infers_zone_from_target_name() {
+        for (target, configured, zone) in [
             ("dualstack.A-1.us-west-2.elb.amazonaws.com.", None, Some("Z1H1FL5HABSF5")),
             ("a-1.elb.us-west-2.amazonaws.com", Some("Z35SXDOTRQ7X7K"), Some("Z18D5FSROUN65G")),
             ("a-1.cn-north-1.elb.amazonaws.com.cn", None, Some("Z1GDH35T77C1KE")),
             ("a-1.us-west-2.elb.amazonaws.com", Some("ZNEW"), Some("ZNEW")),
             ("a-1.xx-new-1.elb.amazonaws.com", None, None),
         ] {
-            assert_eq!(chosen(target, written), zone, "{target}");
+            assert_eq!(resolve(target, configured), zone, "{target}");
         }
     }
 }

@@ -1,16 +1,16 @@
-//! The age of the newest object of Amazon S3.
+//! Parameters of the S3 object age probe.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{bucket, listing};
+use super::settings::{bucket_arn, prefix_condition};
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::Needs;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::probe::causes::{CONTROL_PLANE, OURS, down};
+use crate::services::Requirements;
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::probe::causes::{CONTROL_PLANE, LOCAL, down};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::{aws_region, not_empty, not_zero};
+use crate::settings::common::{validate_aws_region, validate_nonzero, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration};
@@ -40,33 +40,33 @@ pub struct S3AgeProbe {
     pub at_least_bytes: u64,
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::TooOld, "the newest object is older than `max_age`"),
     down(CauseKind::NotFound, "no object matches, or the bucket does not exist"),
 ];
 
-impl Needing for S3AgeProbe {
-    const NEEDS: &'static [Need<Self>] = &[Need::aws_if(
+impl RequiredPermissions for S3AgeProbe {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_if(
         &["s3:ListBucket"],
-        |probe| vec![bucket(&probe.region, &probe.bucket)],
-        |probe| listing(&probe.prefix),
+        |probe| vec![bucket_arn(&probe.region, &probe.bucket)],
+        |probe| prefix_condition(&probe.prefix),
     )];
 }
 
 impl ProbeParameters for S3AgeProbe {
     const ABOUT: &'static str = "Checks the age of the newest object in an Amazon S3 bucket.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
     const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("bucket"), &self.bucket);
-        not_zero(report, &at.key("max_age"), Some(self.max_age));
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("bucket"), &self.bucket);
+        validate_nonzero(report, &at.key("max_age"), Some(self.max_age));
         if self.prefix.starts_with('/') {
             report.warn(
                 "odd_prefix",

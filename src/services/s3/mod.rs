@@ -22,7 +22,7 @@ actions! {
     }
 }
 
-/// The actions of S3.
+/// Builds an `s3.*` action.
 pub fn build(S3Action::Fetch(params): S3Action, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     fetch::Fetch::new(params, clients).map(|action| Box::new(action) as _)
 }

@@ -1,4 +1,4 @@
-//! Amazon S3.
+//! Parameters of `s3.fetch`, and the ARNs and IAM conditions of S3.
 
 use std::path::PathBuf;
 
@@ -6,14 +6,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::services::action::touches::file;
 use crate::services::{Output, Parameters};
 use crate::settings::arn::Arn;
-use crate::settings::common::{aws_region, not_empty, not_zero};
+use crate::settings::common::{validate_aws_region, validate_nonzero, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{EffectKind, HumanDuration, OPEN, Syntax, Touch};
+use kernel::model::{EffectKind, HumanDuration, Syntax, Touch, UNRESOLVED};
 
 /// `s3.fetch` downloads an object from S3 to a file on this machine: the object with the given key, or the newest one
 /// with a prefix. Done when the file has the size and modification time of the object.
@@ -54,7 +54,7 @@ pub struct S3Fetch {
 }
 
 /// What an object has to be.
-// The more it has to be, the later.
+// The variants are ordered from least to most strict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Holds {
@@ -65,7 +65,7 @@ pub enum Holds {
 }
 
 impl S3Fetch {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[
         Output { name: "path", meaning: "the path of the file", sample: "/var/lib/failoverd/sample" },
         Output { name: "key", meaning: "the key of the object", sample: "sample/key" },
@@ -73,20 +73,26 @@ impl S3Fetch {
     ];
 }
 
-impl Needing for S3Fetch {
+impl RequiredPermissions for S3Fetch {
     const REGIONAL: bool = false;
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["s3:GetObject"], |fetch| {
-            let below = fetch.prefix.iter().map(|prefix| format!("{}*", prefix.trim_end_matches('*')));
-            fetch.key.iter().cloned().chain(below).map(|key| object(&fetch.region, &fetch.bucket, &key)).collect()
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["s3:GetObject"], |fetch| {
+            let patterns = fetch.prefix.iter().map(|prefix| format!("{}*", prefix.trim_end_matches('*')));
+            fetch
+                .key
+                .iter()
+                .cloned()
+                .chain(patterns)
+                .map(|key| object_arn(&fetch.region, &fetch.bucket, &key))
+                .collect()
         }),
-        Need::aws_if(
+        Requirement::aws_if(
             &["s3:ListBucket"],
-            |fetch: &Self| fetch.prefix.iter().map(|_| bucket(&fetch.region, &fetch.bucket)).collect(),
-            |fetch| listing(fetch.prefix.as_deref().unwrap_or_default()),
+            |fetch: &Self| fetch.prefix.iter().map(|_| bucket_arn(&fetch.region, &fetch.bucket)).collect(),
+            |fetch| prefix_condition(fetch.prefix.as_deref().unwrap_or_default()),
         )
-        .only("with `prefix`"),
-        Need::key(&["kms:Decrypt"], "a bucket that has one", "s3", Parameters::region),
+        .conditional("with `prefix`"),
+        Requirement::kms_key(&["kms:Decrypt"], "a bucket that has one", "s3", Parameters::region),
     ];
 }
 
@@ -108,11 +114,11 @@ impl Parameters for S3Fetch {
     }
 
     fn target(&self) -> String {
-        let what = match (&self.key, &self.prefix) {
+        let source = match (&self.key, &self.prefix) {
             (Some(key), _) => format!("s3://{}/{key}", self.bucket),
             (None, prefix) => format!("the newest of s3://{}/{}", self.bucket, prefix.as_deref().unwrap_or_default()),
         };
-        format!("{what} to {}", self.to.display())
+        format!("{source} to {}", self.to.display())
     }
 
     fn touches(&self) -> Vec<Touch> {
@@ -132,9 +138,9 @@ impl Parameters for S3Fetch {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("bucket"), &self.bucket);
-        not_zero(report, &at.key("max_age"), self.max_age);
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("bucket"), &self.bucket);
+        validate_nonzero(report, &at.key("max_age"), self.max_age);
         if self.key.is_some() == self.prefix.is_some() || self.key.as_deref() == Some("") {
             report.error(
                 "which_object",
@@ -149,21 +155,21 @@ impl Parameters for S3Fetch {
     }
 }
 
-/// A bucket by its name, or an access point by its ARN.
-pub fn bucket(region: &str, name: &str) -> Arn {
+/// Returns the ARN of a bucket given by name, or of an access point given by ARN.
+pub fn bucket_arn(region: &str, name: &str) -> Arn {
     Arn::unique("s3", region, name)
 }
 
-/// An object; `*` in its key is as in a policy.
+/// Returns the ARN of an object. A `*` in the key is a policy wildcard.
 /// <https://docs.aws.amazon.com/AmazonS3/latest/userguide/access-points-policies.html>
-pub fn object(region: &str, name: &str, key: &str) -> Arn {
-    let bucket = bucket(region, name);
+pub fn object_arn(region: &str, name: &str, key: &str) -> Arn {
+    let bucket = bucket_arn(region, name);
     let separator = if bucket.region().is_empty() { "/" } else { "/object/" };
-    bucket.beside(format!("{}{separator}{key}", bucket.resource()))
+    bucket.with_resource(format!("{}{separator}{key}", bucket.resource()))
 }
 
-/// That only objects below a prefix are listed.
-pub fn listing(prefix: &str) -> Option<Value> {
-    let how = if prefix.contains(OPEN) { "StringLike" } else { "StringEquals" };
-    (!prefix.is_empty()).then(|| json!({ how: { "s3:prefix": [prefix.replace(OPEN, "*")] } }))
+/// Returns the IAM condition that limits listing to a prefix.
+pub fn prefix_condition(prefix: &str) -> Option<Value> {
+    let operator = if prefix.contains(UNRESOLVED) { "StringLike" } else { "StringEquals" };
+    (!prefix.is_empty()).then(|| json!({ operator: { "s3:prefix": [prefix.replace(UNRESOLVED, "*")] } }))
 }

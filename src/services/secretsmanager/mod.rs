@@ -20,7 +20,7 @@ actions! {
     }
 }
 
-/// The actions of Secrets Manager.
+/// Builds a `secretsmanager.*` action.
 pub fn build(
     SecretsmanagerAction::Put(params): SecretsmanagerAction,
     clients: Arc<Clients>,

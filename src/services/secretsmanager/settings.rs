@@ -1,4 +1,4 @@
-//! AWS Secrets Manager.
+//! Parameters of `secretsmanager.put`.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::arn::Arn;
-use crate::settings::common::{address, aws_region, not_empty};
+use crate::settings::common::{validate_address, validate_aws_region, validate_not_empty};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
@@ -53,22 +53,25 @@ pub struct SecretsmanagerPut {
 }
 
 impl SecretsmanagerPut {
-    fn on(&self) -> Vec<Arn> {
-        // AWS puts six characters behind a secret's name.
-        let named = || Arn::new("secretsmanager", &self.region, "secret:", &format!("{}-??????", self.secret));
-        vec![Arn::parse(&self.secret).unwrap_or_else(named)]
+    fn arns(&self) -> Vec<Arn> {
+        // AWS appends six random characters to a secret's name.
+        let from_name = || Arn::new("secretsmanager", &self.region, "secret:", &format!("{}-??????", self.secret));
+        vec![Arn::parse(&self.secret).unwrap_or_else(from_name)]
     }
 }
 
-impl Needing for SecretsmanagerPut {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["secretsmanager:GetSecretValue", "secretsmanager:PutSecretValue"], Self::on),
-        Need::aws(&["secretsmanager:DescribeSecret"], Self::on).dispensable("to recognise a replica"),
-        Need::aws(&["secretsmanager:DescribeSecret", "secretsmanager:StopReplicationToReplica"], |it: &Self| {
-            if it.promote_replica { it.on() } else { Vec::new() }
-        })
-        .only("with `promote_replica`"),
-        Need::key(
+impl RequiredPermissions for SecretsmanagerPut {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["secretsmanager:GetSecretValue", "secretsmanager:PutSecretValue"], Self::arns),
+        Requirement::aws(&["secretsmanager:DescribeSecret"], Self::arns).optional("to recognise a replica"),
+        Requirement::aws(
+            &["secretsmanager:DescribeSecret", "secretsmanager:StopReplicationToReplica"],
+            |params: &Self| {
+                if params.promote_replica { params.arns() } else { Vec::new() }
+            },
+        )
+        .conditional("with `promote_replica`"),
+        Requirement::kms_key(
             &["kms:Decrypt", "kms:GenerateDataKey"],
             "a secret that has one of its own",
             "secretsmanager",
@@ -96,12 +99,12 @@ impl Parameters for SecretsmanagerPut {
 
     fn touches(&self) -> Vec<Touch> {
         let secret = Arn::new("secretsmanager", &self.region, "secret:", &self.secret);
-        // The six characters that AWS puts behind a name do not tell one secret from another.
+        // Drop the six-character suffix that AWS appends, since the name alone identifies the secret.
         let name = match secret.resource().rsplit_once('-') {
             Some((name, suffix)) if suffix.len() == 6 && self.secret.starts_with("arn:") => name.to_owned(),
             _ => secret.resource().to_owned(),
         };
-        vec![secret.beside(name).touch()]
+        vec![secret.with_resource(name).touch()]
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -109,37 +112,37 @@ impl Parameters for SecretsmanagerPut {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        aws_region(report, &at.key("region"), &self.region);
-        not_empty(report, &at.key("secret"), &self.secret);
-        if let Err(reason) = self.one_way() {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("secret"), &self.secret);
+        if let Err(reason) = self.validate() {
             report.error("which_value", at, reason, "write `set` and `hosts`, or one of `whole` and `host`");
         }
         for (key, value) in &self.set {
-            secrets::text(report, &at.key("set").key(key), key, value);
+            secrets::validate_text(report, &at.key("set").key(key), key, value);
         }
         if let Some(whole) = &self.whole {
-            secrets::text(report, &at.key("whole"), "", whole);
+            secrets::validate_text(report, &at.key("whole"), "", whole);
         }
         for (key, host) in &self.hosts {
-            address_or_host(report, &at.key("hosts").key(key), host);
+            check_host(report, &at.key("hosts").key(key), host);
         }
         if let Some(host) = &self.host {
-            address_or_host(report, &at.key("host"), host);
+            check_host(report, &at.key("host"), host);
         }
     }
 }
 
 impl SecretsmanagerPut {
-    /// The parameters make sense together.
+    /// Checks that the parameters specify the new value in exactly one way.
     ///
     /// # Errors
-    /// One line.
-    pub fn one_way(&self) -> Result<(), String> {
-        let keys = !self.set.is_empty() || !self.hosts.is_empty();
+    /// Returns a one-line message.
+    pub fn validate(&self) -> Result<(), String> {
+        let has_keys = !self.set.is_empty() || !self.hosts.is_empty();
         if let Some(key) = self.set.keys().find(|key| self.hosts.contains_key(*key)) {
             return Err(format!("`{key}` is in `set` and in `hosts`"));
         }
-        match (keys, self.whole.is_some(), self.host.is_some()) {
+        match (has_keys, self.whole.is_some(), self.host.is_some()) {
             (true, false, false) | (false, true, false) | (false, false, true) => Ok(()),
             (false, false, false) => Err("nothing is to be written".into()),
             _ => Err("a secret is either a JSON object or a plain text".into()),
@@ -147,13 +150,13 @@ impl SecretsmanagerPut {
     }
 }
 
-/// A host, with or without a port.
-pub(crate) fn address_or_host(report: &mut Report<'_>, at: &Path, text: &str) {
+/// Validates a host with an optional port.
+pub(crate) fn check_host(report: &mut Report<'_>, at: &Path, text: &str) {
     let has_port = text.rsplit_once(':').is_some_and(|(host, port)| {
         !port.is_empty() && port.chars().all(|c| c.is_ascii_digit()) && (!host.contains(':') || host.ends_with(']'))
     });
     if has_port {
-        address(report, at, text);
+        validate_address(report, at, text);
     } else if text.is_empty() || text.contains(['/', '@', '?', '#', ' ', ',']) {
         report.error(
             "bad_host",

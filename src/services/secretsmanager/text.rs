@@ -1,21 +1,21 @@
-//! How the text of a secret is changed in places. What is said on failure names keys, never values.
+//! Edits parts of a secret's value. Errors name keys, never values.
 
 use serde_json::Value;
 use url::Url;
 
-/// A JSON object with other values for some keys, and other hosts in the URLs of others.
+/// Returns the JSON object with new values for some keys, and new hosts in the URLs of others.
 ///
 /// # Errors
-/// One line without a value, to be put behind the secret's name.
-pub(super) fn changed<'k>(
+/// Returns one line without any value, to be appended to the secret's name.
+pub(super) fn edit_json<'k>(
     current: &str,
     values: Vec<(&'k str, String)>,
     hosts: impl Iterator<Item = (&'k str, &'k str)>,
 ) -> Result<String, String> {
-    const NO_OBJECT: &str = "is not a JSON object: give `whole`, or `host` where it is one URL";
-    // The error of the parser is left out: it may quote what it read.
+    const NOT_AN_OBJECT: &str = "is not a JSON object: give `whole`, or `host` where it is one URL";
+    // Omit the parser's error, because it may quote the input.
     let Ok(Value::Object(mut object)) = serde_json::from_str::<Value>(current) else {
-        return Err(NO_OBJECT.into());
+        return Err(NOT_AN_OBJECT.into());
     };
     for (key, value) in values {
         object.insert(key.to_owned(), Value::String(value));
@@ -33,43 +33,43 @@ pub(super) fn changed<'k>(
     Ok(Value::Object(object).to_string())
 }
 
-/// A URL with another host, and another port where `host` has one. Everything else stays byte for
-/// byte, also what a parser would write otherwise.
+/// Replaces the host of a URL, and the port if `host` has one. Everything else is preserved byte for byte, without
+/// normalization.
 ///
 /// # Errors
-/// One line without the URL, to be put behind what it is.
+/// Returns one line without the URL, to be appended to a description of its source.
 pub(crate) fn with_host(url: &str, host: &str) -> Result<String, String> {
-    const NO_URL: &str = "is not a URL with one host";
-    let old = Url::parse(url).map_err(|_| NO_URL)?;
-    let (scheme, rest) = url.split_once("://").ok_or(NO_URL)?;
+    const NOT_A_URL: &str = "is not a URL with one host";
+    let old = Url::parse(url).map_err(|_| NOT_A_URL)?;
+    let (scheme, rest) = url.split_once("://").ok_or(NOT_A_URL)?;
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (authority, path) = rest.split_at(end);
-    let (user, place) = match authority.rsplit_once('@') {
-        Some((user, place)) => (Some(user), place),
+    let (user, host_port) = match authority.rsplit_once('@') {
+        Some((user, host_port)) => (Some(user), host_port),
         None => (None, authority),
     };
-    let (old_host, old_port) = host_and_port(place);
-    let parsed = old.host_str().ok_or(NO_URL)?;
-    // What was cut out by hand has to be what the parser takes for the host: else a password with a
-    // slash or the like in it would be taken apart.
+    let (old_host, old_port) = split_host_port(host_port);
+    let parsed = old.host_str().ok_or(NOT_A_URL)?;
+    // The manually extracted host must equal the parser's. Otherwise a password that contains a slash or similar would
+    // be split.
     if old_host.is_empty() || !parsed.eq_ignore_ascii_case(old_host) || old_host.contains(',') {
-        return Err(NO_URL.into());
+        return Err(NOT_A_URL.into());
     }
-    let (new_host, new_port) = host_and_port(host);
+    let (new_host, new_port) = split_host_port(host);
     let user = user.map(|user| format!("{user}@")).unwrap_or_default();
     let port = new_port.or(old_port).map(|port| format!(":{port}")).unwrap_or_default();
     let new = format!("{scheme}://{user}{new_host}{port}{path}");
-    let reads = Url::parse(&new).ok().filter(|read| {
-        read.host_str().is_some_and(|read| read.eq_ignore_ascii_case(new_host))
-            && read.username() == old.username()
-            && read.password() == old.password()
-            && read.path() == old.path()
+    let reparsed = Url::parse(&new).ok().filter(|candidate| {
+        candidate.host_str().is_some_and(|candidate| candidate.eq_ignore_ascii_case(new_host))
+            && candidate.username() == old.username()
+            && candidate.password() == old.password()
+            && candidate.path() == old.path()
     });
-    reads.map(|_| new).ok_or_else(|| format!("would be no URL with the host {new_host:?}"))
+    reparsed.map(|_| new).ok_or_else(|| format!("would be no URL with the host {new_host:?}"))
 }
 
-/// `host:port`, `host`, `[::1]:port` or `[::1]`.
-fn host_and_port(text: &str) -> (&str, Option<&str>) {
+/// Splits `host:port`, `host`, `[::1]:port` or `[::1]` into host and port.
+fn split_host_port(text: &str) -> (&str, Option<&str>) {
     match text.rsplit_once(':') {
         Some((host, port)) if !port.contains(']') && (!host.contains(':') || host.ends_with(']')) => (host, Some(port)),
         _ => (text, None),
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_host_of_a_url_is_replaced() {
+    fn replaces_only_the_host() {
         for (url, host, new) in [
             (
                 "postgres://u:p%40w@old:5432/shop?sslmode=require",
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_url_with_one_host_is_refused_without_quoting_it() {
+    fn invalid_url_is_rejected_without_quoting_it() {
         for (url, host) in [
             ("canary-password", "new"),
             ("host=old password=canary-password", "new"),
@@ -119,22 +119,22 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_that_are_not_named_stay() {
+    fn other_keys_are_preserved() {
         let current = r#"{"password":"canary","DATABASE_URL":"postgres://u:p@old/shop","n":1,"deep":{"a":[1,null]}}"#;
         let new =
-            changed(current, vec![("user", "me".into()), ("n", "2".into())], [("DATABASE_URL", "new")].into_iter());
+            edit_json(current, vec![("user", "me".into()), ("n", "2".into())], [("DATABASE_URL", "new")].into_iter());
         let new: Value = serde_json::from_str(&new.expect("changed")).expect("JSON");
-        let wanted = serde_json::json!({
+        let expected = serde_json::json!({
             "password": "canary", "DATABASE_URL": "postgres://u:p@new/shop", "n": "2", "deep": { "a": [1, null] },
             "user": "me",
         });
-        assert_eq!(new, wanted);
+        assert_eq!(new, expected);
         for text in ["canary", "[\"canary\"]", "\"canary\"", "{\"canary\":", ""] {
-            let reason = changed(text, vec![("a", "b".into())], std::iter::empty()).expect_err(text);
+            let reason = edit_json(text, vec![("a", "b".into())], std::iter::empty()).expect_err(text);
             assert!(reason.contains("not a JSON object") && !reason.contains("canary"), "{reason}");
         }
         for (key, why) in [("none", "no key `none`"), ("n", "no text under `n`"), ("password", "not a URL")] {
-            let reason = changed(current, Vec::new(), [(key, "new")].into_iter()).expect_err(key);
+            let reason = edit_json(current, Vec::new(), [(key, "new")].into_iter()).expect_err(key);
             assert!(reason.contains(why) && !reason.contains("canary"), "{reason}");
         }
     }

@@ -19,10 +19,10 @@ actions! {
     }
 }
 
-/// Builds the action of these parameters.
+/// Builds an `sns.*` action.
 ///
 /// # Errors
-/// Where they contradict each other.
+/// Fails if the parameters are inconsistent.
 pub fn build(SnsAction::Publish(params): SnsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     publish::Publish::new(params, clients).map(|action| Box::new(action) as _)
 }

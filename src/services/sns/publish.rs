@@ -9,7 +9,7 @@ use super::SnsPublish;
 use crate::clients::sns::Message;
 use crate::clients::{Clients, aws, sns};
 use crate::ports::{Action, ActionContext, Denied, ReadyContext};
-use crate::services::action::phases::{CHANGE, LOOK, until};
+use crate::services::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// Publishes a message to a topic. Delivered at least once: after an unknown outcome it is
@@ -22,25 +22,25 @@ pub struct Publish {
 }
 
 impl Publish {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where the region is neither given nor in the topic's ARN.
+    /// Fails if the region is neither given nor part of the topic's ARN.
     pub fn new(params: SnsPublish, clients: Arc<Clients>) -> Result<Self, String> {
-        let region = sns::region(params.region.as_deref(), &params.topic)?;
+        let region = sns::resolve_region(params.region.as_deref(), &params.topic)?;
         Ok(Self { params, region, clients })
     }
 }
 
 impl Action for Publish {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.region, Instant::now() + LOOK).await {
+        if let Ok(region) = self.clients.aws(&self.region, Instant::now() + READ_TIMEOUT).await {
             region.api(aws_sdk_sns::Client::new);
         }
     }
 
-    /// What it needs of IAM is asked besides; the topic itself tells nothing to who may only publish.
-    async fn ready(&self, _look: &ReadyContext) -> Vec<Finding> {
+    /// Checks nothing: IAM permissions are checked separately, and a publish-only identity cannot inspect the topic.
+    async fn ready(&self, _context: &ReadyContext) -> Vec<Finding> {
         Vec::new()
     }
 
@@ -49,25 +49,25 @@ impl Action for Publish {
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
         let message =
             Message { topic: &self.params.topic, subject: self.params.subject.as_deref(), body: &self.params.message };
-        let request = match sns::prepare(&self.clients, &self.region, &message, until).await {
+        let request = match sns::prepare(&self.clients, &self.region, &message, deadline).await {
             Ok(request) => request,
-            Err(failure) => return Ok(failure.applied()),
+            Err(failure) => return Ok(failure.into_applied()),
         };
         context.permit()?;
-        Ok(match aws::call(sns::WHAT, until, request.send()).await {
-            Ok(answer) => {
-                let id = answer.message_id().unwrap_or("unknown");
+        Ok(match aws::call(sns::OPERATION, deadline, request.send()).await {
+            Ok(response) => {
+                let id = response.message_id().unwrap_or("unknown");
                 Applied::Accepted { evidence: format!("SNS took it as message {id}") }
             }
-            Err(failure) => failure.applied(),
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, _context: &ActionContext) -> Verified {
-        // Called only after SNS took it; whether anybody read it cannot be asked.
+        // `verify` is called only after SNS has accepted the message. Delivery cannot be checked.
         Verified::yes("SNS took it; deliveries are not looked at")
     }
 }

@@ -1,13 +1,13 @@
-//! Amazon SNS.
+//! Parameters of `sns.publish`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::clients::sns::{topic, topic_region};
+use crate::clients::sns::{topic_region, validate_topic};
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
 use crate::settings::arn::Arn;
-use crate::settings::common::not_empty;
+use crate::settings::common::validate_not_empty;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
@@ -33,16 +33,16 @@ pub struct SnsPublish {
 }
 
 impl SnsPublish {
-    fn on(&self) -> Vec<Arn> {
+    fn arns(&self) -> Vec<Arn> {
         vec![Arn::new("sns", self.region.as_deref().unwrap_or_default(), "", &self.topic)]
     }
 }
 
-impl Needing for SnsPublish {
+impl RequiredPermissions for SnsPublish {
     const REGIONAL: bool = false;
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::aws(&["sns:Publish"], Self::on),
-        Need::key(&["kms:Decrypt", "kms:GenerateDataKey"], "an encrypted topic", "sns", Parameters::region),
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["sns:Publish"], Self::arns),
+        Requirement::kms_key(&["kms:Decrypt", "kms:GenerateDataKey"], "an encrypted topic", "sns", Parameters::region),
     ];
 }
 
@@ -64,7 +64,7 @@ impl Parameters for SnsPublish {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().map(Arn::touch).collect()
+        self.arns().iter().map(Arn::touch).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -76,7 +76,7 @@ impl Parameters for SnsPublish {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        topic(report, at, &self.topic, self.region.as_deref());
-        not_empty(report, &at.key("message"), &self.message);
+        validate_topic(report, at, &self.topic, self.region.as_deref());
+        validate_not_empty(report, &at.key("message"), &self.message);
     }
 }

@@ -1,4 +1,4 @@
-//! TCP servers.
+//! The TCP probe.
 
 pub(crate) mod probe;
 mod settings;

@@ -1,13 +1,13 @@
-//! One TCP connection.
+//! The parameters of the TCP probe.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{CONNECTION, OURS};
+use crate::services::probe::causes::{CONNECTION, LOCAL};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::address;
+use crate::settings::common::validate_address;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::HumanDuration;
@@ -27,10 +27,10 @@ pub struct TcpProbe {
 
 impl ProbeParameters for TcpProbe {
     const ABOUT: &'static str = "Opens a TCP connection.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CONNECTION, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CONNECTION, LOCAL];
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        address(report, &at.key("address"), &self.address);
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        validate_address(report, &path.key("address"), &self.address);
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {

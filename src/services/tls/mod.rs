@@ -1,4 +1,4 @@
-//! Certificates of TLS servers.
+//! The probe for TLS server certificates.
 
 pub(crate) mod probe;
 mod settings;

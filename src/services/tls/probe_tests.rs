@@ -3,93 +3,108 @@ use serde_json::json;
 use crate::services::probe::tests::certificates::{Authority, DAY};
 use crate::services::probe::tests::*;
 
-fn at(server: &Server, authority: &Authority, more: serde_json::Value) -> Box<dyn AnyProbe> {
+fn tls_probe(server: &Server, authority: &Authority, extra: serde_json::Value) -> Box<dyn AnyProbe> {
     let mut tls = json!({ "address": server.address.to_string(), "ca_file": authority.file() });
-    tls.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    tls.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
     probe(json!({ "tls": tls }))
 }
 
 #[tokio::test]
-async fn a_certificate_is_up_while_it_is_valid_for_long_enough() {
-    let ours = Authority::new();
-    let long = ours.identity("127.0.0.1", -DAY, 90 * DAY).serve().await;
-    let seen = attempt(&*at(&long, &ours, json!({})), LONG).await;
-    assert_eq!((seen.health(), seen.cause()), (Health::Up, None), "{seen:?}");
+async fn expiring_certificate_is_degraded() {
+    let trusted = Authority::new();
+    let long = trusted.identity("127.0.0.1", -DAY, 90 * DAY).serve().await;
+    let observation = attempt(&*tls_probe(&long, &trusted, json!({})), LONG_TIMEOUT).await;
+    assert_eq!((observation.health(), observation.cause()), (Health::Up, None), "{observation:?}");
 
-    // A minute more than five days, so that it is still five when it is looked at.
-    let short = ours.identity("127.0.0.1", -DAY, 5 * DAY + 60).serve().await;
-    let seen = attempt(&*at(&short, &ours, json!({})), LONG).await;
-    assert_saw(&seen, Health::Up, CauseKind::CertificateExpiring);
-    assert!(seen.cause().unwrap().detail.starts_with("the certificate ends in 5 days, on 20"), "{seen:?}");
-    let seen = attempt(&*at(&short, &ours, json!({ "days_left": 4 })), LONG).await;
-    assert_eq!((seen.health(), seen.cause()), (Health::Up, None), "{seen:?}");
-    assert_saw(
-        &attempt(&*at(&long, &ours, json!({ "days_left": 91 })), LONG).await,
+    // Five days plus a minute, so that five whole days remain when the probe runs.
+    let short = trusted.identity("127.0.0.1", -DAY, 5 * DAY + 60).serve().await;
+    let observation = attempt(&*tls_probe(&short, &trusted, json!({})), LONG_TIMEOUT).await;
+    assert_observed(&observation, Health::Up, CauseKind::CertificateExpiring);
+    assert!(
+        observation.cause().unwrap().detail.starts_with("the certificate ends in 5 days, on 20"),
+        "{observation:?}"
+    );
+    let observation = attempt(&*tls_probe(&short, &trusted, json!({ "days_left": 4 })), LONG_TIMEOUT).await;
+    assert_eq!((observation.health(), observation.cause()), (Health::Up, None), "{observation:?}");
+    assert_observed(
+        &attempt(&*tls_probe(&long, &trusted, json!({ "days_left": 91 })), LONG_TIMEOUT).await,
         Health::Up,
         CauseKind::CertificateExpiring,
     );
 }
 
 #[tokio::test]
-async fn what_is_not_valid_here_and_now_is_down() {
-    let (ours, theirs) = (Authority::new(), Authority::new());
-    for (identity, words) in [
-        (ours.identity("127.0.0.1", -9 * DAY, -DAY), "expired"),
-        (ours.identity("127.0.0.1", DAY, 9 * DAY), "not valid yet"),
-        (ours.identity("other.example", -DAY, 90 * DAY), "not valid for name"),
-        (theirs.identity("127.0.0.1", -DAY, 90 * DAY), "BadSignature"),
-        (ours.identity_through_another("127.0.0.1", false), "UnknownIssuer"),
+async fn invalid_certificate_is_down() {
+    let (trusted, untrusted) = (Authority::new(), Authority::new());
+    for (identity, expected) in [
+        (trusted.identity("127.0.0.1", -9 * DAY, -DAY), "expired"),
+        (trusted.identity("127.0.0.1", DAY, 9 * DAY), "not valid yet"),
+        (trusted.identity("other.example", -DAY, 90 * DAY), "not valid for name"),
+        (untrusted.identity("127.0.0.1", -DAY, 90 * DAY), "BadSignature"),
+        (trusted.identity_via_intermediate("127.0.0.1", false), "UnknownIssuer"),
     ] {
         let server = identity.serve().await;
-        let seen = attempt(&*at(&server, &ours, json!({})), LONG).await;
-        assert_saw(&seen, Health::Down, CauseKind::Tls);
-        assert!(seen.cause().unwrap().detail.contains(words), "{words}: {seen:?}");
+        let observation = attempt(&*tls_probe(&server, &trusted, json!({})), LONG_TIMEOUT).await;
+        assert_observed(&observation, Health::Down, CauseKind::Tls);
+        assert!(observation.cause().unwrap().detail.contains(expected), "{expected}: {observation:?}");
     }
-    let whole = ours.identity_through_another("127.0.0.1", true).serve().await;
-    let seen = attempt(&*at(&whole, &ours, json!({})), LONG).await;
-    assert_eq!(seen.health(), Health::Up, "{seen:?}");
+    let full_chain = trusted.identity_via_intermediate("127.0.0.1", true).serve().await;
+    let observation = attempt(&*tls_probe(&full_chain, &trusted, json!({})), LONG_TIMEOUT).await;
+    assert_eq!(observation.health(), Health::Up, "{observation:?}");
 }
 
 #[tokio::test]
-async fn the_name_may_be_another_than_the_host() {
-    let ours = Authority::new();
-    let server = ours.identity("api.example", -DAY, 90 * DAY).serve().await;
-    let named = at(&server, &ours, json!({ "server_name": "api.example" }));
-    assert_eq!(attempt(&*named, LONG).await.health(), Health::Up);
-    assert_saw(&attempt(&*at(&server, &ours, json!({})), LONG).await, Health::Down, CauseKind::Tls);
+async fn server_name_overrides_host() {
+    let trusted = Authority::new();
+    let server = trusted.identity("api.example", -DAY, 90 * DAY).serve().await;
+    let with_server_name = tls_probe(&server, &trusted, json!({ "server_name": "api.example" }));
+    assert_eq!(attempt(&*with_server_name, LONG_TIMEOUT).await.health(), Health::Up);
+    assert_observed(
+        &attempt(&*tls_probe(&server, &trusted, json!({})), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::Tls,
+    );
 }
 
 #[tokio::test]
-async fn a_server_that_stalls_cuts_or_speaks_no_tls_is_down() {
-    let ours = Authority::new();
+async fn failed_handshake_is_down() {
+    let trusted = Authority::new();
     let silent = Server::start(|_, mut stream| async move {
         let mut rest = Vec::new();
         let _ = stream.read_to_end(&mut rest).await;
     })
     .await;
     let started = std::time::Instant::now();
-    let seen = attempt(&*at(&silent, &ours, json!({})), SHORT).await;
-    assert_saw(&seen, Health::Down, CauseKind::Timeout);
-    assert!(seen.cause().unwrap().detail.contains("no handshake"), "{seen:?}");
-    assert!(started.elapsed() < LONG / 2);
+    let observation = attempt(&*tls_probe(&silent, &trusted, json!({})), SHORT_TIMEOUT).await;
+    assert_observed(&observation, Health::Down, CauseKind::Timeout);
+    assert!(observation.cause().unwrap().detail.contains("no handshake"), "{observation:?}");
+    assert!(started.elapsed() < LONG_TIMEOUT / 2);
     let cutting = Server::start(|_, stream| async move { drop(stream) }).await;
-    assert_saw(&attempt(&*at(&cutting, &ours, json!({})), LONG).await, Health::Down, CauseKind::ConnectionReset);
+    assert_observed(
+        &attempt(&*tls_probe(&cutting, &trusted, json!({})), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::ConnectionReset,
+    );
     let plain = Server::start(|_, mut stream| async move {
         let _ = stream.write_all(b"SSH-2.0-OpenSSH_9.2\r\n").await;
         let mut rest = Vec::new();
         let _ = stream.read_to_end(&mut rest).await;
     })
     .await;
-    assert_saw(&attempt(&*at(&plain, &ours, json!({})), LONG).await, Health::Down, CauseKind::Tls);
-    let nobody = probe(json!({ "tls": { "address": closed_port().await.to_string(), "ca_file": ours.file() } }));
-    assert_saw(&attempt(&*nobody, LONG).await, Health::Down, CauseKind::ConnectionRefused);
+    assert_observed(
+        &attempt(&*tls_probe(&plain, &trusted, json!({})), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::Tls,
+    );
+    let closed = probe(json!({ "tls": { "address": closed_port().await.to_string(), "ca_file": trusted.file() } }));
+    assert_observed(&attempt(&*closed, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
 }
 
 #[test]
-fn what_cannot_be_used_is_named() {
-    assert!(refused(json!({ "tls": { "address": "api.example" } })).starts_with("address:"));
-    assert!(refused(json!({ "tls": { "address": "h:1", "server_name": "a b" } })).starts_with("server_name:"));
+fn build_error_names_invalid_parameter() {
+    assert!(build_error(json!({ "tls": { "address": "api.example" } })).starts_with("address:"));
+    assert!(build_error(json!({ "tls": { "address": "h:1", "server_name": "a b" } })).starts_with("server_name:"));
     assert!(
-        refused(json!({ "tls": { "address": "h:1", "ca_file": "/nonexistent.pem" } })).contains("/nonexistent.pem")
+        build_error(json!({ "tls": { "address": "h:1", "ca_file": "/nonexistent.pem" } })).contains("/nonexistent.pem")
     );
 }

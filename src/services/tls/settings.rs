@@ -1,4 +1,4 @@
-//! A TLS server's certificate.
+//! The parameters of the TLS probe.
 
 use std::path::PathBuf;
 
@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::probe::causes::{CONNECTION, OURS, degraded, down};
+use crate::services::probe::causes::{CONNECTION, LOCAL, degraded, down};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::{address, file_is_there, is_host};
+use crate::settings::common::{is_host, validate_address, validate_file};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration};
@@ -45,7 +45,7 @@ fn days_left() -> u32 {
     14
 }
 
-const TLS: &[CauseRow] = &[
+const TLS_CAUSES: &[CauseRow] = &[
     down(
         CauseKind::Tls,
         "the TLS handshake failed, or the certificate has expired, is for another name or is not trusted",
@@ -56,21 +56,21 @@ const TLS: &[CauseRow] = &[
 
 impl ProbeParameters for TlsProbe {
     const ABOUT: &'static str = "Checks the certificate of a TLS server.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[TLS, CONNECTION, OURS];
+    const CAUSES: &'static [&'static [CauseRow]] = &[TLS_CAUSES, CONNECTION, LOCAL];
 
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        address(report, &at.key("address"), &self.address);
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        validate_address(report, &path.key("address"), &self.address);
         if let Some(name) = &self.server_name
             && !is_host(name)
         {
             report.error(
                 "bad_name",
-                &at.key("server_name"),
+                &path.key("server_name"),
                 format!("{name:?} is not a name that a certificate can be for"),
                 "write a name without scheme and port, for example `api.example`, or an IP address",
             );
         }
-        file_is_there(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {

@@ -1,4 +1,4 @@
-//! How old Velero's newest completed Backup is.
+//! Probes the age of Velero's newest completed Backup.
 
 use std::time::Instant;
 
@@ -8,15 +8,15 @@ use serde_json::Value;
 use super::VeleroAgeProbe;
 use crate::clients::failure::one_line;
 use crate::clients::velero;
-use crate::clients::velero::Newest;
+use crate::clients::velero::NewestBackup;
 use crate::ports::Probe;
-use crate::probing::classify::Fault;
-use crate::probing::{ProbeBuildError, ProbeContext, judged, young_enough};
-use crate::services::kubernetes::session::{List, Session, path_segment};
+use crate::probing::classify::ProbeError;
+use crate::probing::{ProbeBuildError, ProbeContext, check_age, to_observation};
+use crate::services::kubernetes::session::{ListRequest, Session, path_segment};
 use kernel::model::{CauseKind, HumanDuration, Observation};
 
-/// The most Backups that are looked at.
-const BACKUPS: usize = 5000;
+/// Maximum number of Backups that are listed.
+const MAX_BACKUPS: usize = 5000;
 
 /// See [`VeleroAgeProbe`].
 pub struct VeleroAge {
@@ -27,10 +27,10 @@ pub struct VeleroAge {
 }
 
 impl VeleroAge {
-    /// Checks the parameters; reads no kubeconfig.
+    /// Creates the probe without reading the kubeconfig.
     ///
     /// # Errors
-    /// Names the parameter that cannot be used.
+    /// Names the invalid parameter.
     pub fn new(config: &VeleroAgeProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let namespace = path_segment(&config.namespace)
             .ok_or_else(|| ProbeBuildError::new("namespace", "is not the name of a namespace"))?;
@@ -38,7 +38,7 @@ impl VeleroAge {
             (Some(_), Some(_)) => {
                 return Err(ProbeBuildError::new("selector", "stands beside `schedule`: leave one of them out"));
             }
-            (Some(schedule), None) => Some(format!("{}={schedule}", velero::SCHEDULE)),
+            (Some(schedule), None) => Some(format!("{}={schedule}", velero::SCHEDULE_LABEL)),
             (None, selector) => selector.clone(),
         };
         Ok(Self {
@@ -49,52 +49,54 @@ impl VeleroAge {
         })
     }
 
-    /// The API server says "page not found" of a kind that nobody has installed, and so do proxies.
-    async fn not_installed(&self, fault: Fault, until: Instant) -> Fault {
-        let groups = match self.session.object("/apis", "`get` on /apis", until).await {
+    /// Checks whether a failure means that Velero is not installed. The API server's "page not found" for an unknown
+    /// kind is indistinguishable from a proxy's.
+    async fn refine_fault(&self, fault: ProbeError, deadline: Instant) -> ProbeError {
+        let groups = match self.session.get_json("/apis", "`get` on /apis", deadline).await {
             Ok(groups) if fault.kind == CauseKind::ControlPlane => groups,
             _ => return fault,
         };
         match groups["groups"].as_array() {
-            Some(groups) if !groups.iter().any(|group| group["name"] == "velero.io") => {
-                Fault::theirs(CauseKind::NotFound, "Velero is not installed in this cluster: velero.io is not served")
-            }
+            Some(groups) if !groups.iter().any(|group| group["name"] == "velero.io") => ProbeError::target(
+                CauseKind::NotFound,
+                "Velero is not installed in this cluster: velero.io is not served",
+            ),
             _ => fault,
         }
     }
 
-    async fn look(&self) -> Result<(), Fault> {
-        let until = self.session.until();
-        let list = List {
+    async fn check(&self) -> Result<(), ProbeError> {
+        let deadline = self.session.deadline();
+        let list = ListRequest {
             path: &self.path,
             selector: self.selector.as_deref(),
-            page: 500,
-            most: BACKUPS,
-            right: "`list` on backups.velero.io",
+            page_size: 500,
+            max_items: MAX_BACKUPS,
+            permission: "`list` on backups.velero.io",
         };
-        let mut newest = Newest::default();
-        let listed = self.session.list(&list, until, |backup| newest.take(name(&backup), &backup)).await;
+        let mut newest = NewestBackup::default();
+        let listed = self.session.list(&list, deadline, |backup| newest.add(backup_name(&backup), &backup)).await;
         if let Err(fault) = listed {
-            return Err(self.not_installed(fault, until).await);
+            return Err(self.refine_fault(fault, deadline).await);
         }
-        let Some((backup, begun)) = newest.found else {
-            let text = format!("there are {} Backups, and none of them is Completed", newest.seen);
-            return Err(Fault::theirs(CauseKind::NotFound, text));
+        let Some((backup, started_at)) = newest.found else {
+            let message = format!("there are {} Backups, and none of them is Completed", newest.seen);
+            return Err(ProbeError::target(CauseKind::NotFound, message));
         };
-        let begun: Timestamp = begun
-            .parse()
-            .map_err(|_| Fault::ours(CauseKind::ControlPlane, format!("Backup {} has no time", one_line(&backup))))?;
-        young_enough(&format!("Backup {}", one_line(&backup)), begun, Timestamp::now(), self.max_age)
+        let started_at: Timestamp = started_at.parse().map_err(|_| {
+            ProbeError::local(CauseKind::ControlPlane, format!("Backup {} has no time", one_line(&backup)))
+        })?;
+        check_age(&format!("Backup {}", one_line(&backup)), started_at, Timestamp::now(), self.max_age)
     }
 }
 
-fn name(backup: &Value) -> &str {
+fn backup_name(backup: &Value) -> &str {
     backup.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default()
 }
 
 impl Probe for VeleroAge {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        judged(self.look().await.map(|()| None), started.elapsed())
+        to_observation(self.check().await.map(|()| None), started.elapsed())
     }
 }

@@ -1,4 +1,4 @@
-//! The age of the newest backup of Velero.
+//! Parameters of the Velero backup age probe.
 
 use std::path::PathBuf;
 
@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
-use crate::services::Needs;
+use crate::services::Requirements;
 use crate::services::action::needs::Verb;
-use crate::services::action::needs::{Need, Needing};
-use crate::services::kubernetes::settings::{name, selector};
-use crate::services::probe::causes::{CONTROL_PLANE, OURS, down, unknown};
+use crate::services::action::needs::{RequiredPermissions, Requirement};
+use crate::services::kubernetes::settings::{check_name, check_selector};
+use crate::services::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::services::{CauseRow, ProbeParameters};
 use crate::settings::KubernetesCluster;
-use crate::settings::common::{file_is_there, not_zero};
+use crate::settings::common::{validate_file, validate_nonzero};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{CauseKind, HumanDuration};
@@ -53,7 +53,7 @@ fn velero() -> String {
     "velero".into()
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::TooOld, "the newest completed Backup is older than `max_age`"),
     down(CauseKind::NotFound, "there is no completed Backup, or Velero is not installed"),
@@ -62,32 +62,33 @@ const CAUSES: &[CauseRow] = &[
 ];
 
 impl VeleroAgeProbe {
-    /// The cluster that it looks at.
+    /// Returns the cluster that is probed.
     pub fn cluster(&self) -> KubernetesCluster {
         KubernetesCluster { kubeconfig: self.kubeconfig.clone(), context: self.context.clone() }
     }
 }
 
-impl Needing for VeleroAgeProbe {
-    const NEEDS: &'static [Need<Self>] = &[Need::kubernetes(&[Verb::List], "backups.velero.io", |probe| {
-        vec![probe.cluster().all_of(&probe.namespace, None)]
-    })];
+impl RequiredPermissions for VeleroAgeProbe {
+    const NEEDS: &'static [Requirement<Self>] =
+        &[Requirement::kubernetes(&[Verb::List], "backups.velero.io", |probe| {
+            vec![probe.cluster().in_namespace(&probe.namespace, None)]
+        })];
 }
 
 impl ProbeParameters for VeleroAgeProbe {
     const ABOUT: &'static str = "Checks the age of the newest Velero backup.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, OURS, CONTROL_PLANE];
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
 
-    fn needs(&self) -> Needs {
-        Needs::of(self, None)
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        name(report, &at.key("namespace"), "namespace", &self.namespace);
+        check_name(report, &at.key("namespace"), "namespace", &self.namespace);
         if let Some(schedule) = &self.schedule {
-            name(report, &at.key("schedule"), "schedule", schedule);
+            check_name(report, &at.key("schedule"), "schedule", schedule);
         }
-        selector(report, &at.key("selector"), self.selector.as_deref());
+        check_selector(report, &at.key("selector"), self.selector.as_deref());
         if self.schedule.is_some() && self.selector.is_some() {
             report.error(
                 "not_exactly_one",
@@ -96,8 +97,8 @@ impl ProbeParameters for VeleroAgeProbe {
                 "leave one of them out; a schedule's label is `velero.io/schedule-name`",
             );
         }
-        not_zero(report, &at.key("max_age"), Some(self.max_age));
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_nonzero(report, &at.key("max_age"), Some(self.max_age));
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {

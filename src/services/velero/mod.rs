@@ -23,10 +23,10 @@ actions! {
     }
 }
 
-/// Builds the action of these parameters.
+/// Builds a `velero.*` action.
 ///
 /// # Errors
-/// Where they contradict each other.
+/// Fails if the parameters are inconsistent.
 pub fn build(VeleroAction::Restore(params): VeleroAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     restore::Restore::new(params, clients).map(|action| throttle::retrying(Box::new(action)))
 }

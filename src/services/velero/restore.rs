@@ -9,38 +9,38 @@ use serde_json::{Value, json};
 
 use super::{Existing, VeleroRestore};
 use crate::clients::failure::one_line;
-use crate::clients::velero::{Newest, SCHEDULE};
+use crate::clients::velero::{NewestBackup, SCHEDULE_LABEL};
 use crate::clients::{Clients, Failure, FailureKind};
 use crate::ports::{Action, ActionContext, Denied};
-use crate::services::action::phases::{CHANGE, Halt, LOOK, until, young_enough};
-use crate::services::kubernetes::cluster::{Cluster, MOST_SEEN, Place, at, number, resource};
+use crate::services::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
+use crate::services::kubernetes::cluster::{Cluster, MAX_LISTED_OBJECTS, ObjectRef, integer_at, resource, value_at};
 use crate::services::kubernetes::marks;
 use crate::services::kubernetes::marks::{RUN, annotation};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
-/// Restores a Backup once for each run.
+/// Restores a Backup once per run.
 pub struct Restore {
     cluster: Cluster,
     params: VeleroRestore,
 }
 
-/// How a restore ended, or that it has not; with the Backup that it takes.
-enum State {
+/// The state of this step's Restore object.
+enum RestoreState {
     Missing,
     Running(String),
     Completed { backup: String, warnings: i64 },
     Failed(String),
 }
 
-fn velero(kind: &str, plural: &str) -> ApiResource {
+fn velero_resource(kind: &str, plural: &str) -> ApiResource {
     resource("velero.io", "v1", kind, plural)
 }
 
 impl Restore {
-    /// The action for these parameters.
+    /// Creates the action.
     ///
     /// # Errors
-    /// Where they do not say which Backup is meant.
+    /// Fails unless exactly one of `schedule` and `backup` is set.
     pub fn new(params: VeleroRestore, clients: Arc<Clients>) -> Result<Self, String> {
         if params.schedule.is_some() == params.backup.is_some() {
             return Err("exactly one of `schedule` and `backup` has to be there".into());
@@ -48,77 +48,84 @@ impl Restore {
         Ok(Self { cluster: Cluster::new(params.cluster(), clients), params })
     }
 
-    /// The Restore of this step of this run: its name alone makes sure that there is only one.
-    fn place(&self, context: &ActionContext) -> Place {
-        Place::new(&self.params.namespace, &format!("failoverd-{}", marks::short_token(context)))
+    /// Returns the Restore for this run and step. The deterministic name guarantees that there is only one.
+    fn restore_ref(&self, context: &ActionContext) -> ObjectRef {
+        ObjectRef::new(&self.params.namespace, &format!("failoverd-{}", marks::short_token(context)))
     }
 
-    async fn state(&self, context: &ActionContext, until: Instant) -> Result<State, Halt> {
-        let place = self.place(context);
-        let Some(found) = self.cluster.find(&velero("Restore", "restores"), &place, until).await? else {
-            return Ok(State::Missing);
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<RestoreState, FencedReadError> {
+        let object_ref = self.restore_ref(context);
+        let Some(object) = self.cluster.find(&velero_resource("Restore", "restores"), &object_ref, deadline).await?
+        else {
+            return Ok(RestoreState::Missing);
         };
-        marks::ours(context, &found)?;
+        marks::check_epoch(context, &object)?;
         let run = context.run.as_ref().map(|run| run.as_str());
-        if run.is_some() && annotation(&found.metadata, RUN) != run {
-            return Err(Failure::refused(format!("Restore {place} is there, and is not of this run")).into());
+        if run.is_some() && annotation(&object.metadata, RUN) != run {
+            return Err(Failure::refused(format!("Restore {object_ref} is there, and is not of this run")).into());
         }
-        let backup = at(&found, "/spec/backupName").as_str().unwrap_or_default().to_owned();
-        let phase = at(&found, "/status/phase").as_str().unwrap_or("New");
+        let backup = value_at(&object, "/spec/backupName").as_str().unwrap_or_default().to_owned();
+        let phase = value_at(&object, "/status/phase").as_str().unwrap_or("New");
         Ok(match phase {
-            "Completed" => State::Completed { backup, warnings: number(&found, "/status/warnings") },
-            "PartiallyFailed" | "Failed" | "FailedValidation" => State::Failed(failed(&place, &backup, phase, &found)),
-            // Also those that are bound to end as failed: the counts are not known before.
+            "Completed" => RestoreState::Completed { backup, warnings: integer_at(&object, "/status/warnings") },
+            "PartiallyFailed" | "Failed" | "FailedValidation" => {
+                RestoreState::Failed(describe_failure(&object_ref, &backup, phase, &object))
+            }
+            // This includes phases that are bound to fail, because the error counts are known only at the end.
             _ => {
-                let [done, all] =
-                    ["itemsRestored", "totalItems"].map(|count| number(&found, &format!("/status/progress/{count}")));
-                State::Running(format!("Restore {place} of {backup} is {phase}: {done} of {all} items"))
+                let [restored, total] = ["itemsRestored", "totalItems"]
+                    .map(|count| integer_at(&object, &format!("/status/progress/{count}")));
+                RestoreState::Running(format!(
+                    "Restore {object_ref} of {backup} is {phase}: {restored} of {total} items"
+                ))
             }
         })
     }
 
-    /// The Backup to take.
-    async fn backup(&self, until: Instant) -> Result<String, Failure> {
-        let kind = velero("Backup", "backups");
-        let phase = |backup: &DynamicObject| at(backup, "/status/phase").as_str().unwrap_or("New").to_owned();
+    /// Selects the Backup to restore.
+    async fn select_backup(&self, deadline: Instant) -> Result<String, Failure> {
+        let kind = velero_resource("Backup", "backups");
+        let phase = |backup: &DynamicObject| value_at(backup, "/status/phase").as_str().unwrap_or("New").to_owned();
         if let Some(name) = &self.params.backup {
-            let place = Place::new(&self.params.namespace, name);
-            let found = self.cluster.get(&kind, &place, until).await?;
-            return match phase(&found).as_str() {
+            let object_ref = ObjectRef::new(&self.params.namespace, name);
+            let object = self.cluster.get(&kind, &object_ref, deadline).await?;
+            return match phase(&object).as_str() {
                 "Completed" => {
-                    let begun = at(&found, "/status/startTimestamp").as_str().unwrap_or_default();
-                    self.young_enough(name, begun).map(|()| name.clone())
+                    let started_at = value_at(&object, "/status/startTimestamp").as_str().unwrap_or_default();
+                    self.check_age(name, started_at).map(|()| name.clone())
                 }
-                other => Err(Failure::refused(format!("Backup {place} is {other}, and not Completed"))),
+                other => Err(Failure::refused(format!("Backup {object_ref} is {other}, and not Completed"))),
             };
         }
         let schedule = self.params.schedule.as_deref().unwrap_or_default();
-        let labels = format!("{SCHEDULE}={schedule}");
-        let all = self.cluster.list(&kind, Some(&self.params.namespace), Some(&labels), MOST_SEEN, until).await?;
-        let mut newest = Newest::default();
-        all.iter().for_each(|backup| newest.take(backup.metadata.name.as_deref().unwrap_or_default(), &backup.data));
-        let (name, begun) = newest.found.ok_or_else(|| {
+        let labels = format!("{SCHEDULE_LABEL}={schedule}");
+        let backups =
+            self.cluster.list(&kind, Some(&self.params.namespace), Some(&labels), MAX_LISTED_OBJECTS, deadline).await?;
+        let mut newest = NewestBackup::default();
+        backups.iter().for_each(|backup| newest.add(backup.metadata.name.as_deref().unwrap_or_default(), &backup.data));
+        let (name, started_at) = newest.found.ok_or_else(|| {
             let reason = format!("schedule {schedule} has {} Backups, and none of them is Completed", newest.seen);
             Failure::new(FailureKind::Missing, reason)
         })?;
-        self.young_enough(&name, &begun).map(|()| name)
+        self.check_age(&name, &started_at).map(|()| name)
     }
 
-    /// `begun`: what it holds is of that time.
-    fn young_enough(&self, name: &str, begun: &str) -> Result<(), Failure> {
-        young_enough(&format!("Backup {name}"), begun.parse().ok(), self.params.max_age)
+    /// Checks the Backup's age from its start time, which is the time of its data.
+    fn check_age(&self, name: &str, started_at: &str) -> Result<(), Failure> {
+        check_backup_age(&format!("Backup {name}"), started_at.parse().ok(), self.params.max_age)
     }
 
-    /// Are Velero's resources served? A path that nobody serves answers like a broken proxy.
-    async fn is_installed(&self, until: Instant) -> Result<(), Failure> {
-        if self.cluster.served("velero.io/v1", until).await?.is_none() {
+    /// Fails if Velero's resources are not served. An unserved path is indistinguishable from a broken proxy, so this
+    /// uses discovery.
+    async fn check_installed(&self, deadline: Instant) -> Result<(), Failure> {
+        if self.cluster.discover_resources("velero.io/v1", deadline).await?.is_none() {
             let reason = "velero.io/v1 is not served: Velero is not installed in this cluster";
             return Err(Failure::new(FailureKind::Missing, reason));
         }
         Ok(())
     }
 
-    fn new_object(&self, context: &ActionContext, backup: &str) -> DynamicObject {
+    fn build_restore(&self, context: &ActionContext, backup: &str) -> DynamicObject {
         let mut spec = json!({ "backupName": backup });
         if !self.params.include_namespaces.is_empty() {
             spec["includedNamespaces"] = json!(self.params.include_namespaces);
@@ -130,8 +137,8 @@ impl Restore {
                 Existing::Update => json!("update"),
             };
         }
-        let place = self.place(context);
-        let mut object = DynamicObject::new(&place.name, &velero("Restore", "restores"))
+        let object_ref = self.restore_ref(context);
+        let mut object = DynamicObject::new(&object_ref.name, &velero_resource("Restore", "restores"))
             .within(&self.params.namespace)
             .data(json!({ "spec": spec }));
         object.metadata.annotations = Some(marks::annotations(context));
@@ -140,9 +147,9 @@ impl Restore {
 }
 
 impl Restore {
-    /// What Velero left as it was, since it exists, is no failure to Velero.
-    fn warned(&self, context: &ActionContext, warnings: i64) -> String {
-        let name = self.place(context).name;
+    /// Describes the warnings. Velero only warns about existing objects that it left unchanged.
+    fn describe_warnings(&self, context: &ActionContext, warnings: i64) -> String {
+        let name = self.restore_ref(context).name;
         match (warnings, self.params.existing) {
             (0, _) => String::new(),
             (_, Some(Existing::Update)) => {
@@ -156,17 +163,17 @@ impl Restore {
     }
 }
 
-/// Why a restore failed, with the counts and Velero's own reasons.
-fn failed(place: &Place, backup: &str, phase: &str, restore: &DynamicObject) -> String {
-    let [errors, warnings] = ["errors", "warnings"].map(|count| number(restore, &format!("/status/{count}")));
-    let invalid = at(restore, "/status/validationErrors").as_array().map(Vec::as_slice).unwrap_or_default();
+/// Describes a failed restore, with its error counts and Velero's reasons.
+fn describe_failure(object_ref: &ObjectRef, backup: &str, phase: &str, restore: &DynamicObject) -> String {
+    let [errors, warnings] = ["errors", "warnings"].map(|count| integer_at(restore, &format!("/status/{count}")));
+    let invalid = value_at(restore, "/status/validationErrors").as_array().map(Vec::as_slice).unwrap_or_default();
     let reasons =
-        at(restore, "/status/failureReason").as_str().into_iter().chain(invalid.iter().filter_map(Value::as_str));
-    let why = one_line(&reasons.collect::<Vec<_>>().join("; "));
-    let why = if why.is_empty() { String::new() } else { format!(": {why}") };
+        value_at(restore, "/status/failureReason").as_str().into_iter().chain(invalid.iter().filter_map(Value::as_str));
+    let detail = one_line(&reasons.collect::<Vec<_>>().join("; "));
+    let detail = if detail.is_empty() { String::new() } else { format!(": {detail}") };
     format!(
-        "Restore {place} of {backup} is {phase} with {errors} errors and {warnings} warnings{why} (velero restore describe {} --details)",
-        place.name
+        "Restore {object_ref} of {backup} is {phase} with {errors} errors and {warnings} warnings{detail} (velero restore describe {} --details)",
+        object_ref.name
     )
 }
 
@@ -176,19 +183,19 @@ impl Action for Restore {
     }
 
     async fn observe(&self, context: &ActionContext) -> Observed {
-        let until = until(context, LOOK);
-        if let Err(failure) = self.is_installed(until).await {
-            return failure.observed();
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        if let Err(failure) = self.check_installed(deadline).await {
+            return failure.into_observed();
         }
-        match self.state(context, until).await {
-            Err(halt) => halt.observed(),
-            Ok(State::Completed { backup, warnings }) => {
-                Observed::Done { evidence: format!("Backup {backup} is restored{}", self.warned(context, warnings)) }
-            }
-            Ok(State::Failed(reason)) => Observed::Impossible { reason },
-            Ok(State::Running(evidence)) => Observed::InProgress { evidence },
-            Ok(State::Missing) => match self.backup(until).await {
-                Err(failure) => failure.observed(),
+        match self.fetch_state(context, deadline).await {
+            Err(halt) => halt.into_observed(),
+            Ok(RestoreState::Completed { backup, warnings }) => Observed::Done {
+                evidence: format!("Backup {backup} is restored{}", self.describe_warnings(context, warnings)),
+            },
+            Ok(RestoreState::Failed(reason)) => Observed::Impossible { reason },
+            Ok(RestoreState::Running(evidence)) => Observed::InProgress { evidence },
+            Ok(RestoreState::Missing) => match self.select_backup(deadline).await {
+                Err(failure) => failure.into_observed(),
                 Ok(backup) => {
                     Observed::NotDone { evidence: format!("Backup {backup} would be restored"), before: Value::Null }
                 }
@@ -197,35 +204,38 @@ impl Action for Restore {
     }
 
     async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let until = until(context, CHANGE);
-        let place = self.place(context);
-        match self.state(context, until).await {
-            Err(halt) => return Ok(halt.not_sent()),
-            Ok(State::Missing) => {}
-            Ok(_) => return Ok(Applied::Accepted { evidence: format!("Restore {place} is there already") }),
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let object_ref = self.restore_ref(context);
+        match self.fetch_state(context, deadline).await {
+            Err(halt) => return Ok(halt.into_not_sent()),
+            Ok(RestoreState::Missing) => {}
+            Ok(_) => return Ok(Applied::Accepted { evidence: format!("Restore {object_ref} is there already") }),
         }
-        let backup = match self.backup(until).await {
+        let backup = match self.select_backup(deadline).await {
             Ok(backup) => backup,
-            Err(failure) => return Ok(failure.not_sent()),
+            Err(failure) => return Ok(failure.into_not_sent()),
         };
-        let object = self.new_object(context, &backup);
-        Ok(match self.cluster.create(context, &velero("Restore", "restores"), &object, until).await? {
-            Ok(_) => Applied::Accepted { evidence: format!("Restore {place} of Backup {backup} was created") },
-            Err(failure) => failure.applied(),
+        let object = self.build_restore(context, &backup);
+        Ok(match self.cluster.create(context, &velero_resource("Restore", "restores"), &object, deadline).await? {
+            Ok(_) => Applied::Accepted { evidence: format!("Restore {object_ref} of Backup {backup} was created") },
+            Err(failure) => failure.into_applied(),
         })
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {
-        let place = self.place(context);
-        match self.state(context, until(context, LOOK)).await {
-            Err(halt) => halt.verified(),
-            Ok(State::Completed { backup, warnings }) => Verified::Yes {
-                evidence: format!("Backup {backup} is restored by {place}{}", self.warned(context, warnings)),
-                outputs: Outputs::from([("backup".to_owned(), backup), ("restore".to_owned(), place.name)]),
+        let object_ref = self.restore_ref(context);
+        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Err(halt) => halt.into_verified(),
+            Ok(RestoreState::Completed { backup, warnings }) => Verified::Yes {
+                evidence: format!(
+                    "Backup {backup} is restored by {object_ref}{}",
+                    self.describe_warnings(context, warnings)
+                ),
+                outputs: Outputs::from([("backup".to_owned(), backup), ("restore".to_owned(), object_ref.name)]),
             },
-            Ok(State::Failed(reason)) => Verified::Failed { reason },
-            Ok(State::Running(evidence)) => Verified::NotYet { evidence },
-            Ok(State::Missing) => Verified::NotYet { evidence: format!("Restore {place} is not there") },
+            Ok(RestoreState::Failed(reason)) => Verified::Failed { reason },
+            Ok(RestoreState::Running(evidence)) => Verified::NotYet { evidence },
+            Ok(RestoreState::Missing) => Verified::NotYet { evidence: format!("Restore {object_ref} is not there") },
         }
     }
 

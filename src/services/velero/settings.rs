@@ -1,13 +1,13 @@
-//! Velero.
+//! Parameters of `velero.restore`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::services::action::needs::{Need, Needing, Verb};
-use crate::services::action::objects::Objects;
-use crate::services::kubernetes::settings::{in_cluster, is_name, name};
+use crate::services::action::needs::{RequiredPermissions, Requirement, Verb};
+use crate::services::action::objects::ObjectSelection;
+use crate::services::kubernetes::settings::{check_name, in_cluster, is_name};
 use crate::services::{Output, Parameters};
-use crate::settings::common::file_is_there;
+use crate::settings::common::validate_file;
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -60,7 +60,7 @@ pub enum Existing {
 }
 
 impl VeleroRestore {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[
         Output { name: "backup", meaning: "the Backup that was restored", sample: "daily-20260101030000" },
         Output { name: "restore", meaning: "the name of the Restore", sample: "failoverd-0123456789" },
@@ -68,23 +68,23 @@ impl VeleroRestore {
 }
 
 impl VeleroRestore {
-    fn on(&self) -> Vec<Objects> {
-        vec![self.cluster().all_of(&self.namespace, None)]
+    fn objects(&self) -> Vec<ObjectSelection> {
+        vec![self.cluster().in_namespace(&self.namespace, None)]
     }
 }
 
-impl Needing for VeleroRestore {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get], "backups.velero.io", |restore: &Self| {
+impl RequiredPermissions for VeleroRestore {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get], "backups.velero.io", |restore: &Self| {
             let backup = |name: &String| restore.cluster().object(&format!("{}/{name}", restore.namespace));
             restore.backup.iter().map(backup).collect()
         })
-        .only("with `backup`"),
-        Need::kubernetes(&[Verb::Get, Verb::List], "backups.velero.io", |restore: &Self| {
-            restore.schedule.iter().flat_map(|_| restore.on()).collect()
+        .conditional("with `backup`"),
+        Requirement::kubernetes(&[Verb::Get, Verb::List], "backups.velero.io", |restore: &Self| {
+            restore.schedule.iter().flat_map(|_| restore.objects()).collect()
         })
-        .only("with `schedule`"),
-        Need::kubernetes(&[Verb::Get, Verb::Create], "restores.velero.io", Self::on),
+        .conditional("with `schedule`"),
+        Requirement::kubernetes(&[Verb::Get, Verb::Create], "restores.velero.io", Self::objects),
     ];
 }
 
@@ -102,14 +102,14 @@ impl Parameters for VeleroRestore {
             (Some(backup), _) => format!("Backup {backup}"),
             (None, schedule) => format!("the newest Backup of {}", schedule.as_deref().unwrap_or_default()),
         };
-        let into = self.context.as_ref().map(|context| format!(" in {context}")).unwrap_or_default();
-        format!("restore of {from}{into}")
+        let context_suffix = self.context.as_ref().map(|context| format!(" in {context}")).unwrap_or_default();
+        format!("restore of {from}{context_suffix}")
     }
 
     fn touches(&self) -> Vec<Touch> {
         match self.include_namespaces.as_slice() {
             [] => vec![self.cluster().touch(None)],
-            some => some.iter().map(|namespace| self.cluster().touch(Some(namespace))).collect(),
+            namespaces => namespaces.iter().map(|namespace| self.cluster().touch(Some(namespace))).collect(),
         }
     }
 
@@ -132,13 +132,13 @@ impl Parameters for VeleroRestore {
         }
         for (key, text) in [("schedule", &self.schedule), ("backup", &self.backup)] {
             if text.as_ref().is_some_and(|text| !is_name(text)) {
-                name(report, &at.key(key), key, text.as_deref().unwrap_or_default());
+                check_name(report, &at.key(key), key, text.as_deref().unwrap_or_default());
             }
         }
-        name(report, &at.key("namespace"), "namespace", &self.namespace);
+        check_name(report, &at.key("namespace"), "namespace", &self.namespace);
         for (index, namespace) in self.include_namespaces.iter().enumerate() {
-            name(report, &at.key("include_namespaces").index(index), "namespace", namespace);
+            check_name(report, &at.key("include_namespaces").index(index), "namespace", namespace);
         }
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }

@@ -1,4 +1,5 @@
-//! Other probes over a period: latency and failures that a single look does not show.
+//! The window probe, which aggregates other probes over a period to detect latency and failures that a single check
+//! does not show.
 
 mod settings;
 

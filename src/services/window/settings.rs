@@ -1,4 +1,4 @@
-//! A window over what other probes saw.
+//! Parameters of the window probe.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,13 +7,13 @@ use crate::ports::AnyProbe;
 use crate::probing::{ProbeBuildError, ProbeContext};
 use crate::services::probe::causes::{degraded, unknown};
 use crate::services::{CauseRow, ProbeParameters};
-use crate::settings::common::{at_least_one, not_zero};
+use crate::settings::common::{validate_at_least_one, validate_nonzero};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{BurnRate, CauseKind, HumanDuration, LatencyLimit, WindowSettings};
 
-/// Fewer looks than that are chance.
-const FEWEST: u32 = 20;
+/// Default minimum number of checks. Fewer are not statistically meaningful.
+const DEFAULT_MIN_CHECKS: u32 = 20;
 
 /// Detects gray failure: targets that answer, but too slowly, or not always. The window evaluates the checks of
 /// other probes over a period and sends no requests itself. It is degraded if a limit is exceeded; the cause shows
@@ -95,12 +95,12 @@ fn an_hour() -> HumanDuration {
     HumanDuration::secs(3600)
 }
 
-/// The SRE workbook's for a page: 2 % of the budget of 30 days within an hour.
+/// The SRE workbook's paging threshold: 2 % of a 30-day budget within an hour.
 fn page() -> f64 {
     14.4
 }
 
-/// What it can see.
+/// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
     degraded(CauseKind::SlowWindow, "a percentile of the latency exceeds its limit"),
     degraded(CauseKind::ErrorRatio, "the share of failed checks exceeds `error_ratio`"),
@@ -110,18 +110,18 @@ const CAUSES: &[CauseRow] = &[
 ];
 
 impl WindowProbe {
-    /// Its limits of latency, as they are written.
+    /// Returns each latency limit with its key and percentile.
     fn percentiles(&self) -> [(&'static str, u8, Option<HumanDuration>); 4] {
         [("p50", 50, self.p50), ("p90", 90, self.p90), ("p95", 95, self.p95), ("p99", 99, self.p99)]
     }
 
-    /// What the brain knows of it.
+    /// Converts the parameters to the engine's window settings.
     pub(crate) fn settings(&self) -> WindowSettings {
         let limit = |(_, percentile, at_most): (_, _, Option<_>)| Some(LatencyLimit { percentile, at_most: at_most? });
         let mut settings = WindowSettings {
             of: self.of.iter().map(|name| name.as_str().into()).collect(),
             over: self.over,
-            at_least: FEWEST,
+            at_least: DEFAULT_MIN_CHECKS,
             latency: self.percentiles().into_iter().filter_map(limit).collect(),
             error_ratio: self.error_ratio,
             burn_rate: self.burn_rate.as_ref().map(|burn| BurnRate {
@@ -131,10 +131,11 @@ impl WindowProbe {
                 long: burn.long,
             }),
         };
-        // A ratio that is none was told.
-        let needed =
-            Some(settings.needed()).filter(|needed| (1.0..1e6).contains(needed)).map_or(FEWEST, |it| it as u32);
-        settings.at_least = self.at_least.unwrap_or(needed.max(FEWEST));
+        // An invalid ratio has already been reported by validation.
+        let needed = Some(settings.required_samples())
+            .filter(|needed| (1.0..1e6).contains(needed))
+            .map_or(DEFAULT_MIN_CHECKS, |count| count as u32);
+        settings.at_least = self.at_least.unwrap_or(needed.max(DEFAULT_MIN_CHECKS));
         settings
     }
 }
@@ -144,8 +145,8 @@ impl ProbeParameters for WindowProbe {
     const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES];
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        not_zero(report, &at.key("over"), Some(self.over));
-        at_least_one(report, &at.key("at_least"), self.at_least);
+        validate_nonzero(report, &at.key("over"), Some(self.over));
+        validate_at_least_one(report, &at.key("at_least"), self.at_least);
         let limits = self.percentiles();
         if limits.iter().all(|(.., limit)| limit.is_none()) && self.error_ratio.is_none() && self.burn_rate.is_none() {
             report.error(
@@ -156,24 +157,24 @@ impl ProbeParameters for WindowProbe {
             );
         }
         for (key, _, limit) in limits {
-            not_zero(report, &at.key(key), limit);
+            validate_nonzero(report, &at.key(key), limit);
         }
         if let Some(ratio) = self.error_ratio {
-            between(report, &at.key("error_ratio"), ratio, "0.02");
+            check_open_share(report, &at.key("error_ratio"), ratio, "0.02");
         }
         if let Some(burn) = &self.burn_rate {
             burn.check(&at.key("burn_rate"), report);
         }
-        let needed = self.settings().needed();
-        if let Some(given) = self.at_least
-            && given > 0
+        let needed = self.settings().required_samples();
+        if let Some(configured) = self.at_least
+            && configured > 0
             && needed.is_finite()
-            && f64::from(given) < needed
+            && f64::from(configured) < needed
         {
             report.warn(
                 "one_look_decides",
                 &at.key("at_least"),
-                format!("of {given} looks a single bad one crosses a limit"),
+                format!("of {configured} looks a single bad one crosses a limit"),
                 format!("write {needed} or more, or leave it out"),
             );
         }
@@ -186,8 +187,8 @@ impl ProbeParameters for WindowProbe {
 
 impl WindowBurnRate {
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        between(report, &at.key("slo"), self.slo, "0.999");
-        not_zero(report, &at.key("short"), Some(self.short));
+        check_open_share(report, &at.key("slo"), self.slo, "0.999");
+        validate_nonzero(report, &at.key("short"), Some(self.short));
         if self.short >= self.long {
             report.error(
                 "bad_window",
@@ -196,15 +197,15 @@ impl WindowBurnRate {
                 "write for example short = \"5m\", long = \"1h\"",
             );
         }
-        let most = 1.0 / (1.0 - self.slo);
+        let max_rate = 1.0 / (1.0 - self.slo);
         if self.above.is_nan() || self.above <= 0.0 {
             report.error("bad_burn_rate", &at.key("above"), "a burn rate is above 0", "write for example 14.4");
-        } else if self.slo > 0.0 && self.slo < 1.0 && self.above >= most {
+        } else if self.slo > 0.0 && self.slo < 1.0 && self.above >= max_rate {
             report.error(
                 "never_crossed",
                 &at.key("above"),
                 format!(
-                    "with all looks failed the budget of {} burns at {most:.1}, never above {}",
+                    "with all looks failed the budget of {} burns at {max_rate:.1}, never above {}",
                     self.slo, self.above
                 ),
                 "write a smaller `above`",
@@ -213,8 +214,8 @@ impl WindowBurnRate {
     }
 }
 
-/// A share that can be crossed from both sides.
-fn between(report: &mut Report<'_>, at: &Path, share: f64, example: &str) {
+/// Requires a share strictly between 0 and 1, so that it can be crossed in both directions.
+fn check_open_share(report: &mut Report<'_>, at: &Path, share: f64, example: &str) {
     if !(share > 0.0 && share < 1.0) {
         report.error("bad_share", at, "this share is above 0 and below 1", format!("write for example {example}"));
     }

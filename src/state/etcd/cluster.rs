@@ -1,4 +1,4 @@
-//! The cluster as the daemon sees it, and what that handle shares with the keeper.
+//! The daemon's handle to the cluster, and the state that it shares with the elector.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,63 +11,69 @@ use tokio_util::sync::CancellationToken;
 
 use super::journal::lock;
 use super::keys::Keys;
-use super::remote::Remote;
-use super::{Asked, MemberCard, Others, SideJournal, requests};
+use super::remote::EtcdClient;
+use super::{ForwardedRequest, MemberInfo, PeerState, StandaloneJournal, requests};
 use crate::state::chain::Tail;
 use kernel::journal::lease::Lease;
 use kernel::journal::peers::Peers;
 use kernel::model::{MonoTime, Term, VantageId};
 
-/// What the handles of one member share.
+/// State shared by the handles of one member.
 pub struct Shared {
-    pub(super) remote: Remote,
+    pub(super) remote: EtcdClient,
     pub(super) keys: Keys,
     pub(super) lease: Mutex<Lease>,
-    /// Where the journal ends, as far as this member has it, and the revision of the key that says so.
+    /// The end of the journal as known to this member, and the revision of the tail key.
     pub(super) tail: Mutex<(Tail, i64)>,
     pub(super) runtime: Handle,
-    pub(super) shown: String,
+    pub(super) display_url: String,
     pub(super) ttl: Duration,
-    pub(super) me: MemberCard,
-    pub(super) decides: Mutex<BTreeMap<String, String>>,
+    pub(super) local_member: MemberInfo,
+    pub(super) config_hashes: Mutex<BTreeMap<String, String>>,
     pub(super) members: Vec<VantageId>,
-    pub(super) wishes: Mutex<Wishes>,
+    pub(super) resign_request: Mutex<ResignRequest>,
     pub(super) wake: Notify,
     pub(super) keep_records: u64,
-    pub(super) side: Mutex<SideJournal>,
+    pub(super) standalone_journal: Mutex<StandaloneJournal>,
     pub(super) peers: Mutex<Peers>,
-    /// The file of [`Peers::awaited`].
-    pub(super) awaited: PathBuf,
-    /// How long the last look took, or why the last round came to nothing.
-    pub(super) store: Mutex<Result<Duration, String>>,
+    /// Path of the file that persists [`Peers::awaited`].
+    pub(super) awaited_path: PathBuf,
+    /// Latency of the last snapshot read, or the error of the last round.
+    pub(super) store_health: Mutex<Result<Duration, String>>,
 }
 
 impl Shared {
-    /// How this member shows itself now.
-    pub(super) fn card(&self) -> MemberCard {
-        // First: whoever hears that it is apart no more, hears of the records that ended it.
-        let apart = lock(&self.side).is_apart();
-        MemberCard { apart, records: lock(&self.tail).0.seq, decides: lock(&self.decides).clone(), ..self.me.clone() }
+    /// Returns the information that this member currently publishes.
+    pub(super) fn member_info(&self) -> MemberInfo {
+        // Read this first, so that a member that sees the standalone flag cleared also sees the records that cleared
+        // it.
+        let is_standalone = lock(&self.standalone_journal).is_standalone();
+        MemberInfo {
+            apart: is_standalone,
+            records: lock(&self.tail).0.seq,
+            decides: lock(&self.config_hashes).clone(),
+            ..self.local_member.clone()
+        }
     }
 }
 
-/// What the daemon wants of the keeper.
+/// The daemon's request to the elector to resign.
 #[derive(Default)]
-pub(super) struct Wishes {
-    /// This term is over, whatever the cluster says.
-    pub(super) give_up: Option<Term>,
-    /// Who shall lead in its place.
-    pub(super) heir: Option<VantageId>,
+pub(super) struct ResignRequest {
+    /// The term to resign, even if its lease is still valid.
+    pub(super) term: Option<Term>,
+    /// The member that should lead next.
+    pub(super) successor: Option<VantageId>,
 }
 
-/// A clock that also runs while the machine sleeps: a lease does not wait for it.
+/// Reads a monotonic clock that keeps running while the machine is suspended, as a lease does.
 pub(super) fn now() -> MonoTime {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let (seconds, nanos) = (u64::try_from(time.tv_sec).unwrap_or(0), u64::try_from(time.tv_nsec).unwrap_or(0));
     MonoTime(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
 }
 
-/// The cluster, as the daemon sees it.
+/// The daemon's handle to the cluster.
 pub struct Cluster {
     pub(super) shared: Arc<Shared>,
     pub(super) stop: CancellationToken,
@@ -75,65 +81,65 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The other members.
-    pub fn others(&self) -> Others {
-        Others(Arc::clone(&self.shared))
+    /// Returns a handle to the state of the other members.
+    pub fn peers(&self) -> PeerState {
+        PeerState(Arc::clone(&self.shared))
     }
 
-    /// What this member wrote without the cluster. The journal waits while it is held.
-    pub fn side(&self) -> MutexGuard<'_, SideJournal> {
-        lock(&self.shared.side)
+    /// Locks the journal of records written in standalone mode. Journal writes block while the guard is held.
+    pub fn standalone_journal(&self) -> MutexGuard<'_, StandaloneJournal> {
+        lock(&self.shared.standalone_journal)
     }
 
-    /// Why this member may not act now; `None` where it may.
-    pub fn may_not_act(&self) -> Option<String> {
-        self.shared.may_act().err().map(|why| why.to_string())
+    /// Returns the reason why this member may not act now, or `None` if it may.
+    pub fn act_denial(&self) -> Option<String> {
+        self.shared.may_act().err().map(|reason| reason.to_string())
     }
 
-    /// The term under which it may act.
-    pub fn acts_under(&self) -> Option<Term> {
+    /// Returns the term under which this member may act now.
+    pub fn acting_term(&self) -> Option<Term> {
         self.shared.may_act().ok()
     }
 
-    /// This member leads no more under that term, also where its lease goes on.
-    pub fn give_up(&self, term: Term) {
-        self.hand_over(term, None);
+    /// Resigns leadership of `term`, even if the lease is still valid.
+    pub fn resign(&self, term: Term) {
+        self.transfer_leadership(term, None);
     }
 
-    /// As [`Self::give_up`], and that member shall lead.
-    pub fn hand_over(&self, term: Term, heir: Option<VantageId>) {
-        lock(&self.shared.lease).lost();
-        *lock(&self.shared.wishes) = Wishes { give_up: Some(term), heir };
+    /// Like [`Self::give_up`], and names the member that should lead next.
+    pub fn transfer_leadership(&self, term: Term, successor: Option<VantageId>) {
+        lock(&self.shared.lease).on_lost();
+        *lock(&self.shared.resign_request) = ResignRequest { term: Some(term), successor };
         self.shared.wake.notify_one();
     }
 
-    /// This member decides by another configuration from now on.
-    pub fn set_decides(&self, decides: BTreeMap<String, String>) {
-        *lock(&self.shared.decides) = decides;
+    /// Sets the configuration hashes that this member publishes.
+    pub fn set_config_hashes(&self, hashes: BTreeMap<String, String>) {
+        *lock(&self.shared.config_hashes) = hashes;
     }
 
-    /// Hands a command on to the leader, and waits for what becomes of it.
-    pub fn forward(&self, asked: Asked) -> impl Future<Output = super::Reply> + Send + 'static {
-        requests::forward(Arc::clone(&self.shared), asked)
+    /// Forwards a command to the leader and waits for the result.
+    pub fn forward(&self, request: ForwardedRequest) -> impl Future<Output = super::Reply> + Send + 'static {
+        requests::forward(Arc::clone(&self.shared), request)
     }
 
-    /// Hands on what nobody waits for. What does not arrive is in this member's log.
-    pub fn note(&self, asked: Asked) {
+    /// Forwards a request without waiting for a reply. A failure is logged on this member.
+    pub fn forward_detached(&self, request: ForwardedRequest) {
         let shared = Arc::clone(&self.shared);
-        self.shared.runtime.spawn(async move { requests::note(&shared, &asked).await });
+        self.shared.runtime.spawn(async move { requests::forward_detached(&shared, &request).await });
     }
 
-    /// Of the leader: what became of a command that was handed on.
-    pub fn answer(&self, id: String, reply: super::Reply) {
+    /// Publishes the leader's reply to a forwarded command.
+    pub fn send_reply(&self, id: String, reply: super::Reply) {
         let shared = Arc::clone(&self.shared);
-        self.shared.runtime.spawn(async move { requests::answer(&shared, &id, &reply).await });
+        self.shared.runtime.spawn(async move { requests::send_reply(&shared, &id, &reply).await });
     }
 
-    /// Gives the lease back, so that another member takes over at once. Blocks for a moment.
-    pub fn finish(&mut self) {
+    /// Revokes the lease, so that another member takes over immediately. Blocks briefly.
+    pub fn shutdown(&mut self) {
         self.stop.cancel();
         if let Some(thread) = self.thread.take() {
-            let _it_only_ends = thread.join();
+            let _joined = thread.join();
         }
     }
 }

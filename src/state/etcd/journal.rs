@@ -1,60 +1,63 @@
-//! The journal of a member: written to the cluster, then to its own copy.
+//! A member's journal, written first to etcd and then to the local replica.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use super::cluster::Shared;
-use super::remote::Unreachable;
-use super::roll::{row_text, tail_text};
-use super::wire::{Compare, Op, Outcome, Txn};
+use super::remote::EtcdError;
+use super::roll::{encode_row, encode_tail};
+use super::wire::{Compare, Op, Txn, TxnResponse};
 use crate::ports::{Authority, Denied, Journal, JournalError};
 use crate::state::chain::{Row, Tail};
 use crate::state::crash;
 use crate::state::{SqliteAuthority, SqliteJournal};
-use kernel::journal::lease::MayNot;
+use kernel::journal::lease::LeaseError;
 use kernel::model::{Epoch, Record, Term};
 
-/// So many records are written in one transaction: etcd takes 128 operations by default.
-pub(super) const ROWS: usize = 100;
-/// And no more than so many bytes: etcd takes requests of 1.5 MiB by default (`--max-request-bytes`), and the plans of a
-/// hundred services that fall at once may come to more.
-pub(super) const BYTES: usize = 512 << 10;
-/// Between two times that the same transaction is sent.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Maximum number of records per transaction. etcd allows 128 operations by default.
+pub(super) const MAX_TXN_ROWS: usize = 100;
+/// Maximum bytes per transaction. etcd accepts requests of 1.5 MiB by default (`--max-request-bytes`), and the plans of
+/// a hundred services that fail at once may exceed that.
+pub(super) const MAX_TXN_BYTES: usize = 512 << 10;
+/// Delay before a transaction is resent.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// So many records are read from the copy, or removed from the cluster, at one go.
-pub(super) const BATCH: u64 = 5_000;
+/// Number of records read from the replica, or deleted from etcd, at a time.
+pub(super) const BATCH_SIZE: u64 = 5_000;
 
-/// How many of these rows go into one transaction.
-pub(super) fn fitting(rows: &[Row]) -> usize {
+/// Returns the number of leading rows that fit into one transaction.
+pub(super) fn txn_row_count(rows: &[Row]) -> usize {
     let mut bytes = 0;
-    let fit = rows.iter().take(ROWS).take_while(|row| {
+    let fitting_rows = rows.iter().take(MAX_TXN_ROWS).take_while(|row| {
         bytes += row.entry.len();
-        bytes <= BYTES
+        bytes <= MAX_TXN_BYTES
     });
-    fit.count().max(1).min(rows.len())
+    fitting_rows.count().max(1).min(rows.len())
 }
 
-/// The journal of a member.
+/// The journal of a cluster member.
 pub struct EtcdJournal {
     pub(super) shared: Arc<Shared>,
     pub(super) local: SqliteJournal,
 }
 
 impl EtcdJournal {
-    fn error(&self, reason: impl Into<String>) -> JournalError {
-        JournalError::Write { path: self.shared.shown.clone(), reason: reason.into() }
+    fn write_error(&self, reason: impl Into<String>) -> JournalError {
+        JournalError::Write { path: self.shared.display_url.clone(), reason: reason.into() }
     }
 
-    /// Writes to the cluster, and waits for it; the renewals go on meanwhile.
+    /// Writes rows to etcd and blocks until done. Lease renewals continue meanwhile.
     fn write(&self, rows: Vec<Row>, tail: Tail) -> Result<(), JournalError> {
-        let (done, outcome) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         let shared = Arc::clone(&self.shared);
         self.shared.runtime.spawn(async move {
-            let _nobody_waits = done.send(append(&shared, &rows, &tail).await);
+            let _disconnected = sender.send(append(&shared, &rows, &tail).await);
         });
-        // The task ends by itself with the half of the lease in which it may write.
-        outcome.recv().map_err(|_| self.error("the thread of the store has ended"))?.map_err(|why| self.error(why))
+        // No timeout is needed: the task ends with the half of the lease in which it may write.
+        receiver
+            .recv()
+            .map_err(|_| self.write_error("the thread of the store has ended"))?
+            .map_err(|reason| self.write_error(reason))
     }
 }
 
@@ -68,32 +71,32 @@ impl Journal for EtcdJournal {
     }
 
     fn append(&mut self, records: &[Record]) -> Result<(), JournalError> {
-        let mut side = lock(&self.shared.side);
-        if side.grants.is_some() {
-            return side.append(records);
+        let mut standalone = lock(&self.shared.standalone_journal);
+        if standalone.grants.is_some() {
+            return standalone.append(records);
         }
-        drop(side);
-        let mut rest = records;
-        while !rest.is_empty() {
+        drop(standalone);
+        let mut remaining = records;
+        while !remaining.is_empty() {
             let mut tail = self.local.tail();
             let (mut rows, mut bytes) = (Vec::new(), 0);
-            for record in rest {
+            for record in remaining {
                 let (row, next) = tail
-                    .follow(record)
-                    .map_err(|reason| self.error(format!("record {} was refused: {reason}", record.seq)))?;
+                    .append(record)
+                    .map_err(|reason| self.write_error(format!("record {} was refused: {reason}", record.seq)))?;
                 bytes += row.entry.len();
-                if !rows.is_empty() && (rows.len() == ROWS || bytes > BYTES) {
+                if !rows.is_empty() && (rows.len() == MAX_TXN_ROWS || bytes > MAX_TXN_BYTES) {
                     break;
                 }
                 rows.push(row);
                 tail = next;
             }
-            let (written, later) = rest.split_at(rows.len());
+            let (written, unwritten) = remaining.split_at(rows.len());
             crash::point(format_args!("cluster:before"));
             self.write(rows, tail.clone())?;
             crash::point(format_args!("cluster:after"));
             self.local.append(written)?;
-            rest = later;
+            remaining = unwritten;
         }
         Ok(())
     }
@@ -107,60 +110,62 @@ impl Journal for EtcdJournal {
     }
 }
 
-/// Writes rows behind the tail that the cluster has, under our own term; sends the same transaction again until
-/// its outcome is known, or until we may not write any more.
+/// Appends rows to the journal in etcd under this member's term. Resends the same transaction until its outcome is
+/// known or this member may no longer write.
 async fn append(shared: &Shared, rows: &[Row], tail: &Tail) -> Result<(), String> {
-    let mut is_told = false;
+    let mut has_warned = false;
     loop {
-        let term = shared.may_act().map_err(|why| format!("{why}"))?;
-        let known = shared.tail_revision();
-        let transaction = transaction(shared, term, known, rows, tail);
-        let sent = shared.remote.txn(transaction).await;
-        match sent {
-            Ok(answer) if answer.succeeded => {
-                let revision = answer.revision();
+        let term = shared.may_act().map_err(|reason| format!("{reason}"))?;
+        let tail_revision = shared.tail_revision();
+        let transaction = build_append_txn(shared, term, tail_revision, rows, tail);
+        let result = shared.remote.txn(transaction).await;
+        match result {
+            Ok(response) if response.succeeded => {
+                let revision = response.revision();
                 shared.set_tail(tail.clone(), revision);
                 return Ok(());
             }
-            Ok(answer) => return settled(shared, answer, tail),
-            // An earlier sending may have been written all the same: then it is read again as the cluster has it.
-            Err(why @ Unreachable::Full(_)) => return Err(why.to_string()),
-            Err(why) => {
-                if !std::mem::replace(&mut is_told, true) {
-                    tracing::warn!(%why, "the outcome of a write to the journal is not known: the same is sent again");
+            Ok(response) => return resolve_failed_txn(shared, response, tail),
+            // An earlier attempt may still have succeeded. In that case the records are read back from etcd later.
+            Err(reason @ EtcdError::Full(_)) => return Err(reason.to_string()),
+            Err(reason) => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(why = %reason, "the outcome of a write to the journal is not known: the same is sent again");
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
 }
 
-/// The transaction did not hold: because an earlier sending of it did, or because this member leads no more.
-fn settled(shared: &Shared, outcome: Outcome, tail: &Tail) -> Result<(), String> {
-    let found: Vec<_> = outcome.found().collect();
-    let value = |place: usize| found.get(place)?.first();
-    if let Some(end) = value(0)
-        && end.value == tail_text(tail).as_bytes()
+/// Interprets a transaction whose conditions failed: either an earlier attempt succeeded, or this member is no longer
+/// the leader.
+fn resolve_failed_txn(shared: &Shared, outcome: TxnResponse, tail: &Tail) -> Result<(), String> {
+    let ranges: Vec<_> = outcome.into_ranges().collect();
+    let value = |index: usize| ranges.get(index)?.first();
+    if let Some(stored_tail) = value(0)
+        && stored_tail.value == encode_tail(tail).as_bytes()
     {
-        shared.set_tail(tail.clone(), end.mod_revision);
+        shared.set_tail(tail.clone(), stored_tail.mod_revision);
         return Ok(());
     }
     let leader = value(1).map_or("nobody".to_owned(), |key| String::from_utf8_lossy(&key.value).into_owned());
     Err(format!("{leader} leads, by the cluster"))
 }
 
-fn transaction(shared: &Shared, term: Term, known: i64, rows: &[Row], tail: &Tail) -> Txn {
+fn build_append_txn(shared: &Shared, term: Term, tail_revision: i64, rows: &[Row], tail: &Tail) -> Txn {
     let keys = &shared.keys;
     let leader = i64::try_from(term.0).unwrap_or(i64::MAX);
-    let holds = vec![Compare::created(keys.leader(), leader), Compare::modified(keys.tail(), known)];
+    let conditions = vec![Compare::created(keys.leader(), leader), Compare::modified(keys.tail(), tail_revision)];
     let seq = |row: &Row| u64::try_from(row.seq).unwrap_or(0);
-    let mut writes: Vec<Op> = rows.iter().map(|row| Op::put(keys.record(seq(row)), row_text(row))).collect();
-    writes.push(Op::put(keys.tail(), tail_text(tail)));
-    let looks = vec![Op::get(keys.tail()), Op::get(keys.leader())];
-    Txn { when: holds, then: writes, otherwise: looks }
+    let mut writes: Vec<Op> = rows.iter().map(|row| Op::put(keys.record(seq(row)), encode_row(row))).collect();
+    writes.push(Op::put(keys.tail(), encode_tail(tail)));
+    let reads = vec![Op::get(keys.tail()), Op::get(keys.leader())];
+    Txn { when: conditions, then: writes, otherwise: reads }
 }
 
-/// Who may call, for a member: the one that leads, in the first half of its lease, under the highest epoch.
+/// The authority of a cluster member. Permits calls only by the leader, in the first half of its lease, under the
+/// highest epoch.
 #[derive(Clone)]
 pub struct EtcdAuthority {
     pub(super) shared: Arc<Shared>,
@@ -169,18 +174,18 @@ pub struct EtcdAuthority {
 
 impl Authority for EtcdAuthority {
     fn permit(&self, epoch: Epoch) -> Result<(), Denied> {
-        // Without the cluster a person's word stands in for the lease.
-        if let Some(grants) = &lock(&self.shared.side).grants {
+        // In standalone mode an operator's authorization replaces the lease.
+        if let Some(grants) = &lock(&self.shared.standalone_journal).grants {
             return match self.local.in_doubt() {
-                Some(why) => Err(Denied::StoreInDoubt(why)),
+                Some(reason) => Err(Denied::StoreInDoubt(reason)),
                 None if grants.may_call(epoch) => Ok(()),
                 None => Err(Denied::LeaseOver),
             };
         }
         self.local.permit(epoch)?;
-        // Last: nothing that takes time comes between this and the call.
-        self.shared.may_act().map_err(|why| match why {
-            MayNot::NotLeading | MayNot::Waning { .. } | MayNot::Over { .. } => Denied::LeaseOver,
+        // Check the lease last, so that nothing slow comes between this check and the call.
+        self.shared.may_act().map_err(|reason| match reason {
+            LeaseError::NotLeading | LeaseError::Waning { .. } | LeaseError::Over { .. } => Denied::LeaseOver,
         })?;
         crash::point(format_args!("permitted"));
         Ok(())
@@ -188,8 +193,8 @@ impl Authority for EtcdAuthority {
 }
 
 impl Shared {
-    /// The term under which this member may act now.
-    pub(super) fn may_act(&self) -> Result<Term, MayNot> {
+    /// Returns the term under which this member may act now.
+    pub(super) fn may_act(&self) -> Result<Term, LeaseError> {
         self.lease.lock().unwrap_or_else(PoisonError::into_inner).may_act(super::cluster::now())
     }
 

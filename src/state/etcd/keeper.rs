@@ -1,5 +1,5 @@
-//! What keeps a member in touch with the cluster: it renews the lease, looks who leads, reads what the leader
-//! wrote, and takes the lead where nobody has it.
+//! The election loop of a member. It renews the lease, observes the leader, replicates the leader's records, and
+//! campaigns when there is no leader.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -7,165 +7,168 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use super::cluster::{Cluster, Shared, Wishes, now};
+use super::cluster::{Cluster, ResignRequest, Shared, now};
 use super::journal::{EtcdAuthority, EtcdJournal, lock};
 use super::keys::Keys;
-use super::look::{Look, look};
-use super::put_back::put_back;
-use super::remote::{Remote, Unreachable};
-use super::roll::{self, RollError, tail_seq};
+use super::look::{ClusterSnapshot, fetch_snapshot};
+use super::put_back::restore_missing_records;
+use super::remote::{EtcdClient, EtcdError};
+use super::roll::{self, ReplicationError, parse_tail_seq};
 use super::trim::Trimmer;
-use super::{EtcdSettings, MemberCard, Others, SideJournal, StoreEvent, mark, others, requests};
+use super::{EtcdSettings, MemberInfo, PeerState, StandaloneJournal, StoreEvent, mark, others, requests};
 use crate::state::{SqliteAuthority, SqliteJournal};
-use kernel::journal::campaign::{Unproven, may_campaign, proven};
+use kernel::journal::campaign::{UnverifiedJournal, may_campaign, verify_journal};
 use kernel::journal::lease::Lease;
 use kernel::journal::peers::Peers;
 use kernel::journal::restore::Copies;
 use kernel::model::{MonoTime, Term, VantageId};
 
-/// Joins the cluster. `local` is this member's copy of the journal. Returns at once: what becomes of it comes as
-/// events.
+/// Joins the cluster, with `journal` as this member's replica. Returns immediately and reports progress through
+/// `events`.
 ///
 /// # Errors
-/// Where there is no thread for it, or a file beside the copy cannot be read.
+/// Returns an error if the thread cannot be spawned or a file next to the replica cannot be read.
 pub fn start(
     settings: &EtcdSettings,
-    me: MemberCard,
+    local_member: MemberInfo,
     (journal, authority): (SqliteJournal, SqliteAuthority),
     events: mpsc::Sender<StoreEvent>,
 ) -> std::io::Result<(EtcdJournal, EtcdAuthority, Cluster)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let awaited = crate::state::schema::beside(&journal.shared.path, ".awaited");
-    let peers =
-        Peers::new(me.name.clone(), &settings.members, others::awaited(&awaited).map_err(std::io::Error::other)?);
+    let awaited_path = crate::state::schema::with_suffix(&journal.shared.path, ".awaited");
+    let peers = Peers::new(
+        local_member.name.clone(),
+        &settings.members,
+        others::load_awaited(&awaited_path).map_err(std::io::Error::other)?,
+    );
     let shared = Arc::new(Shared {
-        side: Mutex::new(SideJournal::open(&journal.shared.path).map_err(std::io::Error::other)?),
+        standalone_journal: Mutex::new(StandaloneJournal::open(&journal.shared.path).map_err(std::io::Error::other)?),
         peers: Mutex::new(peers),
-        awaited,
-        store: Mutex::new(Err("etcd has not answered yet".to_owned())),
+        awaited_path,
+        store_health: Mutex::new(Err("etcd has not answered yet".to_owned())),
         keep_records: settings.keep_records,
-        remote: Remote::new(settings),
+        remote: EtcdClient::new(settings),
         keys: Keys::new(&settings.prefix),
         lease: Mutex::new(Lease::new(settings.ttl)),
         tail: Mutex::new((journal.tail(), 0)),
         runtime: runtime.handle().clone(),
-        shown: format!("etcd://{}/{}", settings.endpoints.join(","), settings.prefix.trim_matches('/')),
+        display_url: format!("etcd://{}/{}", settings.endpoints.join(","), settings.prefix.trim_matches('/')),
         ttl: settings.ttl,
-        decides: Mutex::new(me.decides.clone()),
-        me,
+        config_hashes: Mutex::new(local_member.decides.clone()),
+        local_member,
         members: settings.members.clone(),
-        wishes: Mutex::default(),
+        resign_request: Mutex::default(),
         wake: Notify::new(),
     });
     let stop = CancellationToken::new();
-    let mut keeper = Keeper::new(Arc::clone(&shared), journal.reader(), events);
-    let until = stop.clone();
-    let work = move || runtime.block_on(async move { keeper.run(&until).await });
+    let mut elector = Elector::new(Arc::clone(&shared), journal.reader(), events);
+    let stop_token = stop.clone();
+    let work = move || runtime.block_on(async move { elector.run(&stop_token).await });
     let thread = std::thread::Builder::new().name("etcd".into()).spawn(work)?;
     let cluster = Cluster { shared: Arc::clone(&shared), stop, thread: Some(thread) };
     let journal = EtcdJournal { shared: Arc::clone(&shared), local: journal };
     Ok((journal, EtcdAuthority { shared, local: authority }, cluster))
 }
 
-struct Keeper {
+struct Elector {
     shared: Arc<Shared>,
-    /// This member's copy of the journal.
-    copy: SqliteJournal,
+    /// This member's replica of the journal.
+    replica: SqliteJournal,
     events: mpsc::Sender<StoreEvent>,
-    /// The lease of this member, and from before its newest renewal was sent.
+    /// This member's lease ID, and the time just before its latest renewal was sent.
     lease: Option<(i64, MonoTime)>,
-    /// The term that was told.
-    told_term: Option<Term>,
-    told_leader: Option<Option<VantageId>>,
-    told_members: Vec<MemberCard>,
-    told_trouble: Option<String>,
-    /// When the cluster last answered as it should.
-    reached: MonoTime,
-    /// Lets others go first until then.
-    modest_until: MonoTime,
-    /// When this member began, and since when it knows that nobody leads.
-    began: MonoTime,
-    free_since: Option<MonoTime>,
-    /// When the store last had a leader, or did not answer.
-    unsettled: MonoTime,
-    /// When it last did not answer: another member may have begun to lead without it until then.
-    unusable: MonoTime,
-    /// From before the newest look, and how long that took.
-    looked: (MonoTime, Duration),
-    /// This member has all that was written until then.
-    caught_up: Option<MonoTime>,
+    /// The term last reported to the daemon.
+    reported_term: Option<Term>,
+    reported_leader: Option<Option<VantageId>>,
+    reported_members: Vec<MemberInfo>,
+    reported_error: Option<String>,
+    /// Time of the last successful round.
+    last_success: MonoTime,
+    /// This member lets others campaign first until this time.
+    campaign_backoff_until: MonoTime,
+    /// The time at which this member started. `leaderless_since` is when it first saw that there is no leader.
+    started_at: MonoTime,
+    leaderless_since: Option<MonoTime>,
+    /// The last time at which etcd had a leader or was unreachable.
+    last_unsettled: MonoTime,
+    /// The last time at which etcd was unreachable. Until then another member may have entered standalone mode.
+    last_unreachable: MonoTime,
+    /// Start time and latency of the latest snapshot read.
+    last_read: (MonoTime, Duration),
+    /// This member has every record written before this time.
+    caught_up_at: Option<MonoTime>,
     trimmer: Trimmer,
 }
 
-/// Why a round came to nothing.
-enum Trouble {
-    Roll(RollError),
-    /// The journal is of a newer version.
+/// The reason why an election round failed.
+enum ElectionError {
+    Replication(ReplicationError),
+    /// The journal has a newer schema version.
     Schema {
         journal: u32,
-        known: u32,
+        supported: u32,
     },
-    /// It may not be the one that the members wrote.
-    Unproven(Unproven),
-    /// That member has to bring its records first.
-    Apart(VantageId),
-    /// A process that began earlier has this name too.
-    Twin(VantageId),
+    /// The journal in etcd may not be the one that the members wrote.
+    Unproven(UnverifiedJournal),
+    /// The named member must first merge its standalone records.
+    StandalonePeer(VantageId),
+    /// A process that started earlier has the same name.
+    DuplicateName(VantageId),
 }
 
-impl From<Unreachable> for Trouble {
-    fn from(why: Unreachable) -> Self {
-        Self::Roll(why.into())
+impl From<EtcdError> for ElectionError {
+    fn from(reason: EtcdError) -> Self {
+        Self::Replication(reason.into())
     }
 }
 
-impl From<RollError> for Trouble {
-    fn from(why: RollError) -> Self {
-        Self::Roll(why)
+impl From<ReplicationError> for ElectionError {
+    fn from(reason: ReplicationError) -> Self {
+        Self::Replication(reason)
     }
 }
 
-impl std::fmt::Display for Trouble {
+impl std::fmt::Display for ElectionError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Roll(why) => why.fmt(f),
-            Self::Unproven(why) => why.fmt(f),
-            Self::Apart(name) => write!(
+            Self::Replication(reason) => reason.fmt(f),
+            Self::Unproven(reason) => reason.fmt(f),
+            Self::StandalonePeer(name) => write!(
                 f,
                 "{name} has led without the cluster, and has to reach etcd before anybody else leads. If it cannot, stop it"
             ),
-            Self::Twin(name) => write!(
+            Self::DuplicateName(name) => write!(
                 f,
                 "another daemon that started earlier is named {name} too: give each machine its own `daemon.name`"
             ),
-            Self::Schema { journal, known } => write!(
+            Self::Schema { journal, supported } => write!(
                 f,
-                "the journal is of schema {journal}, and this version ({}) reads {known}: upgrade this member",
+                "the journal is of schema {journal}, and this version ({}) reads {supported}: upgrade this member",
                 env!("CARGO_PKG_VERSION")
             ),
         }
     }
 }
 
-impl Keeper {
-    fn new(shared: Arc<Shared>, copy: SqliteJournal, events: mpsc::Sender<StoreEvent>) -> Self {
+impl Elector {
+    fn new(shared: Arc<Shared>, replica: SqliteJournal, events: mpsc::Sender<StoreEvent>) -> Self {
         Self {
             shared,
-            copy,
+            replica,
             events,
             lease: None,
-            told_term: None,
-            told_leader: None,
-            told_members: Vec::new(),
-            told_trouble: None,
-            reached: now(),
-            modest_until: MonoTime::ZERO,
-            began: now(),
-            free_since: None,
-            unsettled: now(),
-            unusable: MonoTime::ZERO,
-            looked: (now(), Duration::ZERO),
-            caught_up: None,
+            reported_term: None,
+            reported_leader: None,
+            reported_members: Vec::new(),
+            reported_error: None,
+            last_success: now(),
+            campaign_backoff_until: MonoTime::ZERO,
+            started_at: now(),
+            leaderless_since: None,
+            last_unsettled: now(),
+            last_unreachable: MonoTime::ZERO,
+            last_read: (now(), Duration::ZERO),
+            caught_up_at: None,
             trimmer: Trimmer::default(),
         }
     }
@@ -173,330 +176,346 @@ impl Keeper {
     async fn run(&mut self, stop: &CancellationToken) {
         let interval = lock(&self.shared.lease).renewal_interval();
         loop {
-            let round = self.round();
-            let trouble = tokio::select! {
+            let round = self.run_round();
+            let error = tokio::select! {
                 result = round => result.err(),
                 () = stop.cancelled() => break,
             };
-            if matches!(trouble, Some(Trouble::Roll(RollError::Unreachable(_)))) {
-                self.unsettled = now();
-                self.unusable = now();
+            if matches!(error, Some(ElectionError::Replication(ReplicationError::Unreachable(_)))) {
+                self.last_unsettled = now();
+                self.last_unreachable = now();
             }
-            *lock(&self.shared.store) = trouble.as_ref().map_or(Ok(self.looked.1), |why| Err(why.to_string()));
-            self.tell_reached(trouble).await;
+            *lock(&self.shared.store_health) =
+                error.as_ref().map_or(Ok(self.last_read.1), |reason| Err(reason.to_string()));
+            self.report_availability(error).await;
             tokio::select! {
                 () = tokio::time::sleep(interval) => {}
                 () = self.shared.wake.notified() => {}
                 () = stop.cancelled() => break,
             }
         }
-        lock(&self.shared.lease).lost();
+        lock(&self.shared.lease).on_lost();
         if let Some((id, _)) = self.lease.take() {
             let revoked = self.shared.remote.revoke(id).await;
-            if let Err(why) = revoked {
-                tracing::warn!(%why, "the lease could not be given back: another member takes over when it is over");
+            if let Err(reason) = revoked {
+                tracing::warn!(why = %reason, "the lease could not be given back: another member takes over when it is over");
             }
         }
     }
 
-    /// Says once that the cluster is out of reach, and once that it is back. Not before a lease would be over:
-    /// one member of the cluster that restarts is no news, nor are members that start one after the other.
-    async fn tell_reached(&mut self, trouble: Option<Trouble>) {
-        match trouble {
+    /// Reports once that etcd is unavailable and once that it has recovered. Waits for one lease duration first, so
+    /// that a restarting etcd node or a staggered start of the members is not reported.
+    async fn report_availability(&mut self, error: Option<ElectionError>) {
+        match error {
             None => {
-                self.reached = now();
-                if self.told_trouble.take().is_some() {
-                    self.tell(StoreEvent::Reached(None)).await;
+                self.last_success = now();
+                if self.reported_error.take().is_some() {
+                    self.emit(StoreEvent::Reached(None)).await;
                 }
             }
-            Some(why) => {
-                tracing::debug!(%why, "the cluster");
-                let is_out_of_reach = matches!(why, Trouble::Roll(RollError::Unreachable(_)));
-                let is_full = matches!(why, Trouble::Roll(RollError::Unreachable(Unreachable::Full(_))));
-                // The newest copy of all members is put back in that time.
-                let is_set_back = matches!(
-                    why,
-                    Trouble::Roll(RollError::Diverged { .. })
-                        | Trouble::Unproven(Unproven::SetBack { .. } | Unproven::Restored { .. })
+            Some(reason) => {
+                tracing::debug!(why = %reason, "the cluster");
+                let is_unreachable = matches!(reason, ElectionError::Replication(ReplicationError::Unreachable(_)));
+                let is_full =
+                    matches!(reason, ElectionError::Replication(ReplicationError::Unreachable(EtcdError::Full(_))));
+                // The newest replica among the members is restored to etcd within that time.
+                let is_rolled_back = matches!(
+                    reason,
+                    ElectionError::Replication(ReplicationError::Diverged { .. })
+                        | ElectionError::Unproven(
+                            UnverifiedJournal::SetBack { .. } | UnverifiedJournal::Restored { .. }
+                        )
                 );
-                let may_pass = is_out_of_reach && !is_full
-                    || is_set_back
+                let is_transient = is_unreachable && !is_full
+                    || is_rolled_back
                     || matches!(
-                        why,
-                        Trouble::Unproven(Unproven::Empty { .. })
-                            | Trouble::Roll(RollError::Trimmed)
-                            | Trouble::Apart(_)
+                        reason,
+                        ElectionError::Unproven(UnverifiedJournal::Empty { .. })
+                            | ElectionError::Replication(ReplicationError::Trimmed)
+                            | ElectionError::StandalonePeer(_)
                     );
-                let waits = may_pass && now().since(self.reached) < self.shared.ttl;
-                let text = why.to_string();
-                // Which member of the cluster did not answer changes all the time; anything else is news.
-                let is_told =
-                    self.told_trouble.as_ref().is_some_and(|told| (is_out_of_reach && !is_full) || *told == text);
-                if !waits && is_out_of_reach && !is_full {
-                    // Who led when the store last answered cannot be asked through it.
-                    self.tell_leader(None).await;
+                let should_wait = is_transient && now().since(self.last_success) < self.shared.ttl;
+                let message = reason.to_string();
+                // Errors about unreachable nodes vary constantly, so they are reported only once. Any other change is
+                // reported.
+                let is_reported = self
+                    .reported_error
+                    .as_ref()
+                    .is_some_and(|reported| (is_unreachable && !is_full) || *reported == message);
+                if !should_wait && is_unreachable && !is_full {
+                    // The last known leader cannot be reached through etcd anymore.
+                    self.report_leader(None).await;
                 }
-                if !waits && !is_told {
-                    self.told_trouble = Some(text.clone());
-                    self.tell(StoreEvent::Reached(Some(text))).await;
+                if !should_wait && !is_reported {
+                    self.reported_error = Some(message.clone());
+                    self.emit(StoreEvent::Reached(Some(message))).await;
                 }
             }
         }
     }
 
-    async fn tell(&self, event: StoreEvent) {
-        // Nobody hears any more at the end of the daemon.
+    async fn emit(&self, event: StoreEvent) {
+        // The receiver is gone during shutdown.
         drop(self.events.send(event).await);
     }
 
-    async fn round(&mut self) -> Result<(), Trouble> {
-        let (lease, renewed) = self.renew().await?;
-        self.give_up().await?;
-        // Before the look: the journal grows meanwhile.
-        let known_end = lock(&self.shared.tail).0.seq;
-        let asked = now();
-        let seen = look(&self.shared.remote, &self.shared.keys).await?;
-        self.looked = (asked, now().since(asked));
-        self.tell_members(&seen).await;
-        let card = self.shared.card();
-        // The card of an earlier life was written over when this lease was taken.
-        if seen.members.iter().any(|other| other.name == card.name && other.since < card.since) {
-            self.is_over("another daemon has its name").await;
-            if let Some(leader) = seen.leader.filter(|leader| leader.lease == lease) {
+    async fn run_round(&mut self) -> Result<(), ElectionError> {
+        let (lease, renewed_at) = self.renew().await?;
+        self.resign_if_requested().await?;
+        // Read this before the snapshot, because the journal grows meanwhile.
+        let local_tail_seq = lock(&self.shared.tail).0.seq;
+        let read_started = now();
+        let snapshot = fetch_snapshot(&self.shared.remote, &self.shared.keys).await?;
+        self.last_read = (read_started, now().since(read_started));
+        self.report_members(&snapshot).await;
+        let local_info = self.shared.member_info();
+        // An entry from this member's previous incarnation was overwritten when this lease was acquired.
+        if snapshot.members.iter().any(|other| other.name == local_info.name && other.since < local_info.since) {
+            self.step_down("another daemon has its name").await;
+            if let Some(leader) = snapshot.leader.filter(|leader| leader.lease == lease) {
                 requests::resign(&self.shared, Term(leader.create_revision.unsigned_abs()), None).await?;
             }
-            return Err(Trouble::Twin(card.name));
+            return Err(ElectionError::DuplicateName(local_info.name));
         }
-        if !seen.members.contains(&card) {
-            requests::put_card(&self.shared, &card, lease).await?;
+        if !snapshot.members.contains(&local_info) {
+            requests::register_member(&self.shared, &local_info, lease).await?;
         }
-        let known = self.shared.me.schema;
-        if let Some(journal) = seen.schema.filter(|journal| *journal > known) {
-            return Err(Trouble::Schema { journal, known });
+        let supported = self.shared.local_member.schema;
+        if let Some(journal) = snapshot.schema.filter(|journal| *journal > supported) {
+            return Err(ElectionError::Schema { journal, supported });
         }
-        if seen.leader.is_some() {
-            self.free_since = None;
-            self.unsettled = now();
+        if snapshot.leader.is_some() {
+            self.leaderless_since = None;
+            self.last_unsettled = now();
         }
-        match &seen.leader {
+        match &snapshot.leader {
             Some(leader) if leader.lease == lease => {
                 let term = Term(u64::try_from(leader.create_revision).unwrap_or(0));
-                let end = seen.tail.as_ref().map_or(Some(0), |tail| tail_seq(&tail.value));
-                if end.is_some_and(|end| end < known_end) {
-                    // Restored while it led: its lease was in the older copy too.
-                    self.is_over("the state store was set back to an older copy").await;
+                let end_seq = snapshot.tail.as_ref().map_or(Some(0), |tail| parse_tail_seq(&tail.value));
+                if end_seq.is_some_and(|end_seq| end_seq < local_tail_seq) {
+                    // etcd was restored while this member led, and the backup contained its lease.
+                    self.step_down("the state store was set back to an older copy").await;
                     requests::resign(&self.shared, term, None).await?;
                     return Ok(());
                 }
-                if self.told_term == Some(term) {
-                    self.renewed(term, renewed);
-                    self.tell_asked(&seen).await;
-                    self.caught_up = Some(asked);
-                    self.trimmer.tend(&self.shared, &self.copy, &seen).await;
-                    // It has led all the while, so nobody has more than it.
-                    if mark::was_restored(&self.shared, &seen).await? || seen.mark.is_none() {
-                        mark::vouch(&self.shared, &seen).await?;
+                if self.reported_term == Some(term) {
+                    self.record_renewal(term, renewed_at);
+                    self.dispatch_forwarded(&snapshot).await;
+                    self.caught_up_at = Some(read_started);
+                    self.trimmer.maintain(&self.shared, &self.replica, &snapshot).await;
+                    // This member has led throughout, so no other member has more records.
+                    if mark::was_restored(&self.shared, &snapshot).await? || snapshot.mark.is_none() {
+                        mark::confirm_complete(&self.shared, &snapshot).await?;
                     }
                     return Ok(());
                 }
-                self.is_over("another term of this member's began").await;
-                self.catch_up(&seen).await?;
-                if mark::was_restored(&self.shared, &seen).await? {
-                    // The key may be the snapshot's.
+                self.step_down("another term of this member's began").await;
+                self.catch_up(&snapshot).await?;
+                if mark::was_restored(&self.shared, &snapshot).await? {
+                    // The leader key may come from the restored backup.
                     requests::resign(&self.shared, term, None).await?;
                     return Ok(());
                 }
-                if seen.mark.is_none() {
-                    mark::vouch(&self.shared, &seen).await?;
+                if snapshot.mark.is_none() {
+                    mark::confirm_complete(&self.shared, &snapshot).await?;
                 }
-                requests::raise_schema(&self.shared, term, &seen).await?;
-                lock(&self.shared.lease).taken(term, renewed);
-                self.told_term = Some(term);
-                self.tell_leader(Some(self.shared.me.name.clone())).await;
-                self.tell(StoreEvent::Elected(term)).await;
+                requests::raise_schema(&self.shared, term, &snapshot).await?;
+                lock(&self.shared.lease).on_acquired(term, renewed_at);
+                self.reported_term = Some(term);
+                self.report_leader(Some(self.shared.local_member.name.clone())).await;
+                self.emit(StoreEvent::Elected(term)).await;
             }
             Some(leader) => {
                 let name = VantageId::from(&*String::from_utf8_lossy(&leader.value));
-                self.is_over(&format!("{name} leads, by the cluster")).await;
-                self.catch_up(&seen).await?;
-                self.tell_leader(Some(name)).await;
-                // Noted at once, while the new log is short.
-                mark::was_restored(&self.shared, &seen).await?;
+                self.step_down(&format!("{name} leads, by the cluster")).await;
+                self.catch_up(&snapshot).await?;
+                self.report_leader(Some(name)).await;
+                // Detect a restore immediately, while the new Raft log is still short.
+                mark::was_restored(&self.shared, &snapshot).await?;
             }
             None => {
-                self.is_over("the cluster has ended the lease").await;
-                if self.is_whole(&seen).await? && self.do_the_others_allow(&seen, &card)? {
-                    self.campaign(&seen, lease).await?;
+                self.step_down("the cluster has ended the lease").await;
+                if self.verify_or_repair(&snapshot).await? && self.peers_allow_campaign(&snapshot, &local_info)? {
+                    self.campaign(&snapshot, lease).await?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Does a store without a leader hold all that anybody acted on? `false`: it was mended, and is looked at again.
-    async fn is_whole(&mut self, seen: &Look) -> Result<bool, Trouble> {
-        let (shared, said) = (Arc::clone(&self.shared), seen.copies());
-        let is_restored = mark::was_restored(&shared, seen).await?;
-        let leaderless = now().since(self.unsettled);
-        let copies = Copies { members: &shared.members, said: &said, leaderless, ttl: shared.ttl };
-        if let Some((first, last)) = put_back(&shared, &self.copy, seen, copies).await? {
-            self.tell(StoreEvent::PutBack { first, last }).await;
+    /// Returns true if a leaderless store holds every record that was acted on. Returns false if it was just repaired
+    /// and must be read again.
+    async fn verify_or_repair(&mut self, snapshot: &ClusterSnapshot) -> Result<bool, ElectionError> {
+        let (shared, replica_lengths) = (Arc::clone(&self.shared), snapshot.replica_lengths());
+        let is_restored = mark::was_restored(&shared, snapshot).await?;
+        let leaderless = now().since(self.last_unsettled);
+        let copies = Copies { members: &shared.members, said: &replica_lengths, leaderless, ttl: shared.ttl };
+        if let Some((first, last)) = restore_missing_records(&shared, &self.replica, snapshot, copies).await? {
+            self.emit(StoreEvent::PutBack { first, last }).await;
         } else {
-            let end = self.catch_up(seen).await?;
-            self.tell_leader(None).await;
-            proven(end, &shared.members, &said).map_err(Trouble::Unproven)?;
+            let end_seq = self.catch_up(snapshot).await?;
+            self.report_leader(None).await;
+            verify_journal(end_seq, &shared.members, &replica_lengths).map_err(ElectionError::Unproven)?;
             if !is_restored {
                 return Ok(true);
             }
-            copies.are_all_known().map_err(Trouble::Unproven)?;
+            copies.check_all_reported().map_err(ElectionError::Unproven)?;
         }
-        // Its mark may have changed since the look.
-        mark::vouch(&shared, &look(&shared.remote, &shared.keys).await?).await?;
+        // The restore marker may have changed since the snapshot.
+        mark::confirm_complete(&shared, &fetch_snapshot(&shared.remote, &shared.keys).await?).await?;
         shared.wake.notify_one();
         Ok(false)
     }
 
-    /// May this member ask for the lead, by what it hears of the others?
-    fn do_the_others_allow(&self, seen: &Look, own: &MemberCard) -> Result<bool, Trouble> {
-        let by_card = seen.members.iter().find(|card| card.apart && card.name != own.name).map(|card| &card.name);
-        Others(Arc::clone(&self.shared)).ask(|peers, now| match peers.apart().or(by_card) {
-            _ if !peers.are_asked_since(self.unusable) => Ok(false),
-            _ if own.apart => Ok(true),
-            Some(name) => Err(Trouble::Apart(name.clone())),
-            None => Ok(peers.yields(now).is_none()),
+    /// Returns true if the state reported by the peers allows this member to campaign.
+    fn peers_allow_campaign(&self, snapshot: &ClusterSnapshot, local_info: &MemberInfo) -> Result<bool, ElectionError> {
+        let standalone_member = snapshot
+            .members
+            .iter()
+            .find(|member| member.apart && member.name != local_info.name)
+            .map(|member| &member.name);
+        PeerState(Arc::clone(&self.shared)).query(|peers, now| match peers.standalone_peer().or(standalone_member) {
+            _ if !peers.all_polled_since(self.last_unreachable) => Ok(false),
+            _ if local_info.apart => Ok(true),
+            Some(name) => Err(ElectionError::StandalonePeer(name.clone())),
+            None => Ok(peers.yield_reason(now).is_none()),
         })
     }
 
-    fn renewed(&self, term: Term, sent: MonoTime) {
-        lock(&self.shared.lease).renewed(term, sent);
+    fn record_renewal(&self, term: Term, sent_at: MonoTime) {
+        lock(&self.shared.lease).on_renewed(term, sent_at);
     }
 
-    /// Renews the lease, or takes a new one and says that this member is there. Gives it with the time from
-    /// before that was sent.
-    async fn renew(&mut self) -> Result<(i64, MonoTime), Unreachable> {
-        let sent = now();
-        // Whoever may not act any more must not keep the others from it: where only the answers are lost, its
-        // renewals would go on to be taken.
-        if self.lease.is_some_and(|(_, renewed)| sent.since(renewed) >= self.shared.ttl / 2) {
+    /// Renews the lease, or acquires a new one and registers this member. Returns the lease ID and the time just before
+    /// the request was sent.
+    async fn renew(&mut self) -> Result<(i64, MonoTime), EtcdError> {
+        let sent_at = now();
+        // A member that may no longer act must not block the others. If only the responses are lost, its renewals would
+        // keep the lease alive.
+        if self.lease.is_some_and(|(_, renewed_at)| sent_at.since(renewed_at) >= self.shared.ttl / 2) {
             self.lease = None;
-            self.is_over("no renewal was answered in the half of the lease in which its holder may act").await;
+            self.step_down("no renewal was answered in the half of the lease in which its holder may act").await;
         }
         if let Some((id, _)) = self.lease {
-            if self.shared.remote.keep(id).await? {
-                // Of the member whose term goes on it counts at once, whatever the rest of the round comes to.
-                if let Some(term) = self.told_term {
-                    self.renewed(term, sent);
+            if self.shared.remote.keep_alive(id).await? {
+                // For the current leader the renewal counts immediately, even if the rest of the round fails.
+                if let Some(term) = self.reported_term {
+                    self.record_renewal(term, sent_at);
                 }
-                self.lease = Some((id, sent));
-                return Ok((id, sent));
+                self.lease = Some((id, sent_at));
+                return Ok((id, sent_at));
             }
             self.lease = None;
-            self.is_over("the cluster has ended the lease").await;
+            self.step_down("the cluster has ended the lease").await;
         }
-        let sent = now();
+        let sent_at = now();
         let ttl = i64::try_from(self.shared.ttl.as_secs()).unwrap_or(i64::MAX).max(1);
         let id = self.shared.remote.grant(ttl).await?;
-        requests::put_card(&self.shared, &self.shared.card(), id).await?;
-        self.lease = Some((id, sent));
-        Ok((id, sent))
+        requests::register_member(&self.shared, &self.shared.member_info(), id).await?;
+        self.lease = Some((id, sent_at));
+        Ok((id, sent_at))
     }
 
-    /// The daemon leads no more under a term that the cluster still thinks it has.
-    async fn give_up(&mut self) -> Result<(), Unreachable> {
-        let (term, heir) = {
-            let wishes = lock(&self.shared.wishes);
-            let Some(term) = wishes.give_up else { return Ok(()) };
-            (term, wishes.heir.clone())
+    /// Resigns a term that the daemon has given up but etcd still attributes to it.
+    async fn resign_if_requested(&mut self) -> Result<(), EtcdError> {
+        let (term, successor) = {
+            let request = lock(&self.shared.resign_request);
+            let Some(term) = request.term else { return Ok(()) };
+            (term, request.successor.clone())
         };
-        requests::resign(&self.shared, term, heir.as_ref()).await?;
-        *lock(&self.shared.wishes) = Wishes::default();
-        if self.told_term == Some(term) {
-            self.told_term = None;
-            lock(&self.shared.lease).lost();
+        requests::resign(&self.shared, term, successor.as_ref()).await?;
+        *lock(&self.shared.resign_request) = ResignRequest::default();
+        if self.reported_term == Some(term) {
+            self.reported_term = None;
+            lock(&self.shared.lease).on_lost();
         }
-        // Whoever reaches everything goes first.
-        self.modest_until = now() + self.shared.ttl;
+        // Let a member with full connectivity campaign first.
+        self.campaign_backoff_until = now() + self.shared.ttl;
         Ok(())
     }
 
-    /// Says that this member leads no more, if it did.
-    async fn is_over(&mut self, why: &str) {
-        lock(&self.shared.lease).lost();
-        if let Some(term) = self.told_term.take() {
-            self.tell(StoreEvent::Lost { term, why: why.to_owned() }).await;
+    /// Drops leadership locally and, if this member was the leader, reports the loss.
+    async fn step_down(&mut self, reason: &str) {
+        lock(&self.shared.lease).on_lost();
+        if let Some(term) = self.reported_term.take() {
+            self.emit(StoreEvent::Lost { term, why: reason.to_owned() }).await;
         }
     }
 
-    /// Takes the lead where nobody has it. Whether it got it is seen by the next look: an answer that is lost
-    /// would be one that nobody knows.
-    async fn campaign(&mut self, seen: &Look, lease: i64) -> Result<(), Unreachable> {
-        let is_heir = match &seen.heir {
-            Some(heir) if heir.value == self.shared.me.name.as_str().as_bytes() => true,
+    /// Campaigns for vacant leadership. The next snapshot shows the result, because a response could be lost.
+    async fn campaign(&mut self, snapshot: &ClusterSnapshot, lease: i64) -> Result<(), EtcdError> {
+        let is_successor = match &snapshot.heir {
+            Some(successor) if successor.value == self.shared.local_member.name.as_str().as_bytes() => true,
             Some(_) => return Ok(()),
             None => false,
         };
         let at = now();
-        let free_for = at.since(*self.free_since.get_or_insert(at));
-        let waits = at < self.modest_until || !may_campaign(self.shared.ttl, at.since(self.began), free_for);
-        if !is_heir && waits && seen.members.len() > 1 {
+        let leaderless_for = at.since(*self.leaderless_since.get_or_insert(at));
+        let should_wait = at < self.campaign_backoff_until
+            || !may_campaign(self.shared.ttl, at.since(self.started_at), leaderless_for);
+        if !is_successor && should_wait && snapshot.members.len() > 1 {
             return Ok(());
         }
-        requests::campaign(&self.shared, &self.shared.me.name, lease).await?;
+        requests::campaign(&self.shared, &self.shared.local_member.name, lease).await?;
         self.shared.wake.notify_one();
         Ok(())
     }
 
-    /// Reads what the leader wrote, up to the end that was seen, and says which record that is.
-    async fn catch_up(&mut self, seen: &Look) -> Result<u64, RollError> {
-        let end = seen.tail.as_ref().map_or(Some(0), |tail| tail_seq(&tail.value));
+    /// Replicates the leader's records up to the tail in `snapshot`. Returns that tail's sequence number.
+    async fn catch_up(&mut self, snapshot: &ClusterSnapshot) -> Result<u64, ReplicationError> {
+        let end_seq = snapshot.tail.as_ref().map_or(Some(0), |tail| parse_tail_seq(&tail.value));
         let mut tail = lock(&self.shared.tail).0.clone();
-        let diverged = |seq, reason: &str| RollError::Diverged { seq, reason: reason.to_owned() };
-        let Some(end) = end else { return Err(diverged(tail.seq, "the key of its end says nothing")) };
-        if end < tail.seq {
+        let diverged = |seq, reason: &str| ReplicationError::Diverged { seq, reason: reason.to_owned() };
+        let Some(end_seq) = end_seq else { return Err(diverged(tail.seq, "the key of its end says nothing")) };
+        if end_seq < tail.seq {
             return Err(diverged(tail.seq, "this member has it, and the cluster has not"));
         }
-        while tail.seq < end {
-            let (records, next) = roll::next_page(&self.shared.remote, &self.shared.keys, &tail, seen.trimmed).await?;
+        while tail.seq < end_seq {
+            let (records, next) =
+                roll::next_page(&self.shared.remote, &self.shared.keys, &tail, snapshot.trimmed).await?;
             if records.is_empty() {
                 return Err(diverged(tail.seq + 1, "it is missing at the end"));
             }
             tail = next;
             lock(&self.shared.tail).0 = tail.clone();
-            self.tell(StoreEvent::Records(records, self.caught_up.map(|at| now().since(at)))).await;
+            self.emit(StoreEvent::Records(records, self.caught_up_at.map(|at| now().since(at)))).await;
         }
-        let revision = seen.tail.as_ref().map_or(0, |tail| tail.mod_revision);
-        if tail.seq == end {
-            let same = seen.tail.as_ref().is_none_or(|found| found.value == roll::tail_text(&tail).as_bytes());
-            if !same {
-                return Err(diverged(end, "its checksum in the cluster is another one"));
+        let revision = snapshot.tail.as_ref().map_or(0, |tail| tail.mod_revision);
+        if tail.seq == end_seq {
+            let is_same =
+                snapshot.tail.as_ref().is_none_or(|stored| stored.value == roll::encode_tail(&tail).as_bytes());
+            if !is_same {
+                return Err(diverged(end_seq, "its checksum in the cluster is another one"));
             }
             self.shared.set_tail(tail, revision);
         }
-        self.caught_up = Some(self.looked.0);
-        Ok(end)
+        self.caught_up_at = Some(self.last_read.0);
+        Ok(end_seq)
     }
 
-    async fn tell_leader(&mut self, leader: Option<VantageId>) {
-        if self.told_leader.as_ref() != Some(&leader) {
-            self.told_leader = Some(leader.clone());
-            self.tell(StoreEvent::Leader(leader)).await;
+    async fn report_leader(&mut self, leader: Option<VantageId>) {
+        if self.reported_leader.as_ref() != Some(&leader) {
+            self.reported_leader = Some(leader.clone());
+            self.emit(StoreEvent::Leader(leader)).await;
         }
     }
 
-    async fn tell_members(&mut self, seen: &Look) {
-        if self.told_members != seen.members {
-            self.told_members.clone_from(&seen.members);
-            self.tell(StoreEvent::Members(seen.members.clone())).await;
+    async fn report_members(&mut self, snapshot: &ClusterSnapshot) {
+        if self.reported_members != snapshot.members {
+            self.reported_members.clone_from(&snapshot.members);
+            self.emit(StoreEvent::Members(snapshot.members.clone())).await;
         }
     }
 
-    /// Takes what was asked of the leader; each is claimed first, so that none is carried out twice.
-    async fn tell_asked(&self, seen: &Look) {
-        for asked in &seen.asked {
-            match requests::claim(&self.shared, &asked.id).await {
-                Ok(true) => self.tell(StoreEvent::Asked(asked.clone())).await,
+    /// Passes forwarded requests to the daemon. Each is claimed first, so that none is executed twice.
+    async fn dispatch_forwarded(&self, snapshot: &ClusterSnapshot) {
+        for request in &snapshot.asked {
+            match requests::claim(&self.shared, &request.id).await {
+                Ok(true) => self.emit(StoreEvent::Asked(request.clone())).await,
                 Ok(false) => {}
-                Err(why) => tracing::warn!(%why, id = asked.id, "a command that was handed on could not be taken"),
+                Err(reason) => {
+                    tracing::warn!(why = %reason, id = request.id, "a command that was handed on could not be taken")
+                }
             }
         }
     }

@@ -1,79 +1,79 @@
-//! The names of the keys.
+//! The layout of the keys in etcd.
 
-/// All keys begin with the same prefix.
+/// Builds key names under a common prefix.
 #[derive(Clone, Debug)]
 pub struct Keys {
     prefix: String,
 }
 
 impl Keys {
-    /// Below this prefix, without a slash at its end.
+    /// Creates the layout for `prefix`, ignoring trailing slashes.
     pub fn new(prefix: &str) -> Self {
         Self { prefix: prefix.trim_end_matches('/').to_owned() }
     }
 
-    /// Who leads; its create revision is the term.
+    /// Key that names the leader. Its create revision is the term.
     pub fn leader(&self) -> String {
         format!("{}/leader", self.prefix)
     }
 
-    /// Who shall lead next, for a moment.
-    pub fn heir(&self) -> String {
+    /// Short-lived key that names the designated next leader.
+    pub fn successor(&self) -> String {
         format!("{}/heir", self.prefix)
     }
 
-    /// Where the journal ends: the number of the last record and its checksum.
+    /// Key that holds the last record's sequence number and checksum.
     pub fn tail(&self) -> String {
         format!("{}/tail", self.prefix)
     }
 
-    /// The number of the last record that was removed, since every member had it.
+    /// Key that holds the sequence number of the last record deleted after every member had it.
     pub fn trimmed(&self) -> String {
         format!("{}/trimmed", self.prefix)
     }
 
-    /// How long etcd's own log was, when the journal in it was last known to be whole.
-    pub fn mark(&self) -> String {
+    /// Key that holds etcd's Raft index at the time the journal was last known to be complete.
+    pub fn restore_marker(&self) -> String {
         format!("{}/mark", self.prefix)
     }
 
-    /// The version of the journal's records.
+    /// Key that holds the journal schema version.
     pub fn schema(&self) -> String {
         format!("{}/schema", self.prefix)
     }
 
-    /// A record. The numbers have one width, so that their order is that of the keys.
+    /// Key of a record. Numbers have a fixed width, so keys sort in record order.
     pub fn record(&self, seq: u64) -> String {
         format!("{}/journal/{seq:016x}", self.prefix)
     }
 
-    /// One behind the last record that there can be.
+    /// Exclusive upper bound of all record keys.
     pub fn records_end(&self) -> String {
         format!("{}/journal0", self.prefix)
     }
 
-    /// Every member is below.
+    /// Prefix of all member keys.
     pub fn members(&self) -> String {
         format!("{}/members/", self.prefix)
     }
 
-    /// A member that is there.
+    /// Key of a live member.
     pub fn member(&self, name: &str) -> String {
         format!("{}/members/{name}", self.prefix)
     }
 
-    /// Every command that was handed on is below.
-    pub fn asks(&self) -> String {
+    /// Prefix of all forwarded requests.
+    pub fn requests(&self) -> String {
         format!("{}/asks/", self.prefix)
     }
 
-    /// A command that was handed on.
-    pub fn ask(&self, id: &str) -> String {
+    /// Key of a forwarded request.
+    pub fn request(&self, id: &str) -> String {
         format!("{}/asks/{id}", self.prefix)
     }
 
-    /// What became of it.
-    pub fn answer(&self, id: &str) -> String {
+    /// Key of the reply to a forwarded request.
+    pub fn reply(&self, id: &str) -> String {
         format!("{}/answers/{id}", self.prefix)
     }
 }
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_of_the_keys_is_that_of_the_records() {
+    fn keys_sort_in_record_order() {
         let keys = Keys::new("/failoverd/shop/");
         assert_eq!(keys.leader(), "/failoverd/shop/leader");
         assert!(keys.record(9) < keys.record(10) && keys.record(15) < keys.record(16));

@@ -1,74 +1,74 @@
-//! One look at everything that decides who leads, at one instant of the cluster.
+//! A consistent snapshot of all keys that determine leadership.
 
 use std::collections::BTreeMap;
 
 use super::keys::Keys;
-use super::remote::{Remote, Unreachable};
+use super::remote::{EtcdClient, EtcdError};
 use super::wire::{KeyValue, Op, Txn};
-use super::{Asked, MemberCard};
+use super::{ForwardedRequest, MemberInfo};
 use kernel::model::VantageId;
 
-/// So many commands that were handed on are taken at one go.
-const ASKED: i64 = 16;
-/// So many members are shown.
-const MEMBERS: i64 = 64;
+/// Maximum number of forwarded requests per snapshot.
+const MAX_REQUESTS: i64 = 16;
+/// Maximum number of members per snapshot.
+const MAX_MEMBERS: i64 = 64;
 
-/// What was seen.
+/// The election keys at one revision.
 #[derive(Debug, Default)]
-pub struct Look {
-    /// The leader's key.
+pub struct ClusterSnapshot {
+    /// The leader key.
     pub leader: Option<KeyValue>,
-    /// Who shall lead next.
+    /// The key that names the designated next leader.
     pub heir: Option<KeyValue>,
-    /// Where the journal ends.
+    /// The key that marks the end of the journal.
     pub tail: Option<KeyValue>,
-    /// The version of the journal.
+    /// The journal schema version.
     pub schema: Option<u32>,
-    /// Records up to this one may have been removed.
+    /// Records up to this sequence number may have been deleted.
     pub trimmed: u64,
-    /// What shows a restore.
+    /// The marker key used to detect a restore.
     pub mark: Option<KeyValue>,
-    /// Who is there.
-    pub members: Vec<MemberCard>,
-    /// What was handed on.
-    pub asked: Vec<Asked>,
+    /// The live members.
+    pub members: Vec<MemberInfo>,
+    /// The pending forwarded requests.
+    pub asked: Vec<ForwardedRequest>,
 }
 
-impl Look {
-    /// How many records each member says that it has.
-    pub fn copies(&self) -> BTreeMap<VantageId, u64> {
+impl ClusterSnapshot {
+    /// Returns the number of records that each member reports having.
+    pub fn replica_lengths(&self) -> BTreeMap<VantageId, u64> {
         self.members.iter().map(|member| (member.name.clone(), member.records)).collect()
     }
 }
 
-/// Looks: a transaction of reads, which the cluster answers as of one instant and never with what is stale.
+/// Reads a snapshot in one transaction, which etcd answers from a single revision and never with stale data.
 ///
 /// # Errors
-/// [`Unreachable`].
-pub async fn look(remote: &Remote, keys: &Keys) -> Result<Look, Unreachable> {
+/// Returns [`EtcdError`] if the request fails.
+pub async fn fetch_snapshot(remote: &EtcdClient, keys: &Keys) -> Result<ClusterSnapshot, EtcdError> {
     let reads = Txn::new(
         Vec::new(),
         vec![
             Op::get(keys.leader()),
-            Op::get(keys.heir()),
+            Op::get(keys.successor()),
             Op::get(keys.tail()),
             Op::get(keys.schema()),
-            Op::below(keys.members(), MEMBERS),
-            Op::below(keys.asks(), ASKED),
+            Op::get_prefix(keys.members(), MAX_MEMBERS),
+            Op::get_prefix(keys.requests(), MAX_REQUESTS),
             Op::get(keys.trimmed()),
-            Op::get(keys.mark()),
+            Op::get(keys.restore_marker()),
         ],
     );
-    let answer = remote.txn(reads).await?;
-    let mut found = answer.found();
-    let mut next = || found.next().unwrap_or_default();
-    let (leader, heir, tail) = (next().pop(), next().pop(), next().pop());
+    let response = remote.txn(reads).await?;
+    let mut ranges = response.into_ranges();
+    let mut next = || ranges.next().unwrap_or_default();
+    let (leader, successor, tail) = (next().pop(), next().pop(), next().pop());
     let schema = next().pop();
     let schema =
         schema.map(|key| std::str::from_utf8(&key.value).ok().and_then(|text| text.parse().ok()).unwrap_or(u32::MAX));
-    // What is not understood is of another version, and no member and no command of ours.
+    // Values that do not parse come from another version and are ignored.
     let members = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
-    let asked = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
-    let trimmed = next().pop().and_then(|key| super::roll::tail_seq(&key.value)).unwrap_or(0);
-    Ok(Look { leader, heir, tail, schema, trimmed, mark: next().pop(), members, asked })
+    let requests = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
+    let trimmed = next().pop().and_then(|key| super::roll::parse_tail_seq(&key.value)).unwrap_or(0);
+    Ok(ClusterSnapshot { leader, heir: successor, tail, schema, trimmed, mark: next().pop(), members, asked: requests })
 }

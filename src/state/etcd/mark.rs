@@ -1,42 +1,49 @@
-//! A key that says how long etcd's log was when it was written, so that a restore shows ([`kernel::journal::restore`]).
+//! A key that stores etcd's Raft index at the time of writing, to detect a restore from backup
+//! ([`kernel::journal::restore`]).
 
 use super::cluster::Shared;
-use super::look::Look;
-use super::remote::Unreachable;
-use super::roll::tail_seq;
+use super::look::ClusterSnapshot;
+use super::remote::EtcdError;
+use super::roll::parse_tail_seq;
 use super::wire::{Compare, Op, Txn};
 use kernel::journal::restore::{Position, RESTORED, is_restored};
 
-/// Was the store restored since somebody last [vouched](vouch) for it?
+/// Returns true if etcd was restored since the journal was last [confirmed complete](vouch).
 ///
 /// # Errors
-/// [`Unreachable`].
-pub async fn was_restored(shared: &Shared, seen: &Look) -> Result<bool, Unreachable> {
-    let Some(key) = &seen.mark else { return Ok(false) };
-    let mark = Position { revision: key.mod_revision.unsigned_abs(), index: tail_seq(&key.value).unwrap_or(RESTORED) };
-    if mark.index == RESTORED {
+/// Returns [`EtcdError`] if a request fails.
+pub async fn was_restored(shared: &Shared, snapshot: &ClusterSnapshot) -> Result<bool, EtcdError> {
+    let Some(key) = &snapshot.mark else { return Ok(false) };
+    let marker =
+        Position { revision: key.mod_revision.unsigned_abs(), index: parse_tail_seq(&key.value).unwrap_or(RESTORED) };
+    if marker.index == RESTORED {
         return Ok(true);
     }
-    let restored = shared.remote.position().await?.is_some_and(|now| is_restored(mark, now));
+    let restored = shared.remote.position().await?.is_some_and(|current| is_restored(marker, current));
     if restored {
-        write(shared, seen, RESTORED).await?;
+        write_marker(shared, snapshot, RESTORED).await?;
     }
     Ok(restored)
 }
 
-/// The store has all that anybody acted on. Has no effect where the mark has changed since the look.
+/// Records that etcd holds every record that was acted on. Has no effect if the marker changed since the snapshot.
 ///
 /// # Errors
-/// [`Unreachable`].
-pub async fn vouch(shared: &Shared, seen: &Look) -> Result<(), Unreachable> {
+/// Returns [`EtcdError`] if a request fails.
+pub async fn confirm_complete(shared: &Shared, snapshot: &ClusterSnapshot) -> Result<(), EtcdError> {
     match shared.remote.position().await? {
-        Some(now) => write(shared, seen, now.index).await,
-        None if seen.mark.is_some() => write(shared, seen, 0).await,
+        Some(current) => write_marker(shared, snapshot, current.index).await,
+        None if snapshot.mark.is_some() => write_marker(shared, snapshot, 0).await,
         None => Ok(()),
     }
 }
 
-async fn write(shared: &Shared, seen: &Look, index: u64) -> Result<(), Unreachable> {
-    let unchanged = Compare::modified(shared.keys.mark(), seen.mark.as_ref().map_or(0, |key| key.mod_revision));
-    shared.remote.txn(Txn::new(vec![unchanged], vec![Op::put(shared.keys.mark(), index.to_string())])).await.map(drop)
+async fn write_marker(shared: &Shared, snapshot: &ClusterSnapshot, index: u64) -> Result<(), EtcdError> {
+    let unchanged =
+        Compare::modified(shared.keys.restore_marker(), snapshot.mark.as_ref().map_or(0, |key| key.mod_revision));
+    shared
+        .remote
+        .txn(Txn::new(vec![unchanged], vec![Op::put(shared.keys.restore_marker(), index.to_string())]))
+        .await
+        .map(drop)
 }

@@ -1,16 +1,16 @@
-//! The state of several daemons, on an etcd cluster: who leads, and the journal that the leader writes.
+//! The store for a cluster of daemons: leader election and the leader's journal, on etcd.
 //!
-//! Each member keeps a copy of the journal in its own file (the embedded store), with the same chain of
-//! checksums: what reads a state reads that, a member starts with what it knew, and an etcd cluster that was
-//! set back to an older copy of itself is seen to have been.
+//! Each member keeps a replica of the journal in its embedded store, with the same checksum chain. Tools that read a
+//! store read this replica, a member restarts with what it already had, and an etcd cluster that was rolled back to an
+//! older backup is detected.
 //!
-//! Every write of the journal is one transaction that holds only while the leader's key is the one that this
-//! member created (its create revision is the term), and while the journal ends where the member thinks it
-//! does. Sent again it changes nothing, so that a transaction whose outcome is not known is sent again until
-//! it is; a former leader's finds another leader's key, and none (S2, S3).
+//! Every journal write is one transaction. It succeeds only while the leader key is the one this member created (its
+//! create revision is the term) and the journal ends where the member expects. The transaction is idempotent, so it is
+//! resent until its outcome is known. A former leader's transaction finds a different leader key, or none, and fails
+//! (S2, S3).
 //!
-//! One task renews the lease and looks at the keys, again and again: it has no stream that could fall silent
-//! unseen. It runs on a thread of its own, so that nothing that the daemon waits for delays a renewal.
+//! One task renews the lease and polls the keys. It uses no watch stream, which could stall unnoticed. The task has its
+//! own thread, so nothing that blocks the daemon delays a renewal.
 
 mod cluster;
 mod journal;
@@ -40,112 +40,111 @@ use kernel::model::{FailureDomain, Record, Term, VantageId, WallTime};
 pub use cluster::Cluster;
 pub use journal::{EtcdAuthority, EtcdJournal};
 pub use keeper::start;
-pub use others::{MemberReport, Others};
-pub use remote::{EndpointState, EtcdTls, Unreachable, inspect};
-pub use side::SideJournal;
+pub use others::{MemberReport, PeerState};
+pub use remote::{EndpointState, EtcdError, EtcdTls, inspect};
+pub use side::StandaloneJournal;
 
-/// The version of the journal's records that this program writes and reads. A member that knows only an older
-/// one does not lead any more once the journal is of a newer one; the leader raises it when every member that
-/// is there can read it.
+/// The journal schema version that this release reads and writes. A member that supports only an older version cannot
+/// lead once the journal has a newer one. The leader raises the version when every live member supports it.
 pub const JOURNAL_SCHEMA: u32 = 2;
 
-/// Where the cluster is, and how it is used.
+/// Connection and usage settings for the etcd cluster.
 #[derive(Clone)]
 pub struct EtcdSettings {
     /// `host:port` of each member of the etcd cluster.
     pub endpoints: Vec<String>,
-    /// What all keys begin with.
+    /// Prefix of all keys.
     pub prefix: String,
-    /// After so long without a renewal another member may lead.
+    /// Lease duration. After this long without a renewal, another member may lead.
     pub ttl: Duration,
-    /// So many of the newest records stay in the cluster; 0: all.
+    /// Number of newest records to retain in etcd; 0 retains all.
     pub keep_records: u64,
-    /// A user of etcd. Its password is read at each login.
+    /// The etcd user. Its password is read at each login.
     pub user: Option<EtcdUser>,
-    /// Over TLS.
+    /// TLS settings, if TLS is used.
     pub tls: Option<EtcdTls>,
-    /// All members, by the configuration.
+    /// All configured members.
     pub members: Vec<VantageId>,
 }
 
-/// A member, as it says itself.
+/// The information that a member publishes about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberCard {
-    /// Its name.
+pub struct MemberInfo {
+    /// The member's name.
     pub name: VantageId,
-    /// Where it stands.
+    /// The member's failure domain.
     pub domain: FailureDomain,
-    /// Its version.
+    /// The member's failoverd version.
     pub version: String,
-    /// The newest journal that it can read.
+    /// The newest journal schema version that the member can read.
     pub schema: u32,
-    /// Since when it is there.
+    /// The time at which the member joined.
     pub since: WallTime,
-    /// So many records of the journal are in its copy. (A card that does not say so is not read: on an empty
-    /// cluster its member has not been heard.)
+    /// Number of records in the member's replica. An entry without this field is ignored, so on an empty cluster its
+    /// member counts as not having reported.
     pub records: u64,
-    /// What it decides by: a hash of each part of its configuration. Empty where its version does not say.
+    /// A hash of each section of the member's configuration. Empty if its version does not publish them.
     #[serde(default)]
     pub decides: BTreeMap<String, String>,
-    /// It has records that the cluster has not.
+    /// True if the member has standalone records that etcd lacks.
     #[serde(default)]
     pub apart: bool,
 }
 
-/// What comes from the cluster, in this order.
+/// An event from the cluster store. Events are delivered in order.
 #[derive(Debug)]
 pub enum StoreEvent {
-    /// Records that another member wrote; they follow from those before. With how long ago at most, where that is known.
+    /// The next records written by another member, with an upper bound on their age if known.
     Records(Vec<Record>, Option<Duration>),
-    /// This member leads, and has all of the journal.
+    /// This member is the leader and has the complete journal.
     Elected(Term),
-    /// It leads no more.
+    /// This member lost leadership.
     Lost {
-        /// The term that is over.
+        /// The term that ended.
         term: Term,
-        /// Why.
+        /// The reason for the loss.
         why: String,
     },
-    /// Another one leads, or nobody.
+    /// The leader changed. `None` means that there is no known leader.
     Leader(Option<VantageId>),
-    /// Who is there.
-    Members(Vec<MemberCard>),
-    /// It was set back, and has these records again, from this member's copy.
+    /// The current live members.
+    Members(Vec<MemberInfo>),
+    /// etcd had been rolled back, and these records were restored to it from this member's replica.
     PutBack {
-        /// The first one.
+        /// Sequence number of the first restored record.
         first: u64,
-        /// The last one.
+        /// Sequence number of the last restored record.
         last: u64,
     },
-    /// The cluster cannot be reached or used (`Some`), or can be again.
+    /// etcd became unreachable or unusable (`Some`, with the reason), or recovered (`None`).
     Reached(Option<String>),
-    /// Of the leader: a member hands on what somebody asked of it.
-    Asked(Asked),
+    /// Sent to the leader: another member forwarded a request.
+    Asked(ForwardedRequest),
 }
 
-/// What was asked of a member that does not lead.
+/// A request that a follower forwards to the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Asked {
-    /// What names it.
+pub struct ForwardedRequest {
+    /// Unique ID of the request.
     pub id: String,
-    /// Who asked, as the member that took it knows.
+    /// The caller, as identified by the member that received the request.
     pub by: String,
-    /// What they may do at most: a token may have a lower role than its owner.
+    /// The caller's maximum role. A token may have a lower role than its owner.
     #[serde(default)]
     pub role: kernel::model::access::Role,
-    /// What for.
-    pub errand: Errand,
+    /// The content of the request.
+    pub errand: ForwardedPayload,
 }
 
-/// What a member hands on to the leader.
+/// The content of a forwarded request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Errand {
-    /// To be carried out.
+pub enum ForwardedPayload {
+    /// A command to execute.
     Command(Command),
-    /// Refused, to somebody who has no right to it; to be written down.
+    /// A request that was denied for lack of permission, to be recorded.
     Refused(String),
 }
 
-/// What became of it.
+/// The result of a forwarded command.
 pub type Reply = Result<Answer, Refusal>;

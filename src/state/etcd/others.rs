@@ -1,4 +1,4 @@
-//! What this member says to the others directly, and keeps of what they say. The rules are in [`Peers`].
+//! The state that members exchange directly, without etcd. The rules are in [`Peers`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,94 +11,94 @@ use super::cluster::{Shared, now};
 use super::journal::lock;
 use super::side;
 use crate::ports::JournalError;
-use kernel::journal::peers::{Peers, Standing};
+use kernel::journal::peers::{PeerStatus, Peers};
 use kernel::model::{Now, Record, VantageId, WallTime};
 
-/// How a member stands, for the others and for `failoverd cluster check`.
+/// A member's status, for its peers and for `failoverd cluster check`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MemberReport {
-    /// What the others decide by.
-    pub standing: Standing,
-    /// It holds the lease.
+    /// The status on which the peers base their decisions.
+    pub standing: PeerStatus,
+    /// True if the member holds the lease.
     pub leads: bool,
-    /// How long its last look at the store took, or why it cannot use it.
+    /// Latency of the member's last etcd read, or the reason why it cannot use etcd.
     pub store: Result<Duration, String>,
-    /// Its `etcd.ttl`.
+    /// The member's `etcd.ttl`.
     pub ttl: Duration,
-    /// The members that answer it.
+    /// The peers that respond to this member.
     pub hears: BTreeSet<VantageId>,
-    /// Whose clock differs.
+    /// Warnings about peers whose clocks differ.
     pub clocks: BTreeMap<VantageId, String>,
-    /// A hash of each part of its configuration.
+    /// A hash of each section of the member's configuration.
     pub decides: BTreeMap<String, String>,
 }
 
-/// The other members.
+/// A handle to the known state of the other members.
 #[derive(Clone)]
-pub struct Others(pub(super) Arc<Shared>);
+pub struct PeerState(pub(super) Arc<Shared>);
 
-impl Others {
-    /// Asks what is known of them now.
-    pub fn ask<T>(&self, question: impl FnOnce(&Peers, Now) -> T) -> T {
-        question(&lock(&self.0.peers), Now { mono: now(), wall: WallTime(jiff::Timestamp::now().as_millisecond()) })
+impl PeerState {
+    /// Runs `query` on the current state of the peers.
+    pub fn query<T>(&self, query: impl FnOnce(&Peers, Now) -> T) -> T {
+        query(&lock(&self.0.peers), Now { mono: now(), wall: WallTime(jiff::Timestamp::now().as_millisecond()) })
     }
 
-    /// How this member stands.
+    /// Returns this member's status.
     pub fn report(&self) -> MemberReport {
-        let (card, leads) = (self.0.card(), self.0.may_act().is_ok());
-        let store = lock(&self.0.store).clone();
-        self.ask(|peers, now| MemberReport {
-            standing: Standing {
+        let (info, is_leader) = (self.0.member_info(), self.0.may_act().is_ok());
+        let store = lock(&self.0.store_health).clone();
+        self.query(|peers, now| MemberReport {
+            standing: PeerStatus {
                 wall: now.wall,
-                records: card.records,
-                can_lead: leads || store.is_ok(),
-                apart: card.apart,
+                records: info.records,
+                can_lead: is_leader || store.is_ok(),
+                apart: info.apart,
                 awaited: peers.awaited(),
             },
-            leads,
+            leads: is_leader,
             store,
             ttl: self.0.ttl,
-            hears: peers.answering().map(|(name, _)| name.clone()).collect(),
+            hears: peers.responding().map(|(name, _)| name.clone()).collect(),
             clocks: peers.clock_warnings(now),
-            decides: card.decides,
+            decides: info.decides,
         })
     }
 
-    /// A question to a member has ended, after so long.
-    pub fn heard(&self, name: &VantageId, took: Duration, standing: Option<Standing>) {
-        self.change(|peers| peers.heard(name, (now().minus(took), now()), standing));
+    /// Records the result and latency of a request to a peer.
+    pub fn record_response(&self, name: &VantageId, latency: Duration, status: Option<PeerStatus>) {
+        self.update(|peers| peers.record_response(name, (now().minus(latency), now()), status));
     }
 
-    /// See [`Peers::only`].
-    pub fn only(&self, is_asked: impl Fn(&VantageId) -> bool) {
-        self.change(|peers| peers.only(is_asked));
+    /// See [`Peers::retain`].
+    pub fn retain(&self, is_polled: impl Fn(&VantageId) -> bool) {
+        self.update(|peers| peers.retain(is_polled));
     }
 
-    /// See [`Peers::copied`].
-    pub fn copied(&self, records: u64, new: &[Record]) {
-        self.change(|peers| peers.copied(records, new));
+    /// See [`Peers::on_copied`].
+    pub fn record_replicated(&self, records: u64, new_records: &[Record]) {
+        self.update(|peers| peers.on_copied(records, new_records));
     }
 
-    /// Who is awaited is on disk before anybody is told so.
-    fn change(&self, change: impl FnOnce(&mut Peers)) {
+    /// Applies an update, and persists the set of awaited members before it becomes visible.
+    fn update(&self, apply: impl FnOnce(&mut Peers)) {
         let mut peers = lock(&self.0.peers);
         let before = peers.awaited();
-        change(&mut peers);
+        apply(&mut peers);
         if peers.awaited() != before {
-            let text: String = peers.awaited().iter().map(|name| format!("{name}\n")).collect();
-            if let Err(error) = side::replace(&self.0.awaited, text.as_bytes()) {
+            let contents: String = peers.awaited().iter().map(|name| format!("{name}\n")).collect();
+            if let Err(error) = side::write_atomically(&self.0.awaited_path, contents.as_bytes()) {
                 tracing::error!(
                     "{}: {error}; a restart would forget who leads without the cluster",
-                    self.0.awaited.display()
+                    self.0.awaited_path.display()
                 );
             }
         }
     }
 }
 
-/// Who was awaited before a restart.
-pub(super) fn awaited(path: &Path) -> Result<BTreeSet<VantageId>, JournalError> {
-    let text = side::read(path)
+/// Loads the set of members that were awaited before a restart.
+pub(super) fn load_awaited(path: &Path) -> Result<BTreeSet<VantageId>, JournalError> {
+    let contents = side::read_or_empty(path)
         .map_err(|error| JournalError::Open { path: path.display().to_string(), reason: error.to_string() })?;
-    Ok(String::from_utf8_lossy(&text).lines().map(VantageId::from).collect())
+    Ok(String::from_utf8_lossy(&contents).lines().map(VantageId::from).collect())
 }

@@ -1,69 +1,72 @@
-//! A cluster that was set back to an older copy, or emptied, gets back what it lost, from the newest copy of the members.
+//! Repairs an etcd cluster that was rolled back or emptied, from the newest replica among the members.
 //!
-//! The journal is a chain: where the cluster's last record is in a copy too, the rest of that copy follows from it. A
-//! leader writes to the cluster, then to its own copy, and acts only after both: so the newest of *all* copies has all
-//! that anybody acted on, and its epochs are granted once.
+//! The journal is a chain: if etcd's last record is also in a replica, the rest of that replica follows from it. A
+//! leader writes to etcd, then to its replica, and acts only after both. The newest of *all* replicas therefore has
+//! every record that was acted on, and its epochs are granted only once.
 
 use super::cluster::Shared;
-use super::journal::{BATCH, fitting};
-use super::look::Look;
-use super::remote::Unreachable;
-use super::roll::{row_text, tail_seq, tail_text};
+use super::journal::{BATCH_SIZE, txn_row_count};
+use super::look::ClusterSnapshot;
+use super::remote::EtcdError;
+use super::roll::{encode_row, encode_tail, parse_tail_seq};
 use super::wire::{Compare, KeyValue, Op, Txn};
 use crate::state::SqliteJournal;
-use crate::state::chain::{Row, Tail, check};
+use crate::state::chain::{Row, Tail, verify_row};
 use kernel::journal::restore::Copies;
 
-/// Puts back what is missing behind the cluster's last record, and says which records that were. `None`: nothing is
-/// missing, it cannot be proved to belong there, or another member has more of it.
+/// Restores the records missing after etcd's last one and returns their range. Returns `None` if nothing is missing, if
+/// the records cannot be proved to belong there, or if another member has more.
 ///
 /// # Errors
-/// [`Unreachable`]; a part may have been put back then, and the rest is by the next try.
-pub async fn put_back(
+/// Returns [`EtcdError`] if a request fails. Some records may have been restored by then, and the next attempt restores
+/// the rest.
+pub async fn restore_missing_records(
     shared: &Shared,
-    copy: &SqliteJournal,
-    seen: &Look,
-    copies: Copies<'_>,
-) -> Result<Option<(u64, u64)>, Unreachable> {
-    let (own, Some(mut end)) = (copy.tail(), end_of(seen.tail.as_ref())) else { return Ok(None) };
-    if !copies.puts_back(&shared.me.name, own.seq, end.seq) {
+    replica: &SqliteJournal,
+    snapshot: &ClusterSnapshot,
+    replicas: Copies<'_>,
+) -> Result<Option<(u64, u64)>, EtcdError> {
+    let (local_tail, Some(mut remote_tail)) = (replica.tail(), parse_tail(snapshot.tail.as_ref())) else {
+        return Ok(None);
+    };
+    if !replicas.should_write_back(&shared.local_member.name, local_tail.seq, remote_tail.seq) {
         return Ok(None);
     }
-    let (first, mut revision) = (end.seq + 1, seen.tail.as_ref().map_or(0, |tail| tail.mod_revision));
+    let (first, mut revision) = (remote_tail.seq + 1, snapshot.tail.as_ref().map_or(0, |tail| tail.mod_revision));
     let mut pending = Vec::new();
-    while end.seq < own.seq {
-        // What cannot be read, or does not follow, is for a person.
+    while remote_tail.seq < local_tail.seq {
+        // Records that are unreadable or do not chain are left to an operator.
         if pending.is_empty() {
-            pending = copy
-                .rows(end.seq + 1..=own.seq.min(end.seq + BATCH))
+            pending = replica
+                .read_rows(remote_tail.seq + 1..=local_tail.seq.min(remote_tail.seq + BATCH_SIZE))
                 .inspect_err(|error| tracing::warn!("{error}"))
                 .unwrap_or_default();
         }
-        let rows: Vec<Row> = pending.drain(..fitting(&pending)).collect();
-        let follows = rows.first().is_some_and(|first| check(&end, first).is_ok());
-        let Some(last) = rows.last().filter(|_| follows) else { return Ok(None) };
+        let rows: Vec<Row> = pending.drain(..txn_row_count(&pending)).collect();
+        let is_contiguous = rows.first().is_some_and(|first| verify_row(&remote_tail, first).is_ok());
+        let Some(last) = rows.last().filter(|_| is_contiguous) else { return Ok(None) };
         let next = Tail { seq: last.seq.unsigned_abs(), checksum: last.checksum.clone(), ..Tail::default() };
         let keys = &shared.keys;
-        let holds = vec![Compare::created(keys.leader(), 0), Compare::modified(keys.tail(), revision)];
-        let record = |row: &Row| Op::put(keys.record(u64::try_from(row.seq).unwrap_or(0)), row_text(row));
-        let mut writes: Vec<Op> = rows.iter().map(record).collect();
-        writes.push(Op::put(keys.tail(), tail_text(&next)));
-        // Commands that the snapshot brought back were carried out long ago.
-        writes.extend(seen.asked.iter().map(|asked| Op::delete(keys.ask(&asked.id))));
-        let transaction = Txn::new(holds, writes);
-        let answer = shared.remote.txn(transaction).await?;
-        if !answer.succeeded {
+        let conditions = vec![Compare::created(keys.leader(), 0), Compare::modified(keys.tail(), revision)];
+        let put_record = |row: &Row| Op::put(keys.record(u64::try_from(row.seq).unwrap_or(0)), encode_row(row));
+        let mut writes: Vec<Op> = rows.iter().map(put_record).collect();
+        writes.push(Op::put(keys.tail(), encode_tail(&next)));
+        // Requests brought back by the backup were executed long ago.
+        writes.extend(snapshot.asked.iter().map(|request| Op::delete(keys.request(&request.id))));
+        let transaction = Txn::new(conditions, writes);
+        let response = shared.remote.txn(transaction).await?;
+        if !response.succeeded {
             return Ok(None);
         }
-        revision = answer.revision();
-        end = next;
+        revision = response.revision();
+        remote_tail = next;
     }
-    Ok(Some((first, own.seq)))
+    Ok(Some((first, local_tail.seq)))
 }
 
-/// Where the cluster's journal ends; `None` where the key does not say it.
-fn end_of(tail: Option<&KeyValue>) -> Option<Tail> {
+/// Parses the tail key. Returns `None` if its value is malformed.
+fn parse_tail(tail: Option<&KeyValue>) -> Option<Tail> {
     let Some(tail) = tail else { return Some(Tail::default()) };
     let checksum = std::str::from_utf8(&tail.value).ok()?.split_once(' ')?.1.to_owned();
-    Some(Tail { seq: tail_seq(&tail.value)?, checksum, ..Tail::default() })
+    Some(Tail { seq: parse_tail_seq(&tail.value)?, checksum, ..Tail::default() })
 }

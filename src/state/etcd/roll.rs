@@ -1,53 +1,53 @@
-//! The journal as it lies in the cluster: a row for each record, in the same chain as in the embedded store.
+//! Encodes and reads the journal in etcd: one key per record, with the same checksum chain as the embedded store.
 
 use super::keys::Keys;
-use super::remote::{Remote, Unreachable};
+use super::remote::{EtcdClient, EtcdError};
 use super::wire::{KeyValue, Op, Txn};
-use crate::state::chain::{Row, Tail, check};
+use crate::state::chain::{Row, Tail, verify_row};
 use kernel::model::Record;
 
-/// So many rows are read at one go.
-const PAGE: i64 = 100;
+/// Number of rows read per request.
+const PAGE_SIZE: i64 = 100;
 
-/// Why the journal in the cluster is not what this member knows of it.
+/// An error replicating the journal from etcd.
 #[derive(Debug, thiserror::Error)]
-pub enum RollError {
-    /// The cluster did not answer.
+pub enum ReplicationError {
+    /// The request to etcd failed.
     #[error(transparent)]
-    Unreachable(#[from] Unreachable),
-    /// What comes next was removed from the cluster.
+    Unreachable(#[from] EtcdError),
+    /// The next records were already deleted from etcd.
     #[error(
         "this member lacks records that etcd keeps no longer (`etcd.keep_records`): it waits for the leader to hand them on"
     )]
     Trimmed,
-    /// It does not go on where this member's copy ends.
+    /// The journal in etcd does not continue this member's replica.
     #[error(
         "the journal in the cluster is not the one that this member has a copy of: record {seq}: {reason}; was the cluster set back to an older copy, or made anew? Nothing is led on it. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
     )]
     Diverged {
-        /// Which record.
+        /// Sequence number at which they diverge.
         seq: u64,
-        /// How.
+        /// Description of the mismatch.
         reason: String,
     },
 }
 
-/// The end of the journal, as a value: the number of the last record and its checksum.
-pub fn tail_text(tail: &Tail) -> String {
+/// Encodes the value of the tail key: the last record's sequence number and checksum.
+pub fn encode_tail(tail: &Tail) -> String {
     format!("{} {}", tail.seq, tail.checksum)
 }
 
-/// The number of the last record.
-pub fn tail_seq(value: &[u8]) -> Option<u64> {
+/// Parses the sequence number from the value of the tail key.
+pub fn parse_tail_seq(value: &[u8]) -> Option<u64> {
     std::str::from_utf8(value).ok()?.split(' ').next()?.parse().ok()
 }
 
-/// A row as a value.
-pub fn row_text(row: &Row) -> String {
+/// Encodes a row as the value of its key.
+pub fn encode_row(row: &Row) -> String {
     serde_json::json!({ "at": row.at, "entry": row.entry, "checksum": row.checksum }).to_string()
 }
 
-fn row(seq: u64, value: &[u8]) -> Result<Row, String> {
+fn decode_row(seq: u64, value: &[u8]) -> Result<Row, String> {
     #[derive(serde::Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Value {
@@ -60,42 +60,42 @@ fn row(seq: u64, value: &[u8]) -> Result<Row, String> {
     Ok(Row { seq, at: value.at, entry: value.entry, checksum: value.checksum })
 }
 
-/// The next records behind a tail, at most a page of them, and the tail behind these.
+/// Reads up to one page of records after `tail`. Returns them with the new tail.
 ///
 /// # Errors
-/// [`RollError`]; then nothing was taken.
+/// Returns [`ReplicationError`] on failure, in which case no records are returned.
 pub async fn next_page(
-    remote: &Remote,
+    client: &EtcdClient,
     keys: &Keys,
     tail: &Tail,
     trimmed: u64,
-) -> Result<(Vec<Record>, Tail), RollError> {
+) -> Result<(Vec<Record>, Tail), ReplicationError> {
     let (from, end) = (keys.record(tail.seq + 1), keys.records_end());
-    let answer = remote.txn(Txn::new(Vec::new(), vec![Op::between(from, end, PAGE)])).await?;
+    let response = client.txn(Txn::new(Vec::new(), vec![Op::get_range(from, end, PAGE_SIZE)])).await?;
     let mut records = Vec::new();
     let mut tail = tail.clone();
-    for found in answer.found().flatten() {
-        // What was handed on ends here, or was not handed on yet.
-        if tail.seq < trimmed && found.key != keys.record(tail.seq + 1).as_bytes() {
+    for stored in response.into_ranges().flatten() {
+        // The backfilled records end here, or the backfill has not started yet.
+        if tail.seq < trimmed && stored.key != keys.record(tail.seq + 1).as_bytes() {
             if records.is_empty() {
-                return Err(RollError::Trimmed);
+                return Err(ReplicationError::Trimmed);
             }
             break;
         }
-        let (record, next) = take(keys, &tail, &found)?;
+        let (record, next) = verify_next(keys, &tail, &stored)?;
         records.push(record);
         tail = next;
     }
     Ok((records, tail))
 }
 
-fn take(keys: &Keys, tail: &Tail, found: &KeyValue) -> Result<(Record, Tail), RollError> {
+fn verify_next(keys: &Keys, tail: &Tail, stored: &KeyValue) -> Result<(Record, Tail), ReplicationError> {
     let seq = tail.seq + 1;
-    let diverged = |reason: String| RollError::Diverged { seq, reason };
-    if found.key != keys.record(seq).as_bytes() {
-        let key = String::from_utf8_lossy(&found.key).into_owned();
+    let diverged = |reason: String| ReplicationError::Diverged { seq, reason };
+    if stored.key != keys.record(seq).as_bytes() {
+        let key = String::from_utf8_lossy(&stored.key).into_owned();
         return Err(diverged(format!("it is missing: {key} comes next")));
     }
-    let row = row(seq, &found.value).map_err(diverged)?;
-    check(tail, &row).map_err(|(seq, reason)| RollError::Diverged { seq, reason })
+    let row = decode_row(seq, &stored.value).map_err(diverged)?;
+    verify_row(tail, &row).map_err(|(seq, reason)| ReplicationError::Diverged { seq, reason })
 }

@@ -1,5 +1,5 @@
-//! The records of a member that leads without the cluster: lines of JSON beside its copy. The copy stays a part of the
-//! cluster's journal, whatever that turns out to hold.
+//! Records written by a member that leads in standalone mode, stored as JSON lines next to its replica. The replica
+//! itself stays a prefix of the cluster's journal, whatever that turns out to contain.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -7,73 +7,79 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::ports::JournalError;
-use crate::state::schema::beside;
+use crate::state::schema::with_suffix;
 use kernel::journal::grants::Grants;
 use kernel::model::{Record, WallTime};
 
-/// What the cluster does not have yet.
-pub struct SideJournal {
+/// The records that etcd does not have yet.
+pub struct StandaloneJournal {
     path: PathBuf,
     records: Vec<Record>,
-    /// Who may call, while this member leads without the cluster.
+    /// The epochs that may make calls. `Some` while this member leads in standalone mode.
     pub(super) grants: Option<Grants>,
 }
 
-impl SideJournal {
-    pub(super) fn open(copy: &Path) -> Result<Self, JournalError> {
-        let path = beside(copy, ".apart");
-        let wrong = |why: String| JournalError::Open {
+impl StandaloneJournal {
+    pub(super) fn open(replica_path: &Path) -> Result<Self, JournalError> {
+        let path = with_suffix(replica_path, ".apart");
+        let open_error = |reason: String| JournalError::Open {
             path: path.display().to_string(),
             reason: format!(
-                "{why}; it says what this member did without the cluster: run `failoverd pause` on another member, then move it away"
+                "{reason}; it says what this member did without the cluster: run `failoverd pause` on another member, then move it away"
             ),
         };
-        let text = read(&path).map_err(|error| wrong(error.to_string()))?;
-        // A line without its end was not durable, so nothing was done on it.
-        let lines = text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
-        let records =
-            lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(|error| wrong(error.to_string()))?;
+        let contents = read_or_empty(&path).map_err(|error| open_error(error.to_string()))?;
+        // An unterminated line was never durable, so nothing acted on it.
+        let lines = contents.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
+        let records = lines
+            .map(serde_json::from_slice)
+            .collect::<Result<_, _>>()
+            .map_err(|error| open_error(error.to_string()))?;
         Ok(Self { path, records, grants: None })
     }
 
-    /// All of them.
+    /// Returns all standalone records.
     pub fn records(&self) -> &[Record] {
         &self.records
     }
 
-    /// Is there anything that the cluster has to learn?
-    pub fn is_apart(&self) -> bool {
+    /// Returns true if this member is in standalone mode or has records that etcd lacks.
+    pub fn is_standalone(&self) -> bool {
         self.grants.is_some() || !self.records.is_empty()
     }
 
-    /// From now on the journal is written here, behind `journal` and what is here.
+    /// Enters standalone mode. New records are written here, after `journal` and the existing standalone records.
     pub fn enter(&mut self, journal: &[Record]) {
         let grants = self.grants.insert(Grants::default());
         journal.iter().chain(&self.records).for_each(|record| grants.apply(&record.entry));
     }
 
-    /// No call is permitted by it any more.
+    /// Leaves standalone mode, which then permits no more calls.
     pub fn leave(&mut self) {
         self.grants = None;
     }
 
-    /// Holds these in place of what it had.
+    /// Replaces the stored records.
     ///
     /// # Errors
-    /// [`JournalError::Write`].
+    /// Returns [`JournalError::Write`] if the file cannot be written.
     pub fn replace(&mut self, records: Vec<Record>) -> Result<(), JournalError> {
-        lines(&records).and_then(|text| replace(&self.path, &text)).map_err(|error| self.failed(&error))?;
+        to_json_lines(&records)
+            .and_then(|contents| write_atomically(&self.path, &contents))
+            .map_err(|error| self.write_error(&error))?;
         self.records = records;
         Ok(())
     }
 
-    /// Keeps a copy for people, and says where.
+    /// Saves a copy for operators and returns its path.
     ///
     /// # Errors
-    /// [`JournalError::Write`].
-    pub fn keep(&self, at: WallTime) -> Result<PathBuf, JournalError> {
-        let path = beside(&self.path, &format!(".{}", at.0));
-        lines(&self.records).and_then(|text| replace(&path, &text)).map_err(|error| self.failed(&error))?;
+    /// Returns [`JournalError::Write`] if the file cannot be written.
+    pub fn save_copy(&self, at: WallTime) -> Result<PathBuf, JournalError> {
+        let path = with_suffix(&self.path, &format!(".{}", at.0));
+        to_json_lines(&self.records)
+            .and_then(|contents| write_atomically(&path, &contents))
+            .map_err(|error| self.write_error(&error))?;
         Ok(path)
     }
 
@@ -83,10 +89,10 @@ impl SideJournal {
         }
         let write = || {
             let mut file = OpenOptions::new().append(true).open(&self.path)?;
-            file.write_all(&lines(records)?)?;
+            file.write_all(&to_json_lines(records)?)?;
             file.sync_data()
         };
-        write().map_err(|error| self.failed(&error))?;
+        write().map_err(|error| self.write_error(&error))?;
         if let Some(grants) = &mut self.grants {
             records.iter().for_each(|record| grants.apply(&record.entry));
         }
@@ -94,57 +100,62 @@ impl SideJournal {
         Ok(())
     }
 
-    fn failed(&self, error: &io::Error) -> JournalError {
+    fn write_error(&self, error: &io::Error) -> JournalError {
         JournalError::Write { path: self.path.display().to_string(), reason: error.to_string() }
     }
 }
 
-fn lines(records: &[Record]) -> io::Result<Vec<u8>> {
-    let mut text = Vec::new();
+fn to_json_lines(records: &[Record]) -> io::Result<Vec<u8>> {
+    let mut contents = Vec::new();
     for record in records {
-        serde_json::to_writer(&mut text, record)?;
-        text.push(b'\n');
+        serde_json::to_writer(&mut contents, record)?;
+        contents.push(b'\n');
     }
-    Ok(text)
+    Ok(contents)
 }
 
-/// A file that is not there is an empty one.
-pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
+/// Reads a file, treating a missing one as empty.
+pub(super) fn read_or_empty(path: &Path) -> io::Result<Vec<u8>> {
     match std::fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         other => other,
     }
 }
 
-/// After a crash the file is the old one or the new one.
-pub(super) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
-    let new = beside(path, ".new");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    file.write_all(text)?;
+/// Replaces a file atomically: after a crash it has either the old or the new contents.
+pub(super) fn write_atomically(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let temp_path = with_suffix(path, ".new");
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;
+    file.write_all(contents)?;
     file.sync_all()?;
-    std::fs::rename(new, path)?;
-    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    std::fs::rename(temp_path, path)?;
+    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::journal::adopt::pause;
+    use kernel::journal::adopt::pause_record;
 
     #[test]
-    fn a_write_that_was_cut_off_is_left_out_and_damage_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let copy = folder.path().join("member.db");
-        let records = [pause(0, WallTime(1)), pause(1, WallTime(2))];
-        let mut side = SideJournal::open(&copy).unwrap();
-        side.replace(Vec::new()).unwrap();
-        side.append(&records).unwrap();
-        let text = read(&side.path).unwrap();
-        for kept in 0..=text.len() {
-            std::fs::write(&side.path, &text[..kept]).unwrap();
-            assert_eq!(SideJournal::open(&copy).unwrap().records(), &records[..kept * 2 / text.len()]);
+    fn torn_write_is_dropped_and_corruption_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let replica_path = dir.path().join("member.db");
+        let records = [pause_record(0, WallTime(1)), pause_record(1, WallTime(2))];
+        let mut standalone = StandaloneJournal::open(&replica_path).unwrap();
+        standalone.replace(Vec::new()).unwrap();
+        standalone.append(&records).unwrap();
+        let contents = read_or_empty(&standalone.path).unwrap();
+        for length in 0..=contents.len() {
+            std::fs::write(&standalone.path, &contents[..length]).unwrap();
+            assert_eq!(
+                StandaloneJournal::open(&replica_path).unwrap().records(),
+                &records[..length * 2 / contents.len()]
+            );
         }
-        std::fs::write(&side.path, &text[1..]).unwrap();
-        assert!(SideJournal::open(&copy).is_err_and(|error| error.to_string().contains("member.db.apart")));
+        std::fs::write(&standalone.path, &contents[1..]).unwrap();
+        assert!(
+            StandaloneJournal::open(&replica_path).is_err_and(|error| error.to_string().contains("member.db.apart"))
+        );
     }
 }

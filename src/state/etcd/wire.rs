@@ -1,10 +1,10 @@
-//! The few messages of etcd's API that we send, with the fields that we use. They are written out so that a build needs no
-//! `protoc`. The numbers are those of <https://github.com/etcd-io/etcd/blob/release-3.5/api/etcdserverpb/rpc.proto>; a `oneof`
-//! is on the wire what optional fields are.
+//! The subset of etcd's API messages and fields that we use, written out so that the build needs no `protoc`. Field
+//! numbers are from <https://github.com/etcd-io/etcd/blob/release-3.5/api/etcdserverpb/rpc.proto>. A `oneof` has the
+//! same wire format as optional fields.
 
 use prost::Message;
 
-/// A key as it is stored.
+/// A stored key with its value and metadata.
 #[derive(Clone, PartialEq, Message)]
 pub struct KeyValue {
     #[prost(bytes = "vec", tag = "1")]
@@ -31,7 +31,7 @@ pub struct Txn {
 }
 
 impl Txn {
-    /// These operations, if all conditions hold.
+    /// Creates a transaction that runs the operations if all conditions are met.
     pub fn new(when: Vec<Compare>, then: Vec<Op>) -> Self {
         Self { when, then, otherwise: Vec::new() }
     }
@@ -53,17 +53,17 @@ pub struct Compare {
 }
 
 impl Compare {
-    /// The key was created at this revision; 0: it is not there.
+    /// Requires that the key was created at `revision`; 0 means that it does not exist.
     pub fn created(key: String, revision: i64) -> Self {
         Self { target: 1, key, create_revision: Some(revision), ..Self::default() }
     }
 
-    /// The key was last written at this revision.
+    /// Requires that the key was last modified at `revision`.
     pub fn modified(key: String, revision: i64) -> Self {
         Self { target: 2, key, mod_revision: Some(revision), ..Self::default() }
     }
 
-    /// The key is there.
+    /// Requires that the key exists.
     pub fn exists(key: String) -> Self {
         Self { result: 1, ..Self::created(key, 0) }
     }
@@ -104,31 +104,31 @@ pub struct Put {
 
 impl Op {
     pub fn get(key: String) -> Self {
-        Self::between(key, String::new(), 0)
+        Self::get_range(key, String::new(), 0)
     }
 
-    /// From `key` up to `end` without it, in the order of the keys.
-    pub fn between(key: String, end: String, limit: i64) -> Self {
+    /// Reads the keys from `key` up to but excluding `end`, in key order.
+    pub fn get_range(key: String, end: String, limit: i64) -> Self {
         Self { range: Some(Range { key, end, limit }), ..Self::default() }
     }
 
-    /// What is below a key that ends with `/`; `0` is the character after it.
-    pub fn below(folder: String, limit: i64) -> Self {
-        let end = format!("{}0", folder.trim_end_matches('/'));
-        Self::between(folder, end, limit)
+    /// Reads the keys under a prefix that ends with `/`. The range ends at `0`, the character after `/`.
+    pub fn get_prefix(prefix: String, limit: i64) -> Self {
+        let end = format!("{}0", prefix.trim_end_matches('/'));
+        Self::get_range(prefix, end, limit)
     }
 
     pub fn put(key: String, value: impl Into<Vec<u8>>) -> Self {
         Self::put_leased(key, value, 0)
     }
 
-    /// A key that goes with its lease.
+    /// Writes a key that expires with its lease.
     pub fn put_leased(key: String, value: impl Into<Vec<u8>>, lease: i64) -> Self {
         Self { put: Some(Put { key, value: value.into(), lease }), ..Self::default() }
     }
 
-    /// From `key` up to `end` without it.
-    pub fn delete_between(key: String, end: String) -> Self {
+    /// Deletes the keys from `key` up to but excluding `end`.
+    pub fn delete_range(key: String, end: String) -> Self {
         Self { delete: Some(Range { key, end, limit: 0 }), ..Self::default() }
     }
 
@@ -139,23 +139,23 @@ impl Op {
 
 /// `TxnResponse`.
 #[derive(Clone, PartialEq, Message)]
-pub struct Outcome {
+pub struct TxnResponse {
     #[prost(message, optional, tag = "1")]
     header: Option<Header>,
     #[prost(bool, tag = "2")]
     pub succeeded: bool,
     #[prost(message, repeated, tag = "3")]
-    responses: Vec<Response>,
+    responses: Vec<ResponseOp>,
 }
 
-impl Outcome {
-    /// How far the cluster has counted its writes.
+impl TxnResponse {
+    /// Returns the store revision at the time of the response.
     pub fn revision(&self) -> i64 {
         self.header.as_ref().map_or(0, |header| header.revision)
     }
 
-    /// What each operation has read.
-    pub fn found(self) -> impl Iterator<Item = Vec<KeyValue>> {
+    /// Returns the keys read by each operation.
+    pub fn into_ranges(self) -> impl Iterator<Item = Vec<KeyValue>> {
         self.responses.into_iter().map(|response| response.range.unwrap_or_default().keys)
     }
 }
@@ -169,19 +169,19 @@ pub struct Header {
 
 /// `ResponseOp`.
 #[derive(Clone, PartialEq, Message)]
-pub struct Response {
+pub struct ResponseOp {
     #[prost(message, optional, tag = "1")]
-    range: Option<Found>,
+    range: Option<RangeResponse>,
 }
 
 /// `RangeResponse`.
 #[derive(Clone, PartialEq, Message)]
-pub struct Found {
+pub struct RangeResponse {
     #[prost(message, repeated, tag = "2")]
     keys: Vec<KeyValue>,
 }
 
-/// The seconds of a `LeaseGrantRequest`, or the id of a lease to keep or revoke.
+/// The TTL in seconds of a `LeaseGrantRequest`, or the ID of a lease to renew or revoke.
 #[derive(Clone, PartialEq, Message)]
 pub struct LeaseRequest {
     #[prost(int64, tag = "1")]
@@ -190,7 +190,7 @@ pub struct LeaseRequest {
 
 /// `LeaseGrantResponse` and `LeaseKeepAliveResponse`.
 #[derive(Clone, PartialEq, Message)]
-pub struct Leased {
+pub struct LeaseResponse {
     #[prost(int64, tag = "2")]
     pub id: i64,
     #[prost(int64, tag = "3")]
@@ -199,7 +199,7 @@ pub struct Leased {
 
 /// `AuthenticateRequest`.
 #[derive(Clone, PartialEq, Message)]
-pub struct Login {
+pub struct AuthenticateRequest {
     #[prost(string, tag = "1")]
     pub name: String,
     #[prost(string, tag = "2")]
@@ -208,12 +208,12 @@ pub struct Login {
 
 /// `AuthenticateResponse`.
 #[derive(Clone, PartialEq, Message)]
-pub struct LoggedIn {
+pub struct AuthenticateResponse {
     #[prost(string, tag = "2")]
     pub token: String,
 }
 
-/// `StatusResponse`. The quota is told from etcd 3.6 on.
+/// `StatusResponse`. The quota is reported since etcd 3.6.
 #[derive(Clone, PartialEq, Message)]
 pub struct ServerStatus {
     #[prost(message, optional, tag = "1")]

@@ -1,26 +1,26 @@
-//! The outbox.
+//! Tests of the SQLite outbox.
 
 use super::samples::notice;
 use super::*;
 use std::sync::Mutex;
 
-use crate::ports::{Addressed, Delivery, Journal, Outbox};
+use crate::ports::{AddressedNotice, Delivery, Journal, Outbox};
 
 #[test]
-fn the_outbox_outlives_a_restart_and_keeps_its_order() {
-    let place = Place::new();
-    let (journal, mut outbox, authority) = place.open();
+fn outbox_survives_restart_in_order() {
+    let fixture = TempStore::new();
+    let (journal, mut outbox, authority) = fixture.open();
     outbox.put(&["sms".into(), "mail".into()], &notice("one")).unwrap();
     outbox.put(&["sms".into()], &notice("two")).unwrap();
     outbox.put(&[], &notice("nobody")).unwrap();
     drop((journal, outbox, authority));
-    let (_journal, mut outbox, _authority) = place.open();
+    let (_journal, mut outbox, _authority) = fixture.open();
     let mut waiting = outbox.waiting().unwrap();
     waiting.sort();
     assert_eq!(waiting, ["mail", "sms"]);
     let pending = outbox.pending("sms", 10).unwrap();
-    let seen: Vec<_> = pending.iter().map(|item| (item.route.as_str(), item.notice.subject.as_str())).collect();
-    assert_eq!(seen, [("sms", "one"), ("sms", "two")]);
+    let subjects: Vec<_> = pending.iter().map(|item| (item.route.as_str(), item.notice.subject.as_str())).collect();
+    assert_eq!(subjects, [("sms", "one"), ("sms", "two")]);
     assert_eq!(pending[0].notice, notice("one"));
     assert_eq!(outbox.pending("sms", 1).unwrap().len(), 1);
     let mail = outbox.pending("mail", 10).unwrap();
@@ -30,13 +30,13 @@ fn the_outbox_outlives_a_restart_and_keeps_its_order() {
     outbox.settle(mail[0].id, Delivery::Delivered).unwrap();
     outbox.settle(mail[0].id, Delivery::Delivered).unwrap();
     outbox.settle(pending[1].id, Delivery::GivenUp { reason: "no such topic".into() }).unwrap();
-    let left = outbox.pending("sms", 10).unwrap();
-    assert_eq!((left.len(), left[0].id, left[0].attempts), (1, pending[0].id, 1));
+    let remaining = outbox.pending("sms", 10).unwrap();
+    assert_eq!((remaining.len(), remaining[0].id, remaining[0].attempts), (1, pending[0].id, 1));
     assert_eq!(outbox.waiting().unwrap(), ["sms"]);
     assert_eq!(outbox.abandon("sms", "gone").unwrap(), 1);
     assert!(outbox.waiting().unwrap().is_empty());
-    // Named for whoever asks.
-    let connection = rusqlite::Connection::open(&place.path).unwrap();
+    // The reasons are retained for operators.
+    let connection = rusqlite::Connection::open(&fixture.path).unwrap();
     let reasons: Vec<String> = connection
         .prepare("SELECT reason FROM outbox WHERE given_up = 1 ORDER BY id DESC")
         .unwrap()
@@ -48,14 +48,16 @@ fn the_outbox_outlives_a_restart_and_keeps_its_order() {
 }
 
 #[test]
-fn a_route_that_is_down_for_months_does_not_fill_the_disk() {
-    let place = Place::new();
-    let (mut journal, outbox, _authority) = place.open();
-    let told = |number: u32| Addressed { routes: vec!["sms".into()], notice: notice(&number.to_string()) };
-    let told: Vec<Addressed> =
-        (0..10_500).map(told).chain([Addressed { routes: vec!["mail".into()], notice: notice("one") }]).collect();
+fn queue_of_a_dead_receiver_is_bounded() {
+    let fixture = TempStore::new();
+    let (mut journal, outbox, _authority) = fixture.open();
+    let addressed = |number: u32| AddressedNotice { routes: vec!["sms".into()], notice: notice(&number.to_string()) };
+    let addressed: Vec<AddressedNotice> = (0..10_500)
+        .map(addressed)
+        .chain([AddressedNotice { routes: vec!["mail".into()], notice: notice("one") }])
+        .collect();
     let outbox = Mutex::new(outbox);
-    journal.append_and_tell(&[], &told, &outbox).unwrap();
+    journal.append_and_tell(&[], &addressed, &outbox).unwrap();
     let mut outbox = outbox.into_inner().unwrap();
     let waiting = outbox.pending("sms", u32::MAX).unwrap();
     assert!((10_000..=10_256).contains(&waiting.len()), "{}", waiting.len());
@@ -66,9 +68,9 @@ fn a_route_that_is_down_for_months_does_not_fill_the_disk() {
 }
 
 #[test]
-fn what_was_tried_in_vain_goes_behind_what_was_not() {
-    let place = Place::new();
-    let (_journal, mut outbox, _authority) = place.open();
+fn repeatedly_failing_notice_moves_to_the_back() {
+    let fixture = TempStore::new();
+    let (_journal, mut outbox, _authority) = fixture.open();
     for subject in ["one", "two", "three"] {
         outbox.put(&["sms".into()], &notice(subject)).unwrap();
     }
@@ -76,29 +78,29 @@ fn what_was_tried_in_vain_goes_behind_what_was_not() {
         let pending = outbox.pending("sms", 10).unwrap();
         pending.into_iter().map(|item| item.notice.subject).collect()
     };
-    for (tried, after) in [(2, ["one", "two", "three"]), (1, ["two", "three", "one"])] {
-        (0..tried).for_each(|_| outbox.settle(1, Delivery::Failed { reason: "400".into() }).unwrap());
-        assert_eq!(order(&mut outbox), after);
+    for (failures, expected) in [(2, ["one", "two", "three"]), (1, ["two", "three", "one"])] {
+        (0..failures).for_each(|_| outbox.settle(1, Delivery::Failed { reason: "400".into() }).unwrap());
+        assert_eq!(order(&mut outbox), expected);
     }
     (0..4).for_each(|_| outbox.settle(2, Delivery::Failed { reason: "400".into() }).unwrap());
     assert_eq!(order(&mut outbox), ["three", "one", "two"]);
 }
 
 #[test]
-fn an_unreadable_notice_does_not_stop_those_behind_it() {
-    let place = Place::new();
-    let (_journal, mut outbox, _authority) = place.open();
+fn unreadable_notice_does_not_block_the_queue() {
+    let fixture = TempStore::new();
+    let (_journal, mut outbox, _authority) = fixture.open();
     outbox.put(&["sms".into()], &notice("one")).unwrap();
     outbox.put(&["sms".into()], &notice("two")).unwrap();
-    place.sql("UPDATE outbox SET notice = '{}' WHERE id = 1");
+    fixture.execute_sql("UPDATE outbox SET notice = '{}' WHERE id = 1");
     assert_eq!(outbox.pending("sms", 10).unwrap().len(), 1);
     assert_eq!(outbox.pending("sms", 10).unwrap()[0].notice.subject, "two");
 }
 
 #[test]
-fn a_notice_is_handed_over_once_and_what_stands_in_is_not_handed_on() {
-    let place = Place::new();
-    let (_journal, mut outbox, _authority) = place.open();
+fn notice_falls_back_once_and_its_copy_never() {
+    let fixture = TempStore::new();
+    let (_journal, mut outbox, _authority) = fixture.open();
     outbox.put(&["pager".into()], &notice("one")).unwrap();
     let item = outbox.pending("pager", 1).unwrap().remove(0);
     assert!(outbox.hand_over(&item, "chat", &notice("for pager")).unwrap());
@@ -106,32 +108,32 @@ fn a_notice_is_handed_over_once_and_what_stands_in_is_not_handed_on() {
     let copy = outbox.pending("chat", 10).unwrap();
     assert_eq!(copy.len(), 1);
     assert!(!outbox.hand_over(&copy[0], "pager", &notice("back")).unwrap());
-    let told: Vec<_> =
-        outbox.undelivered(10).unwrap().into_iter().map(|one| (one.item.route, one.handed_over)).collect();
-    assert_eq!(told, [("chat".to_owned(), false), ("pager".to_owned(), true)]);
+    let undelivered: Vec<_> =
+        outbox.undelivered(10).unwrap().into_iter().map(|entry| (entry.item.route, entry.handed_over)).collect();
+    assert_eq!(undelivered, [("chat".to_owned(), false), ("pager".to_owned(), true)]);
     outbox.settle(copy[0].id, Delivery::GivenUp { reason: "gone".into() }).unwrap();
     assert_eq!(outbox.given_up().unwrap(), [("chat".to_owned(), 1)]);
     assert_eq!(outbox.undelivered(1).unwrap()[0].reason.as_deref(), Some("gone"));
 }
 
 #[test]
-fn threads_outlive_a_restart_and_the_first_one_stays() {
-    let place = Place::new();
-    let (journal, mut outbox, authority) = place.open();
+fn first_thread_id_wins_and_survives_restart() {
+    let fixture = TempStore::new();
+    let (journal, mut outbox, authority) = fixture.open();
     outbox.keep_thread("chat", &"INC-1".into(), "17.1").unwrap();
     outbox.keep_thread("chat", &"INC-1".into(), "17.2").unwrap();
     drop((journal, outbox, authority));
-    let (_journal, mut outbox, _authority) = place.open();
+    let (_journal, mut outbox, _authority) = fixture.open();
     assert_eq!(outbox.thread("chat", &"INC-1".into()).unwrap().as_deref(), Some("17.1"));
     assert_eq!(outbox.thread("other", &"INC-1".into()).unwrap(), None);
 }
 
-/// A state of an earlier version has neither table; one of this version stays readable for that one.
+/// A database from an earlier release has neither table. One from this release stays readable by that release.
 #[test]
-fn a_state_without_the_new_tables_gets_them() {
-    let place = Place::new();
-    drop(place.open());
-    place.sql("DROP TABLE outbox_threads; DROP TABLE outbox_handed_over");
-    let (_journal, mut outbox, _authority) = place.open();
+fn missing_tables_are_created_on_open() {
+    let fixture = TempStore::new();
+    drop(fixture.open());
+    fixture.execute_sql("DROP TABLE outbox_threads; DROP TABLE outbox_handed_over");
+    let (_journal, mut outbox, _authority) = fixture.open();
     outbox.keep_thread("chat", &"INC-1".into(), "17.1").unwrap();
 }

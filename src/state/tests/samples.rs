@@ -1,4 +1,4 @@
-//! Records and notices to try the store with.
+//! Sample records and notices for the store tests.
 
 use std::time::Duration;
 
@@ -29,12 +29,12 @@ pub(super) fn plan() -> Plan {
                 params: json!({"instance": "shop-replica", "nested": [1, null, "ü"]}),
             }),
             timeout: HumanDuration::secs(600),
-            // As the release that wrote `ledger-3.json` stored it.
+            // Matches what the release that wrote `ledger-3.json` stored.
             retry: Retry { attempts: 5, ..Retry::default() },
             on_error: OnError::Park,
             estimate: HumanDuration::millis(1500),
             terms: Terms {
-                when: vec![StepGuard::Step { step: "fence".into(), ended: Ended::Failed }],
+                when: vec![StepGuard::Step { step: "fence".into(), ended: StepEndKind::Failed }],
                 only_in: Some(RunKind::Ungraceful),
                 ..Terms::default()
             },
@@ -79,8 +79,8 @@ pub(super) fn run_started(epoch: u64) -> Entry {
     }
 }
 
-/// One of each kind, in which `text` and `value` stand for what comes from outside. A new kind
-/// fails the `match` below until it is listed here.
+/// Returns one entry of each kind, with `text` and `value` as the external input. A new kind breaks the `match` below
+/// until it is listed here.
 pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
     let by = || text.to_owned();
     let incident = || IncidentId::from("INC-20260101-001");
@@ -256,7 +256,7 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
     ]
 }
 
-pub(super) fn kinds_known(entry: &Entry) {
+pub(super) fn assert_kind_covered(entry: &Entry) {
     match entry {
         Entry::DaemonStarted { .. } | Entry::ModeSet { .. } | Entry::Paused { .. } | Entry::Resumed { .. } => {}
         Entry::IncidentOpened { .. } | Entry::IncidentAcknowledged { .. } | Entry::Decided { .. } => {}
@@ -280,7 +280,7 @@ pub(super) fn records(from: u64, entries: impl IntoIterator<Item = Entry>) -> Ve
     (from..).zip(entries).map(|(seq, entry)| Record { seq, at: at(seq), entry }).collect()
 }
 
-pub(super) fn paused(from: u64, count: usize) -> Vec<Record> {
+pub(super) fn paused_records(from: u64, count: usize) -> Vec<Record> {
     records(from, (0..count).map(|number| Entry::Paused { by: format!("person {number}") }))
 }
 

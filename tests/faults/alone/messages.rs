@@ -1,36 +1,37 @@
-//! Messages: a route that fails delays nothing and nobody, and gets what it missed.
+//! Notification faults: a failing receiver delays neither the run nor other receivers, and later gets the notices that
+//! it missed.
 
 use kernel::model::RunResult;
 
-use crate::fleet::http_app::Answer;
-use crate::fleet::until;
-use crate::rig::{PATIENCE, Rig};
+use crate::fleet::http_app::MockResponse;
+use crate::fleet::wait_until;
+use crate::rig::{DaemonFixture, WAIT_TIMEOUT};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_route_that_fails_delays_nothing_and_gets_what_it_missed() {
-    let mut rig = Rig::start(&[]).await.unwrap();
-    rig.world.chat.set(Some(Answer::status(503)));
-    let mut daemon = rig.outage().await.unwrap();
-    // One that a loaded machine made it give up before the first change is followed by another.
-    let run = daemon.run("the run to be done", |run| run.result == Some(RunResult::Done)).await.unwrap();
-    // The other route has everything.
+async fn failing_receiver_delays_nothing_and_gets_missed_notices() {
+    let mut rig = DaemonFixture::start(&[]).await.unwrap();
+    rig.world.chat.set(Some(MockResponse::status(503)));
+    let mut daemon = rig.start_outage().await.unwrap();
+    // On a loaded machine a run may abort before its first change. Another run then follows.
+    let run = daemon.wait_for_run("the run to be done", |run| run.result == Some(RunResult::Done)).await.unwrap();
+    // The other receiver has all notices.
     let inbox = rig.world.inbox().await.unwrap();
-    inbox.wait_for(PATIENCE, run.id.as_str()).await.unwrap();
-    daemon.ends().await.unwrap();
-    let missed = rig.unsent().unwrap();
-    assert!(!missed.is_empty() && missed.iter().all(|left| left.starts_with("chat: ")), "{missed:#?}");
-    rig.world.chat.forget();
+    inbox.wait_for(WAIT_TIMEOUT, run.id.as_str()).await.unwrap();
+    daemon.shut_down().await.unwrap();
+    let missed = rig.undelivered_subjects().unwrap();
+    assert!(!missed.is_empty() && missed.iter().all(|unsent| unsent.starts_with("chat: ")), "{missed:#?}");
+    rig.world.chat.clear_requests();
     rig.world.chat.set(None);
-    let mut daemon = rig.life().unwrap();
-    until(PATIENCE, "what the chat has missed", async || {
-        let told = rig.told();
+    let mut daemon = rig.start_daemon().unwrap();
+    wait_until(WAIT_TIMEOUT, "what the chat has missed", async || {
+        let notices = rig.chat_notices();
         ["incident_opened", "run_started", "run_ended"]
             .iter()
-            .all(|kind| told.iter().any(|notice| notice["kind"] == *kind))
+            .all(|kind| notices.iter().any(|notice| notice["kind"] == *kind))
     })
     .await
     .unwrap();
-    daemon.ends().await.unwrap();
-    let left = rig.unsent().unwrap();
-    assert!(left.is_empty(), "{left:#?}");
+    daemon.shut_down().await.unwrap();
+    let unsent = rig.undelivered_subjects().unwrap();
+    assert!(unsent.is_empty(), "{unsent:#?}");
 }

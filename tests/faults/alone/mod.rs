@@ -1,5 +1,5 @@
-//! What goes wrong on the worst day, with the whole daemon on the whole world: each fault is told
-//! in one clear message, on every route, and nothing is lost.
+//! Faults with one real daemon in the full environment. Each fault must produce one clear message at every receiver,
+//! and nothing may be lost.
 
 mod cluster;
 mod eyes;
@@ -14,56 +14,65 @@ use serde_json::Value;
 
 use crate::fleet::eventually;
 use crate::fleet::world::World;
-use crate::rig::{Daemon, PATIENCE, Rig, describe, is_over, parked};
+use crate::rig::{Daemon, DaemonFixture, WAIT_TIMEOUT, describe_run, is_finished_or_stopped, stopped_step};
 
-/// Waits until the run is parked at the step, and everybody was paged with these words.
-async fn parks(rig: &Rig, daemon: &mut Daemon, step: &str, says: &[&str]) -> Result<RunView> {
-    let run = daemon.run("the run to be parked", |run| parked(run).is_some_and(|at| at.name.as_str() == step)).await?;
-    paged(rig, &[&[&format!("is parked at step {step}"), run.id.as_str()], says].concat()).await?;
+/// Waits until the run has stopped at `step` and every receiver has a page that contains all of `fragments`.
+async fn wait_for_stop(rig: &DaemonFixture, daemon: &mut Daemon, step: &str, fragments: &[&str]) -> Result<RunView> {
+    let run = daemon
+        .wait_for_run("the run to be parked", |run| {
+            stopped_step(run).is_some_and(|stopped| stopped.name.as_str() == step)
+        })
+        .await?;
+    wait_for_page(rig, &[&[&format!("is parked at step {step}"), run.id.as_str()], fragments].concat()).await?;
     Ok(run)
 }
 
-/// Waits until the same page with all of these words has reached the chat and the SNS topic.
-async fn paged(rig: &Rig, says: &[&str]) -> Result<()> {
-    let has = |subject: &str| says.iter().all(|needle| subject.contains(needle));
-    eventually(PATIENCE, &format!("a page with {says:?} in the chat"), async || {
-        let told = rig.told();
-        let page =
-            |notice: &&Value| notice["importance"] == "page" && has(notice["subject"].as_str().unwrap_or_default());
-        told.iter().find(page).map(drop).with_context(|| format!("{told:#?}"))
+/// Waits until a page that contains all of `fragments` has reached both the chat and the SNS topic.
+async fn wait_for_page(rig: &DaemonFixture, fragments: &[&str]) -> Result<()> {
+    let matches_all = |subject: &str| fragments.iter().all(|needle| subject.contains(needle));
+    eventually(WAIT_TIMEOUT, &format!("a page with {fragments:?} in the chat"), async || {
+        let notices = rig.chat_notices();
+        let is_match = |notice: &&Value| {
+            notice["importance"] == "page" && matches_all(notice["subject"].as_str().unwrap_or_default())
+        };
+        notices.iter().find(is_match).map(drop).with_context(|| format!("{notices:#?}"))
     })
     .await?;
     let inbox = rig.world.inbox().await?;
-    let mut seen = Vec::new();
-    eventually(PATIENCE, &format!("a page with {says:?} from SNS"), async || {
-        seen.extend(inbox.take().await?);
-        seen.iter().find(|message| has(&message.to_string())).map(drop).with_context(|| format!("{seen:#?}"))
+    let mut messages = Vec::new();
+    eventually(WAIT_TIMEOUT, &format!("a page with {fragments:?} from SNS"), async || {
+        messages.extend(inbox.drain().await?);
+        messages
+            .iter()
+            .find(|message| matches_all(&message.to_string()))
+            .map(drop)
+            .with_context(|| format!("{messages:#?}"))
     })
     .await
 }
 
-/// `failoverd step retry`.
+/// Sends `failoverd step retry`.
 async fn retry(daemon: &Daemon, step: &str) -> Result<()> {
     let command = Command::StepRetry { run: None, all: false, step: StepName::new(step) };
     daemon.client.command(&command).await.map(drop).context("failoverd step retry")
 }
 
-/// Waits for the good end of the run, and looks from outside: everything was done, and once.
-async fn is_done(rig: &Rig, daemon: &mut Daemon) -> Result<RunView> {
-    let run = daemon.run("the run to be over", is_over).await?;
-    ensure!(run.result == Some(RunResult::Done), "the run is not done: {}", describe(&run));
+/// Waits for the run to succeed, then checks externally that every change was made, and none twice.
+async fn wait_for_failover(rig: &DaemonFixture, daemon: &mut Daemon) -> Result<RunView> {
+    let run = daemon.wait_for_run("the run to be over", is_finished_or_stopped).await?;
+    ensure!(run.result == Some(RunResult::Done), "the run is not done: {}", describe_run(&run));
     let differences = rig.world.differences().await?;
     ensure!(differences.is_empty(), "not as a failover leaves it: {differences:#?}");
     for action in ["PromoteReadReplica", "ChangeResourceRecordSets"] {
         let calls = rig.world.moto.calls_of(action).await?;
-        let carried_out = calls.iter().filter(|call| call.carried_out).count();
-        ensure!(carried_out <= 1, "{action} was carried out {carried_out} times: {calls:#?}");
+        let executed = calls.iter().filter(|call| call.executed).count();
+        ensure!(executed <= 1, "{action} was carried out {executed} times: {calls:#?}");
     }
     Ok(run)
 }
 
-/// Nothing was promoted, and the traffic goes where it went.
-async fn is_untouched(world: &World) -> Result<()> {
+/// Checks that nothing was promoted and that traffic still goes to the primary.
+async fn ensure_unchanged(world: &World) -> Result<()> {
     ensure!(world.backup.db.is_in_recovery().await?, "the standby was promoted");
     ensure!(world.backup.cache.role().await? == "slave", "the cache was promoted");
     let target = world.alias_target().await?;

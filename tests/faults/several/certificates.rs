@@ -1,4 +1,4 @@
-//! The certificates with which the members know each other run out while they are in use.
+//! The certificates that authenticate the members to each other expire while in use.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -9,119 +9,125 @@ use rcgen::string::Ia5String;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256, SanType};
 use rustix::process::Signal;
 
-use super::{PATIENCE, is_done_once, is_told, leaders, others, team};
-use crate::fleet::team::{NAMES, Team};
+use super::{WAIT_TIMEOUT, leaders, other_members, start_cluster, wait_for_notice, wait_for_single_failover};
+use crate::fleet::team::{DaemonCluster, MEMBER_NAMES};
 
-/// Long enough for all to take them, and to be heard under them.
-const SHORT: i64 = 10;
-const LONG: i64 = 24 * 3600;
-/// It ran out before.
-const OVER: i64 = -60;
+/// A validity that is long enough for all members to load their certificates and exchange votes.
+const SHORT_VALIDITY_SECS: i64 = 10;
+const LONG_VALIDITY_SECS: i64 = 24 * 3600;
+/// A validity that has already ended.
+const EXPIRED_VALIDITY_SECS: i64 = -60;
 
-/// As `failoverd certs issue` makes them, but for a time of seconds from now, and in the place of those that are
-/// there.
-fn issue(folder: &Path, name: &str, life: i64) -> Result<()> {
-    let read = |name: &str| std::fs::read_to_string(folder.join(name));
+/// Replaces a member's certificate with one like those of `failoverd certs issue`, valid until `validity_secs` from
+/// now.
+fn issue(dir: &Path, name: &str, validity_secs: i64) -> Result<()> {
+    let read = |name: &str| std::fs::read_to_string(dir.join(name));
     let issuer = Issuer::from_ca_cert_pem(&read("ca.pem")?, KeyPair::from_pem(&read("ca.key")?)?)?;
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
-    let mark = format!("failoverd://zone-{name}/{name}");
-    params.subject_alt_names.push(SanType::URI(Ia5String::try_from(mark)?));
+    let identity_uri = format!("failoverd://zone-{name}/{name}");
+    params.subject_alt_names.push(SanType::URI(Ia5String::try_from(identity_uri)?));
     params.use_authority_key_identifier_extension = true;
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
-    let at = |seconds: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds.unsigned_abs());
-    (params.not_before, params.not_after) = (at(now - LONG), at(now + life));
+    let timestamp = |seconds: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds.unsigned_abs());
+    (params.not_before, params.not_after) = (timestamp(now - LONG_VALIDITY_SECS), timestamp(now + validity_secs));
     let certificate = params.signed_by(&key, &issuer)?;
-    std::fs::write(folder.join(format!("{name}.pem")), certificate.pem())?;
-    Ok(std::fs::write(folder.join(format!("{name}.key")), key.serialize_pem())?)
+    std::fs::write(dir.join(format!("{name}.pem")), certificate.pem())?;
+    Ok(std::fs::write(dir.join(format!("{name}.key")), key.serialize_pem())?)
 }
 
-/// New ones for all, and all are told.
-fn renew(team: &mut Team, life: i64) -> Result<()> {
-    NAMES.iter().try_for_each(|name| issue(team.dir(), name, life))?;
-    (0..3).try_for_each(|place| team.member(place).running.signal(Signal::HUP))
+/// Issues new certificates for all members and makes them reload.
+fn renew(cluster: &mut DaemonCluster, validity_secs: i64) -> Result<()> {
+    MEMBER_NAMES.iter().try_for_each(|name| issue(cluster.dir(), name, validity_secs))?;
+    (0..3).try_for_each(|member| cluster.member(member).process.signal(Signal::HUP))
 }
 
-/// How many others a member hears.
-async fn hears(team: &mut Team, place: usize, many: usize) -> Result<()> {
-    let what = format!("{many} others to be heard");
-    let heard = team.status(place, &what, |status| {
-        let heard = status.vantages.iter().filter(|vantage| !vantage.own && !vantage.silent).count();
-        ensure!(heard == many, "{:?}", status.vantages);
+/// Waits until a member receives votes from exactly `expected` other members.
+async fn wait_for_peer_count(cluster: &mut DaemonCluster, member: usize, expected: usize) -> Result<()> {
+    let description = format!("{expected} others to be heard");
+    let connected = cluster.wait_for_status(member, &description, |status| {
+        let connected = status.vantages.iter().filter(|vantage| !vantage.own && !vantage.silent).count();
+        ensure!(connected == expected, "{:?}", status.vantages);
         Ok(())
     });
-    heard.await.map(drop)
+    connected.await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
-async fn members_whose_certificates_run_out_do_nothing_until_there_are_new_ones() -> Result<()> {
-    let mut team = team(&[]).await?;
-    let leader = team.leader().await?;
-    renew(&mut team, SHORT)?;
-    for place in 0..3 {
-        team.member(place).running.wait_log(PATIENCE, "configuration reloaded").await?;
-        hears(&mut team, place, 2).await?;
+async fn expired_certificates_block_failover_until_renewed() -> Result<()> {
+    let mut cluster = start_cluster(&[]).await?;
+    let leader = cluster.wait_for_leader().await?;
+    renew(&mut cluster, SHORT_VALIDITY_SECS)?;
+    for member in 0..3 {
+        cluster.member(member).process.wait_log(WAIT_TIMEOUT, "configuration reloaded").await?;
+        wait_for_peer_count(&mut cluster, member, 2).await?;
     }
-    // The connections go on; the certificates with which they began do not.
-    for place in 0..3 {
-        hears(&mut team, place, 0).await?;
-        team.member(place).running.wait_log(PATIENCE, "the witness is not heard: refused: expired").await?;
+    // The connections stay open, but the certificates that they were established with expire.
+    for member in 0..3 {
+        wait_for_peer_count(&mut cluster, member, 0).await?;
+        cluster.member(member).process.wait_log(WAIT_TIMEOUT, "the witness is not heard: refused: expired").await?;
     }
-    team.world.kill_primary();
-    is_told(&team, "cannot tell whether regional-outage holds").await?;
-    ensure!(team.member(leader).client.runs().await?.is_empty(), "without a quorum nothing is begun");
-    // Nobody tells the members.
-    NAMES.iter().try_for_each(|name| issue(team.dir(), name, LONG))?;
-    is_done_once(&mut team, leader).await?;
-    for place in 0..3 {
-        hears(&mut team, place, 2).await?;
+    cluster.world.kill_primary();
+    wait_for_notice(&cluster, "cannot tell whether regional-outage holds").await?;
+    ensure!(cluster.member(leader).client.runs().await?.is_empty(), "without a quorum nothing is begun");
+    // Renew the certificates without signalling the members.
+    MEMBER_NAMES.iter().try_for_each(|name| issue(cluster.dir(), name, LONG_VALIDITY_SECS))?;
+    wait_for_single_failover(&mut cluster, leader).await?;
+    for member in 0..3 {
+        wait_for_peer_count(&mut cluster, member, 2).await?;
     }
-    ensure!(leaders(&team.one_journal().await?) == [NAMES[leader]], "the lease has nothing to do with it");
+    ensure!(
+        leaders(&cluster.check_journals_agree().await?) == [MEMBER_NAMES[leader]],
+        "the lease has nothing to do with it"
+    );
     Ok(())
 }
 
-/// One that nobody renewed: it is heard by nobody, and the others are enough.
+/// A member whose certificate was not renewed is ignored by the others, which still form a quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
-async fn a_member_whose_certificate_has_run_out_is_not_heard_and_not_needed() -> Result<()> {
-    let mut team = team(&[]).await?;
-    let leader = team.leader().await?;
-    let late = others(leader)[0];
-    issue(team.dir(), NAMES[late], SHORT)?;
-    team.member(late).running.signal(Signal::HUP)?;
-    team.member(leader).running.wait_log(PATIENCE, "the witness is not heard: refused: expired").await?;
-    hears(&mut team, leader, 1).await?;
-    // The file is on that member's host; the others know it by what it showed.
-    let looked = team.verb(leader, &["readiness", "--now", "--json"]).run(PATIENCE).await?;
-    let plans: Vec<PlanReadiness> = serde_json::from_str(&looked.stdout)?;
-    let of_vantages = |finding: &&Finding| finding.subject.starts_with("certificate of vantage ");
-    let found: Vec<&Finding> = plans.iter().flat_map(|plan| &plan.general).filter(of_vantages).collect();
-    ensure!(!found.is_empty(), "{}", looked.stdout);
-    for finding in found {
-        ensure!(finding.subject == format!("certificate of vantage {}", NAMES[late]), "the other one is well");
+async fn member_with_expired_certificate_is_ignored() -> Result<()> {
+    let mut cluster = start_cluster(&[]).await?;
+    let leader = cluster.wait_for_leader().await?;
+    let expired = other_members(leader)[0];
+    issue(cluster.dir(), MEMBER_NAMES[expired], SHORT_VALIDITY_SECS)?;
+    cluster.member(expired).process.signal(Signal::HUP)?;
+    cluster.member(leader).process.wait_log(WAIT_TIMEOUT, "the witness is not heard: refused: expired").await?;
+    wait_for_peer_count(&mut cluster, leader, 1).await?;
+    // The file is on that member's host. The others know the certificate only from the handshake.
+    let output = cluster.command(leader, &["readiness", "--now", "--json"]).run(WAIT_TIMEOUT).await?;
+    let plans: Vec<PlanReadiness> = serde_json::from_str(&output.stdout)?;
+    let is_vantage_certificate = |finding: &&Finding| finding.subject.starts_with("certificate of vantage ");
+    let findings: Vec<&Finding> = plans.iter().flat_map(|plan| &plan.general).filter(is_vantage_certificate).collect();
+    ensure!(!findings.is_empty(), "{}", output.stdout);
+    for finding in findings {
+        ensure!(
+            finding.subject == format!("certificate of vantage {}", MEMBER_NAMES[expired]),
+            "the other one is well"
+        );
         ensure!(finding.verdict.reason().starts_with("it ended on "), "{finding:?}");
     }
-    team.world.kill_primary();
-    is_done_once(&mut team, leader).await?;
-    ensure!(leaders(&team.one_journal().await?) == [NAMES[leader]]);
+    cluster.world.kill_primary();
+    wait_for_single_failover(&mut cluster, leader).await?;
+    ensure!(leaders(&cluster.check_journals_agree().await?) == [MEMBER_NAMES[leader]]);
     Ok(())
 }
 
-/// What works does not end for a certificate that nobody would accept.
+/// A reload must not replace a working certificate with one that no peer would accept.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reload_does_not_take_a_certificate_that_has_run_out() -> Result<()> {
-    let mut team = team(&[]).await?;
-    let leader = team.leader().await?;
-    renew(&mut team, OVER)?;
-    for place in 0..3 {
-        let running = &mut team.member(place).running;
-        running.wait_log(PATIENCE, "the witnesses are asked as before").await?;
-        running.wait_log(PATIENCE, "told our votes under the former certificate").await?;
-        running.wait_log(PATIENCE, "configuration reloaded, but for the certificates").await?;
-        hears(&mut team, place, 2).await?;
+async fn reload_rejects_expired_certificate() -> Result<()> {
+    let mut cluster = start_cluster(&[]).await?;
+    let leader = cluster.wait_for_leader().await?;
+    renew(&mut cluster, EXPIRED_VALIDITY_SECS)?;
+    for member in 0..3 {
+        let running = &mut cluster.member(member).process;
+        running.wait_log(WAIT_TIMEOUT, "the witnesses are asked as before").await?;
+        running.wait_log(WAIT_TIMEOUT, "told our votes under the former certificate").await?;
+        running.wait_log(WAIT_TIMEOUT, "configuration reloaded, but for the certificates").await?;
+        wait_for_peer_count(&mut cluster, member, 2).await?;
     }
-    team.world.kill_primary();
-    is_done_once(&mut team, leader).await
+    cluster.world.kill_primary();
+    wait_for_single_failover(&mut cluster, leader).await
 }

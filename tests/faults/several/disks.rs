@@ -1,65 +1,65 @@
-//! The disks below the etcd cluster are slow: what it answers, it answers late.
+//! The etcd cluster's disks are slow, so its responses are late.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use super::{epochs, is_done_once, leaders, see_the_outage, team};
+use super::{epochs, leaders, start_cluster, wait_for_outage, wait_for_single_failover};
 use crate::fleet::slow_disk::SlowDisk;
-use crate::fleet::team::NAMES;
+use crate::fleet::team::MEMBER_NAMES;
 
-/// Longer than anybody has patience for.
-const STUCK: Duration = Duration::from_secs(5);
+/// A disk delay that is longer than the timeouts involved.
+const DISK_DELAY: Duration = Duration::from_secs(5);
 
-/// The one that leads the others in the cluster, or one of those.
-async fn one_is_slow(leads: bool) -> Result<()> {
-    let mut team = team(&[]).await?;
-    let leader = team.leader().await?;
-    let first = team.etcd.leader().await?;
-    let slow = if leads { first } else { (first + 1) % 3 };
-    let slow = SlowDisk::below(team.etcd.pid(slow)?, STUCK).await?;
-    team.world.kill_primary();
-    // Where the slow one led the cluster itself, the lease may have run out meanwhile.
-    let leader = if leads { team.leader().await? } else { leader };
-    is_done_once(&mut team, leader).await?;
-    slow.has_held_up().await?;
+/// Tests a slow disk on etcd's leader if `on_etcd_leader` is true, or else on one of its followers.
+async fn fail_over_with_slow_disk(on_etcd_leader: bool) -> Result<()> {
+    let mut cluster = start_cluster(&[]).await?;
+    let leader = cluster.wait_for_leader().await?;
+    let etcd_leader = cluster.etcd.leader().await?;
+    let slow = if on_etcd_leader { etcd_leader } else { (etcd_leader + 1) % 3 };
+    let slow = SlowDisk::attach(cluster.etcd.pid(slow)?, DISK_DELAY).await?;
+    cluster.world.kill_primary();
+    // If the slow node was etcd's leader, the daemon's lease may have expired meanwhile.
+    let leader = if on_etcd_leader { cluster.wait_for_leader().await? } else { leader };
+    wait_for_single_failover(&mut cluster, leader).await?;
+    slow.wait_for_delayed_sync().await?;
     drop(slow);
-    let journal = team.one_journal().await?;
-    ensure!(leads || leaders(&journal) == [NAMES[leader]], "{:?}", leaders(&journal));
+    let journal = cluster.check_journals_agree().await?;
+    ensure!(on_etcd_leader || leaders(&journal) == [MEMBER_NAMES[leader]], "{:?}", leaders(&journal));
     epochs(&journal).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
-async fn a_slow_disk_below_one_member_of_the_cluster_is_nobodys_business() -> Result<()> {
-    one_is_slow(false).await
+async fn slow_disk_on_etcd_follower_has_no_effect() -> Result<()> {
+    fail_over_with_slow_disk(false).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_disk_below_the_one_that_leads_the_cluster_is_no_danger() -> Result<()> {
-    one_is_slow(true).await
+async fn slow_disk_on_etcd_leader_is_safe() -> Result<()> {
+    fail_over_with_slow_disk(true).await
 }
 
-/// Everything that is written takes as long as a lease and longer.
+/// Every write takes at least as long as the lease.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
-async fn while_all_disks_below_the_cluster_are_stuck_nothing_is_done_and_then_it_is_done_once() -> Result<()> {
-    let mut team = team(&[]).await?;
-    team.leader().await?;
+async fn stuck_etcd_disks_delay_failover_until_they_recover() -> Result<()> {
+    let mut cluster = start_cluster(&[]).await?;
+    cluster.wait_for_leader().await?;
     let mut slow = Vec::new();
     for node in 0..3 {
-        slow.push(SlowDisk::below(team.etcd.pid(node)?, STUCK).await?);
+        slow.push(SlowDisk::attach(cluster.etcd.pid(node)?, DISK_DELAY).await?);
     }
-    team.world.kill_primary();
-    see_the_outage(&mut team, &[0, 1, 2]).await?;
+    cluster.world.kill_primary();
+    wait_for_outage(&mut cluster, &[0, 1, 2]).await?;
     for disk in &slow {
-        disk.has_held_up().await?;
+        disk.wait_for_delayed_sync().await?;
     }
-    // What is not written down was not begun.
-    let promoted = team.world.moto.calls_of("PromoteReadReplica").await?;
-    ensure!(promoted.iter().all(|call| !call.carried_out), "{promoted:#?}");
+    // No change starts before it is journaled.
+    let promoted = cluster.world.moto.calls_of("PromoteReadReplica").await?;
+    ensure!(promoted.iter().all(|call| !call.executed), "{promoted:#?}");
     drop(slow);
-    let leader = team.leader().await?;
-    is_done_once(&mut team, leader).await?;
-    epochs(&team.one_journal().await?).map(drop)
+    let leader = cluster.wait_for_leader().await?;
+    wait_for_single_failover(&mut cluster, leader).await?;
+    epochs(&cluster.check_journals_agree().await?).map(drop)
 }

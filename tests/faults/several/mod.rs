@@ -1,4 +1,4 @@
-//! Three daemons on an etcd cluster of three: one leads, another takes over, and two never act at once.
+//! Three daemons on a three-node etcd cluster: one leads, another can take over, and two never act at once.
 
 mod certificates;
 mod clocks;
@@ -23,69 +23,70 @@ use serde_json::Value;
 
 use crate::fleet::eventually;
 use crate::fleet::kube::Kube;
-use crate::fleet::team::{Edit, NAMES, Team};
+use crate::fleet::team::{DaemonCluster, Edit, MEMBER_NAMES};
 
-/// Nothing that is waited for takes longer on a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Upper bound for any wait, even on a loaded machine.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn team(edits: &[Edit]) -> Result<Team> {
-    Team::start(env!("CARGO_BIN_EXE_failoverd"), Kube::stand_in().await?, edits).await
+async fn start_cluster(edits: &[Edit]) -> Result<DaemonCluster> {
+    DaemonCluster::start(env!("CARGO_BIN_EXE_failoverd"), Kube::fake().await?, edits).await
 }
 
-/// Nothing runs yet.
-async fn nobody(edits: &[Edit]) -> Result<Team> {
-    Team::prepare(env!("CARGO_BIN_EXE_failoverd"), Kube::stand_in().await?, edits).await
+/// Prepares a cluster without starting any daemon.
+async fn prepare_cluster(edits: &[Edit]) -> Result<DaemonCluster> {
+    DaemonCluster::prepare(env!("CARGO_BIN_EXE_failoverd"), Kube::fake().await?, edits).await
 }
 
-/// All run, everything is up, and the first one leads, whose life ends or stops at this point.
+/// Starts a healthy cluster led by its first member, which exits or stops at the crash point `point`.
 #[cfg(feature = "crash-points")]
-async fn first_leads(point: &str) -> Result<Team> {
-    let mut team = nobody(&[]).await?;
-    team.life(0, Some(point))?;
-    team.life(1, None)?;
-    team.life(2, None)?;
-    let leader = team.settled().await?;
+async fn start_with_crash_point(point: &str) -> Result<DaemonCluster> {
+    let mut cluster = prepare_cluster(&[]).await?;
+    cluster.start_member(0, Some(point))?;
+    cluster.start_member(1, None)?;
+    cluster.start_member(2, None)?;
+    let leader = cluster.wait_until_settled().await?;
     if leader != 0 {
-        let done = team.verb(leader, &["hand-over", NAMES[0]]).run(PATIENCE).await?;
-        ensure!(done.status.success(), "{done:?}");
+        let output = cluster.command(leader, &["hand-over", MEMBER_NAMES[0]]).run(WAIT_TIMEOUT).await?;
+        ensure!(output.status.success(), "{output:?}");
     }
-    ensure!(team.leader().await? == 0, "the first one leads");
-    Ok(team)
+    ensure!(cluster.wait_for_leader().await? == 0, "the first one leads");
+    Ok(cluster)
 }
 
-/// Each of these members sees that the primary is down.
-async fn see_the_outage(team: &mut Team, places: &[usize]) -> Result<()> {
-    for place in places {
-        team.status(*place, "the outage to be seen", |status| {
-            ensure!(status.scenarios[0].truth == Truth::True, "{:?}", status.scenarios[0].truth);
-            Ok(())
-        })
-        .await?;
+/// Waits until each of the given members sees that the primary is down.
+async fn wait_for_outage(cluster: &mut DaemonCluster, members: &[usize]) -> Result<()> {
+    for member in members {
+        cluster
+            .wait_for_status(*member, "the outage to be seen", |status| {
+                ensure!(status.scenarios[0].truth == Truth::True, "{:?}", status.scenarios[0].truth);
+                Ok(())
+            })
+            .await?;
     }
     Ok(())
 }
 
-/// Those that are not this one.
-fn others(place: usize) -> Vec<usize> {
-    (0..3).filter(|other| *other != place).collect()
+/// Returns the indexes of the other members.
+fn other_members(member: usize) -> Vec<usize> {
+    (0..3).filter(|other| *other != member).collect()
 }
 
-/// What the chat was told.
-fn told(team: &Team) -> Vec<String> {
-    let text = |body: &str| serde_json::from_str::<Value>(body).ok()?["subject"].as_str().map(str::to_owned);
-    team.world.chat.seen().iter().filter_map(|seen| text(&seen.body)).collect()
+/// Returns the subjects of the notices that the chat has received.
+fn chat_subjects(cluster: &DaemonCluster) -> Vec<String> {
+    let subject_of = |body: &str| serde_json::from_str::<Value>(body).ok()?["subject"].as_str().map(str::to_owned);
+    cluster.world.chat.recorded_requests().iter().filter_map(|request| subject_of(&request.body)).collect()
 }
 
-/// Waits until somebody was told that.
-async fn is_told(team: &Team, what: &str) -> Result<()> {
-    eventually(PATIENCE, &format!("{what:?} to be told"), async || {
-        let told = told(team);
-        told.iter().find(|subject| subject.contains(what)).map(drop).with_context(|| format!("{told:#?}"))
+/// Waits for a notice whose subject contains `fragment`.
+async fn wait_for_notice(cluster: &DaemonCluster, fragment: &str) -> Result<()> {
+    eventually(WAIT_TIMEOUT, &format!("{fragment:?} to be told"), async || {
+        let subjects = chat_subjects(cluster);
+        subjects.iter().find(|subject| subject.contains(fragment)).map(drop).with_context(|| format!("{subjects:#?}"))
     })
     .await
 }
 
-/// The members that led, in their order, by the journal.
+/// Returns the leaders recorded in the journal, in order.
 fn leaders(journal: &[Record]) -> Vec<String> {
     let leader = |record: &Record| match &record.entry {
         Entry::LeaderChanged { member, .. } => Some(member.to_string()),
@@ -94,7 +95,7 @@ fn leaders(journal: &[Record]) -> Vec<String> {
     journal.iter().filter_map(leader).collect()
 }
 
-/// The epochs that were granted; each once, and each higher than those before.
+/// Returns the granted epochs, after checking that they strictly increase.
 fn epochs(journal: &[Record]) -> Result<Vec<Epoch>> {
     let granted = |record: &Record| match &record.entry {
         Entry::RunStarted { epoch, .. } | Entry::RunTakenUp { epoch, .. } => Some(*epoch),
@@ -102,19 +103,19 @@ fn epochs(journal: &[Record]) -> Result<Vec<Epoch>> {
         _ => None,
     };
     let epochs: Vec<Epoch> = journal.iter().filter_map(granted).collect();
-    ensure!(epochs.is_sorted_by(|one, next| one < next), "{epochs:?}");
+    ensure!(epochs.is_sorted_by(|previous, next| previous < next), "{epochs:?}");
     Ok(epochs)
 }
 
-/// Each change outside was made once.
-async fn is_done_once(team: &mut Team, place: usize) -> Result<()> {
-    team.is_done(place).await?;
+/// Waits for the failover and checks that each external change was made once.
+async fn wait_for_single_failover(cluster: &mut DaemonCluster, member: usize) -> Result<()> {
+    cluster.wait_for_failover(member).await?;
     for action in ["PromoteReadReplica", "ChangeResourceRecordSets"] {
-        let calls = team.world.moto.calls_of(action).await?;
-        let carried_out = calls.iter().filter(|call| call.carried_out).count();
-        // A mark of a later epoch is written once more.
-        let most = if action == "PromoteReadReplica" { 1 } else { 2 };
-        ensure!((1..=most).contains(&carried_out), "{action} was carried out {carried_out} times: {calls:#?}");
+        let calls = cluster.world.moto.calls_of(action).await?;
+        let executed = calls.iter().filter(|call| call.executed).count();
+        // The record is written a second time if it must carry a later epoch.
+        let max_calls = if action == "PromoteReadReplica" { 1 } else { 2 };
+        ensure!((1..=max_calls).contains(&executed), "{action} was carried out {executed} times: {calls:#?}");
     }
     Ok(())
 }

@@ -1,130 +1,133 @@
-//! Packets between the daemons and the store are lost one by one, which a proxy cannot do: what TCP makes of it
+//! Loss of individual packets between the daemons and the store. A proxy cannot simulate this, because TCP's reaction
 //! is part of the fault.
 
 use anyhow::{Context, Result, ensure};
 use kernel::model::{Entry, Record};
 
-use super::{PATIENCE, epochs, is_told, leaders, others};
-use crate::fleet::apart::Way;
+use super::{WAIT_TIMEOUT, epochs, leaders, other_members, wait_for_notice};
+use crate::fleet::apart::Direction;
 use crate::fleet::eventually;
 use crate::fleet::kube::Kube;
-use crate::fleet::team::{NAMES, Team};
+use crate::fleet::team::{DaemonCluster, MEMBER_NAMES};
 
-const BOTH: &[Way] = &[Way::Forth, Way::Back];
+const BOTH_DIRECTIONS: &[Direction] = &[Direction::ToStore, Direction::FromStore];
 
-/// Each daemon in a network of its own; one of them leads.
-async fn team_apart() -> Result<(Team, usize)> {
-    let mut team = Team::prepare_apart(env!("CARGO_BIN_EXE_failoverd"), Kube::stand_in().await?, &[]).await?;
-    (0..3).try_for_each(|place| team.life(place, None))?;
-    let leader = team.settled().await?;
-    Ok((team, leader))
+/// Starts a cluster with each daemon in its own network. Returns it with the leader's index.
+async fn start_in_separate_networks() -> Result<(DaemonCluster, usize)> {
+    let mut cluster =
+        DaemonCluster::prepare_namespaced(env!("CARGO_BIN_EXE_failoverd"), Kube::fake().await?, &[]).await?;
+    (0..3).try_for_each(|member| cluster.start_member(member, None))?;
+    let leader = cluster.wait_until_settled().await?;
+    Ok((cluster, leader))
 }
 
-/// The journal says that the run is done, whoever has done it; nothing was done twice.
-async fn is_done_by_somebody(team: &Team) -> Result<Vec<Record>> {
-    eventually(PATIENCE, "the run to be done", async || {
-        let copies = (0..3).map(|place| team.records(place)).collect::<Result<Vec<_>>>()?;
-        let ended = |record: &&Record| matches!(&record.entry, Entry::RunEnded { .. });
-        copies.iter().flatten().find(ended).map(drop).context("no copy says so")
+/// Waits until the journal shows the run as done by any member, and checks that nothing was done twice.
+async fn wait_for_failover_by_any_member(cluster: &DaemonCluster) -> Result<Vec<Record>> {
+    eventually(WAIT_TIMEOUT, "the run to be done", async || {
+        let copies = (0..3).map(|member| cluster.records(member)).collect::<Result<Vec<_>>>()?;
+        let is_run_end = |record: &&Record| matches!(&record.entry, Entry::RunEnded { .. });
+        copies.iter().flatten().find(is_run_end).map(drop).context("no copy says so")
     })
     .await?;
-    let journal = team.one_journal().await?;
+    let journal = cluster.check_journals_agree().await?;
     let ends: Vec<&Entry> =
         journal.iter().map(|record| &record.entry).filter(|entry| matches!(entry, Entry::RunEnded { .. })).collect();
     ensure!(ends.len() == 1 && format!("{ends:?}").contains("Done"), "{ends:?}");
     let started = journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count();
     ensure!(started == 1, "{started} runs");
-    eventually(PATIENCE, "the world to be as a failover leaves it", async || {
-        let differences = team.world.differences().await?;
+    eventually(WAIT_TIMEOUT, "the world to be as a failover leaves it", async || {
+        let differences = cluster.world.differences().await?;
         ensure!(differences.is_empty(), "{differences:?}");
         Ok(())
     })
     .await?;
-    let promoted = team.world.moto.calls_of("PromoteReadReplica").await?;
-    let promoted = promoted.iter().filter(|call| call.carried_out).count();
+    let promoted = cluster.world.moto.calls_of("PromoteReadReplica").await?;
+    let promoted = promoted.iter().filter(|call| call.executed).count();
     ensure!(promoted == 1, "promoted {promoted} times");
-    // Each epoch may set its own mark on the record, and none sets two.
-    let routed = team.world.moto.calls_of("ChangeResourceRecordSets").await?;
-    let routed = routed.iter().filter(|call| call.carried_out).count();
+    // Each epoch may write its own marker to the DNS record, but only once.
+    let routed = cluster.world.moto.calls_of("ChangeResourceRecordSets").await?;
+    let routed = routed.iter().filter(|call| call.executed).count();
     let granted = epochs(&journal)?.len();
     ensure!((1..=granted.max(1)).contains(&routed), "the record was set {routed} times under {granted} epochs");
     Ok(journal)
 }
 
-/// The rule was about packets that there are.
-async fn has_lost_packets(team: &Team) -> Result<()> {
-    let lost = team.apart()?.lost().await?;
+/// Checks that the drop rule matched some packets.
+async fn ensure_packets_dropped(cluster: &DaemonCluster) -> Result<()> {
+    let lost = cluster.netns()?.dropped_packets().await?;
     ensure!(lost > 0, "no packet was lost");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
-async fn under_loss_on_every_way_to_the_store_the_failover_is_done_once() -> Result<()> {
-    let (mut team, _) = team_apart().await?;
-    team.apart()?.lose(25, BOTH, &[0, 1, 2]).await?;
-    team.world.kill_primary();
-    is_done_by_somebody(&team).await?;
-    has_lost_packets(&team).await
+async fn failover_completes_once_with_packet_loss_on_all_members() -> Result<()> {
+    let (mut cluster, _) = start_in_separate_networks().await?;
+    cluster.netns()?.set_packet_loss(25, BOTH_DIRECTIONS, &[0, 1, 2]).await?;
+    cluster.world.kill_primary();
+    wait_for_failover_by_any_member(&cluster).await?;
+    ensure_packets_dropped(&cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
-async fn a_leader_on_a_lossy_way_to_the_store_goes_on_or_is_followed_by_one() -> Result<()> {
-    let (mut team, leader) = team_apart().await?;
-    team.apart()?.lose(30, BOTH, &[leader]).await?;
-    team.world.kill_primary();
-    is_done_by_somebody(&team).await?;
-    has_lost_packets(&team).await
+async fn failover_completes_once_with_packet_loss_on_leader() -> Result<()> {
+    let (mut cluster, leader) = start_in_separate_networks().await?;
+    cluster.netns()?.set_packet_loss(30, BOTH_DIRECTIONS, &[leader]).await?;
+    cluster.world.kill_primary();
+    wait_for_failover_by_any_member(&cluster).await?;
+    ensure_packets_dropped(&cluster).await
 }
 
-/// Nothing comes through any more, one way; connections that stand say nothing of it.
-async fn cut_one_way(way: Way) -> Result<()> {
-    let (mut team, old) = team_apart().await?;
-    team.apart()?.lose(100, &[way], &[old]).await?;
-    let new = team.leader_among(&others(old)).await?;
-    team.status(old, "it to have stepped down", |status| {
-        let members = status.members.clone().context("it is one of several")?;
-        ensure!(members.term.is_none(), "{members:?}");
-        Ok(())
-    })
-    .await?;
-    is_told(&team, &format!("{} leads no more", NAMES[old])).await?;
-    team.world.kill_primary();
-    let journal = is_done_by_somebody(&team).await?;
-    ensure!(leaders(&journal) == [NAMES[old], NAMES[new]], "{:?}", leaders(&journal));
-    has_lost_packets(&team).await?;
-    team.apart()?.lose(100, &[], &[]).await?;
-    team.status(old, "the run in its copy", |status| {
-        ensure!(status.epoch.0 == 1, "epoch {}", status.epoch);
-        Ok(())
-    })
-    .await?;
-    ensure!(team.leader().await? == new, "it does not take the lead back");
+/// Drops all packets in one direction. Established connections report no error.
+async fn check_one_way_partition(direction: Direction) -> Result<()> {
+    let (mut cluster, old) = start_in_separate_networks().await?;
+    cluster.netns()?.set_packet_loss(100, &[direction], &[old]).await?;
+    let new = cluster.wait_for_leader_among(&other_members(old)).await?;
+    cluster
+        .wait_for_status(old, "it to have stepped down", |status| {
+            let members = status.members.clone().context("it is one of several")?;
+            ensure!(members.term.is_none(), "{members:?}");
+            Ok(())
+        })
+        .await?;
+    wait_for_notice(&cluster, &format!("{} leads no more", MEMBER_NAMES[old])).await?;
+    cluster.world.kill_primary();
+    let journal = wait_for_failover_by_any_member(&cluster).await?;
+    ensure!(leaders(&journal) == [MEMBER_NAMES[old], MEMBER_NAMES[new]], "{:?}", leaders(&journal));
+    ensure_packets_dropped(&cluster).await?;
+    cluster.netns()?.set_packet_loss(100, &[], &[]).await?;
+    cluster
+        .wait_for_status(old, "the run in its copy", |status| {
+            ensure!(status.epoch.0 == 1, "epoch {}", status.epoch);
+            Ok(())
+        })
+        .await?;
+    ensure!(cluster.wait_for_leader().await? == new, "it does not take the lead back");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_packets_to_the_store_are_dropped_is_followed_by_another() -> Result<()> {
-    cut_one_way(Way::Forth).await
+async fn leader_with_dropped_outbound_packets_is_replaced() -> Result<()> {
+    check_one_way_partition(Direction::ToStore).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
-async fn a_leader_to_which_no_packet_of_the_store_comes_is_followed_by_another() -> Result<()> {
-    cut_one_way(Way::Back).await
+async fn leader_with_dropped_inbound_packets_is_replaced() -> Result<()> {
+    check_one_way_partition(Direction::FromStore).await
 }
 
-/// It goes on renewing its lease, and can neither look nor act.
+/// The leader keeps renewing its lease but can neither probe nor act.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
-async fn a_leader_cut_off_from_all_but_the_store_gives_the_lead_back() -> Result<()> {
-    let (mut team, old) = team_apart().await?;
-    team.apart()?.close_gates(old).await?;
-    team.member(old).running.wait_log(PATIENCE, "leads no more: none of its own probes").await?;
-    let new = team.leader_among(&others(old)).await?;
-    team.world.kill_primary();
-    let journal = is_done_by_somebody(&team).await?;
-    ensure!(leaders(&journal) == [NAMES[old], NAMES[new]], "{:?}", leaders(&journal));
+async fn leader_reaching_only_the_store_hands_over() -> Result<()> {
+    let (mut cluster, old) = start_in_separate_networks().await?;
+    cluster.netns()?.close_gateways(old).await?;
+    cluster.member(old).process.wait_log(WAIT_TIMEOUT, "leads no more: none of its own probes").await?;
+    let new = cluster.wait_for_leader_among(&other_members(old)).await?;
+    cluster.world.kill_primary();
+    let journal = wait_for_failover_by_any_member(&cluster).await?;
+    ensure!(leaders(&journal) == [MEMBER_NAMES[old], MEMBER_NAMES[new]], "{:?}", leaders(&journal));
     Ok(())
 }

@@ -1,52 +1,53 @@
-//! A region with twenty services is lost, and the leader of all their runs stops dead in the middle.
+//! A region with twenty services fails, and the leader freezes while all their runs are active.
 
 use anyhow::{Result, ensure};
 use kernel::model::{Entry, RunResult};
 use rustix::process::Signal;
 
-use super::{PATIENCE, epochs, others, team};
+use super::{WAIT_TIMEOUT, epochs, other_members, start_cluster};
 use crate::fleet::eventually;
-use crate::fleet::services::services;
+use crate::fleet::services::services_config;
 
 const SERVICES: usize = 20;
 
-/// Each tells the chat that it has moved.
+/// Returns the configuration of the services. Each plan posts to the chat that its service has moved.
 fn config() -> String {
     let request = |service| format!(r#"url = {{ env = "CHAT_WEBHOOK" }}, body = "s{service} has moved.""#);
-    services(SERVICES, "P0", "2s", request) + "[notify.critical]"
+    services_config(SERVICES, "P0", "2s", request) + "[notify.critical]"
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_frozen_with_twenty_runs_is_followed_in_each_of_them() -> Result<()> {
-    let mut team = team(&[("[notify.critical]", config().leak())]).await?;
-    let old = team.leader().await?;
-    team.world.kill_primary();
-    team.status(old, "all runs to be active", |status| {
-        ensure!(status.runs.len() == SERVICES + 1, "{} runs", status.runs.len());
-        Ok(())
-    })
-    .await?;
-    team.member(old).running.signal(Signal::STOP)?;
-    let new = team.leader_among(&others(old)).await?;
+async fn successor_finishes_twenty_runs_of_frozen_leader() -> Result<()> {
+    let mut cluster = start_cluster(&[("[notify.critical]", config().leak())]).await?;
+    let old = cluster.wait_for_leader().await?;
+    cluster.world.kill_primary();
+    cluster
+        .wait_for_status(old, "all runs to be active", |status| {
+            ensure!(status.runs.len() == SERVICES + 1, "{} runs", status.runs.len());
+            Ok(())
+        })
+        .await?;
+    cluster.member(old).process.signal(Signal::STOP)?;
+    let new = cluster.wait_for_leader_among(&other_members(old)).await?;
     let done = async || {
-        let runs = team.member(new).client.runs().await?;
+        let runs = cluster.member(new).client.runs().await?;
         let done = runs.iter().filter(|run| run.result == Some(RunResult::Done)).count();
         ensure!(done == SERVICES + 1, "{done} of {} runs are done", runs.len());
         Ok(())
     };
-    eventually(2 * PATIENCE, "all runs to be done", done).await?;
-    team.member(old).running.signal(Signal::CONT)?;
-    ensure!(team.leader().await? == new, "it does not take the lead back");
+    eventually(2 * WAIT_TIMEOUT, "all runs to be done", done).await?;
+    cluster.member(old).process.signal(Signal::CONT)?;
+    ensure!(cluster.wait_for_leader().await? == new, "it does not take the lead back");
 
-    let journal = team.one_journal().await?;
+    let journal = cluster.check_journals_agree().await?;
     let started = journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count();
     ensure!(started == SERVICES + 1, "{started} runs were begun");
     epochs(&journal)?;
-    let seen = team.world.chat.seen();
+    let requests = cluster.world.chat.recorded_requests();
     for service in 0..SERVICES {
         let text = format!("s{service} has moved.");
-        let moved = seen.iter().filter(|seen| seen.body == text).count();
-        ensure!(moved == 1, "{text} {moved} times");
+        let count = requests.iter().filter(|requests| requests.body == text).count();
+        ensure!(count == 1, "{text} {count} times");
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! A leader ends, or is frozen, in the middle of a run: another one finishes it from what it observes, and
-//! what the first one still has out changes nothing.
+//! The leader exits or freezes during a run. Its successor finishes the run from observed state, and the old leader's
+//! in-flight calls change nothing.
 
 use std::time::Duration;
 
@@ -7,33 +7,33 @@ use anyhow::{Result, ensure};
 use kernel::model::{Entry, Record};
 use rustix::process::Signal;
 
-use super::{PATIENCE, epochs, first_leads, is_done_once, leaders};
-use crate::fleet::team::{NAMES, Team};
+use super::{WAIT_TIMEOUT, epochs, leaders, start_with_crash_point, wait_for_single_failover};
+use crate::fleet::team::{DaemonCluster, MEMBER_NAMES};
 
-/// The first one leads, and comes to this point in the outage; the others are there.
-async fn outage_at(point: &str) -> Result<Team> {
-    let mut team = first_leads(point).await?;
-    team.world.kill_primary();
-    Ok(team)
+/// Starts an outage in a cluster whose first member leads and will reach the crash point `point`.
+async fn outage_at(point: &str) -> Result<DaemonCluster> {
+    let mut cluster = start_with_crash_point(point).await?;
+    cluster.world.kill_primary();
+    Ok(cluster)
 }
 
-/// The first one led, and then others: on a machine that stalls a lease may run out once more.
-fn was_passed_on(journal: &[Record]) -> bool {
-    let all = leaders(journal);
-    all.iter().any(|name| name == "a") && all.last().is_some_and(|name| name != "a")
+/// Returns true if leadership passed from the first member to another. On a stalled machine it may pass more than once.
+fn leadership_moved(journal: &[Record]) -> bool {
+    let names = leaders(journal);
+    names.iter().any(|name| name == "a") && names.last().is_some_and(|name| name != "a")
 }
 
 async fn killed_at(point: &str) -> Result<()> {
-    let mut team = outage_at(point).await?;
-    team.member(0).running.wait_exit(PATIENCE).await?;
-    team.members[0] = None;
-    let new = team.leader_among(&[1, 2]).await?;
-    is_done_once(&mut team, new).await?;
-    // It comes back, and follows.
-    team.life(0, None)?;
-    ensure!(team.leader().await? != 0);
-    let journal = team.one_journal().await?;
-    ensure!(was_passed_on(&journal), "{point}: {:?}", leaders(&journal));
+    let mut cluster = outage_at(point).await?;
+    cluster.member(0).process.wait_exit(WAIT_TIMEOUT).await?;
+    cluster.members[0] = None;
+    let new = cluster.wait_for_leader_among(&[1, 2]).await?;
+    wait_for_single_failover(&mut cluster, new).await?;
+    // The old leader restarts as a follower.
+    cluster.start_member(0, None)?;
+    ensure!(cluster.wait_for_leader().await? != 0);
+    let journal = cluster.check_journals_agree().await?;
+    ensure!(leadership_moved(&journal), "{point}: {:?}", leaders(&journal));
     let started = journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count();
     ensure!(started == 1, "{point}: {started} runs");
     epochs(&journal).map(drop)
@@ -69,37 +69,38 @@ killed_at! {
     killed_before_the_end_is_in_its_copy: "before:run_ended",
 }
 
-/// The first one freezes between a permit and its call, until another one has finished the run; then it goes on
-/// with the call that it was about to make, in a world that has moved on.
+/// The leader freezes between a permit check and its call until a successor has finished the run. It then resumes and
+/// makes the stale call.
 async fn frozen_at(permit: u32) -> Result<()> {
-    let mut team = outage_at(&format!("stop@permitted:{permit}")).await?;
-    let new = team.leader_among(&[1, 2]).await?;
-    is_done_once(&mut team, new).await?;
-    let promotions = carried_out(&team, "PromoteReadReplica").await?;
-    let changes = carried_out(&team, "ChangeResourceRecordSets").await?;
-    team.member(0).running.signal(Signal::CONT)?;
-    team.status(0, "it to follow another one", |status| {
-        let members = status.members.clone().unwrap();
-        ensure!(members.leader.as_ref().is_some_and(|leader| leader.as_str() != NAMES[0]), "{members:?}");
-        Ok(())
-    })
-    .await?;
-    // The call that it had out has come to its end when it ends in order.
-    let status = team.member(0).running.terminate(Duration::from_secs(40)).await?;
+    let mut cluster = outage_at(&format!("stop@permitted:{permit}")).await?;
+    let new = cluster.wait_for_leader_among(&[1, 2]).await?;
+    wait_for_single_failover(&mut cluster, new).await?;
+    let promotions = executed_calls(&cluster, "PromoteReadReplica").await?;
+    let changes = executed_calls(&cluster, "ChangeResourceRecordSets").await?;
+    cluster.member(0).process.signal(Signal::CONT)?;
+    cluster
+        .wait_for_status(0, "it to follow another one", |status| {
+            let members = status.members.clone().unwrap();
+            ensure!(members.leader.as_ref().is_some_and(|leader| leader.as_str() != MEMBER_NAMES[0]), "{members:?}");
+            Ok(())
+        })
+        .await?;
+    // A graceful shutdown waits for the in-flight call to finish.
+    let status = cluster.member(0).process.terminate(Duration::from_secs(40)).await?;
     ensure!(status.success(), "{status}");
-    ensure!(carried_out(&team, "PromoteReadReplica").await? == promotions, "promoted again");
-    ensure!(carried_out(&team, "ChangeResourceRecordSets").await? == changes, "the record was written again");
-    let differences = team.world.differences().await?;
+    ensure!(executed_calls(&cluster, "PromoteReadReplica").await? == promotions, "promoted again");
+    ensure!(executed_calls(&cluster, "ChangeResourceRecordSets").await? == changes, "the record was written again");
+    let differences = cluster.world.differences().await?;
     ensure!(differences.is_empty(), "{differences:?}");
-    let journal = team.one_journal().await?;
-    ensure!(was_passed_on(&journal), "{:?}", leaders(&journal));
+    let journal = cluster.check_journals_agree().await?;
+    ensure!(leadership_moved(&journal), "{:?}", leaders(&journal));
     let epochs = epochs(&journal)?;
     ensure!(epochs.len() >= 2, "the run was taken over under an epoch of its own: {epochs:?}");
     Ok(())
 }
 
-async fn carried_out(team: &Team, action: &str) -> Result<usize> {
-    Ok(team.world.moto.calls_of(action).await?.iter().filter(|call| call.carried_out).count())
+async fn executed_calls(cluster: &DaemonCluster, action: &str) -> Result<usize> {
+    Ok(cluster.world.moto.calls_of(action).await?.iter().filter(|call| call.executed).count())
 }
 
 macro_rules! frozen_at {

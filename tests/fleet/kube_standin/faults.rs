@@ -1,65 +1,65 @@
-//! Faults on request: what a real API server does only on a bad day.
+//! Fault injection: failures that a real API server shows only under stress.
 
 use std::time::Duration;
 
-/// What goes wrong.
+/// A fault to inject.
 #[derive(Debug, Clone)]
 pub enum Fault {
-    /// The right answer, late.
+    /// Delays the correct response.
     Slow(Duration),
-    /// Refused with this HTTP status; nothing is changed.
+    /// Fails with this HTTP status, without applying the request.
     Error(u16),
-    /// 429 with `Retry-After`; nothing is changed.
+    /// Returns 429 with `Retry-After`, without applying the request.
     Throttled {
         /// The seconds to wait.
         retry_after: u32,
     },
-    /// 429 in plain text, as from API Priority and Fairness; nothing is changed.
+    /// Returns 429 in plain text, as API Priority and Fairness does, without applying the request.
     /// <https://kubernetes.io/docs/concepts/cluster-administration/flow-control/>
     Overloaded {
         /// The seconds in `Retry-After`.
         retry_after: u32,
     },
-    /// An answer of a load balancer in between: this HTTP status with an HTML body; nothing is changed.
+    /// Returns this HTTP status with an HTML body, as a load balancer does, without applying the request.
     Html(u16),
-    /// Never an answer; nothing is changed.
+    /// Never responds, and does not apply the request.
     Hang,
-    /// The change is made, and there is never an answer.
-    HangAfterwards,
-    /// The change is made, and the answer is this HTTP status.
-    ErrorAfterwards(u16),
+    /// Applies the request, then never responds.
+    ApplyThenHang,
+    /// Applies the request, then returns this HTTP status.
+    ApplyThenError(u16),
 }
 
 impl Fault {
-    /// Lets the fault happen to requests of this verb whose path ends so; both may be empty, which matches all.
-    pub fn on(self, verb: &str, path_end: &str) -> FaultRule {
-        FaultRule { fault: self, verb: verb.to_owned(), path_end: path_end.to_owned(), left: u32::MAX }
+    /// Creates a rule for requests with this verb and path suffix. An empty string matches everything.
+    pub fn on(self, verb: &str, path_suffix: &str) -> FaultRule {
+        FaultRule { fault: self, verb: verb.to_owned(), path_suffix: path_suffix.to_owned(), remaining: u32::MAX }
     }
 }
 
-/// Which requests a fault happens to.
+/// A fault and the requests that it applies to.
 #[derive(Debug, Clone)]
 pub struct FaultRule {
     fault: Fault,
     verb: String,
-    path_end: String,
-    left: u32,
+    path_suffix: String,
+    remaining: u32,
 }
 
 impl FaultRule {
-    /// Lets the fault happen this many times, then never again.
+    /// Limits the rule to this many requests.
     pub fn times(mut self, times: u32) -> Self {
-        self.left = times;
+        self.remaining = times;
         self
     }
 }
 
-/// The fault for this request, counted off.
-pub(super) fn take(rules: &mut [FaultRule], verb: &str, path: &str) -> Option<Fault> {
+/// Returns the fault of the first matching rule, and decrements the rule's remaining count.
+pub(super) fn take_matching(rules: &mut [FaultRule], verb: &str, path: &str) -> Option<Fault> {
     let matches = |rule: &&mut FaultRule| {
-        rule.left > 0 && (rule.verb.is_empty() || rule.verb == verb) && path.ends_with(&rule.path_end)
+        rule.remaining > 0 && (rule.verb.is_empty() || rule.verb == verb) && path.ends_with(&rule.path_suffix)
     };
     let rule = rules.iter_mut().find(matches)?;
-    rule.left = rule.left.saturating_sub(1);
+    rule.remaining = rule.remaining.saturating_sub(1);
     Some(rule.fault.clone())
 }

@@ -1,4 +1,4 @@
-//! Lists, and the kinds that can only be looked at: namespaces (which can also be made) and pods.
+//! List requests, and the kinds with limited support: namespaces (read and create) and pods (read-only).
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use super::Shared;
-use super::api::Call;
-use super::status::Refusal;
-use super::store::desired;
+use super::api::ApiCall;
+use super::status::StatusError;
+use super::store::desired_replicas;
 
-/// Which objects a list or watch wants.
+/// The selectors of a list or watch request.
 pub(super) struct Filter {
     namespace: Option<String>,
     labels: Vec<(String, String)>,
@@ -19,7 +19,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    pub(super) fn of(call: &Call) -> Result<Self, Refusal> {
+    pub(super) fn from_call(call: &ApiCall) -> Result<Self, StatusError> {
         let selector = |field: &str| call.query.get(field).map(String::as_str).filter(|text| !text.is_empty());
         let mut labels = Vec::new();
         for part in selector("labelSelector").into_iter().flat_map(|text| text.split(',')) {
@@ -37,7 +37,7 @@ impl Filter {
         Ok(Self { namespace: call.namespace.clone(), labels, name })
     }
 
-    pub(super) fn wants(&self, object: &Value) -> bool {
+    pub(super) fn matches(&self, object: &Value) -> bool {
         let metadata = &object["metadata"];
         self.namespace.as_deref().is_none_or(|namespace| metadata["namespace"] == namespace)
             && self.name.as_deref().is_none_or(|name| metadata["name"] == name)
@@ -45,47 +45,47 @@ impl Filter {
     }
 }
 
-fn unknown_selector(text: &str) -> Refusal {
-    Refusal::bad_request(format!(
+fn unknown_selector(text: &str) -> StatusError {
+    StatusError::bad_request(format!(
         "the stand-in understands label=value and metadata.name=value, not the selector {text:?}"
     ))
 }
 
-/// Namespaces and pods.
-pub(super) fn serve(shared: &Arc<Shared>, call: &Call) -> Result<Response, Refusal> {
+/// Handles requests for namespaces and pods.
+pub(super) fn serve(shared: &Arc<Shared>, call: &ApiCall) -> Result<Response, StatusError> {
     let mut state = shared.lock();
     match (call.resource, call.verb) {
         ("namespaces", "create") => {
             let body: Value =
-                serde_json::from_slice(&call.body).map_err(|why| Refusal::bad_request(why.to_string()))?;
+                serde_json::from_slice(&call.body).map_err(|reason| StatusError::bad_request(reason.to_string()))?;
             let created = state.store.create_namespace(&body)?;
             Ok((StatusCode::CREATED, axum::Json(created)).into_response())
         }
         ("namespaces", "get") => {
-            let found = state.store.namespace(call.name.as_deref().unwrap_or_default())?;
-            Ok(axum::Json(found).into_response())
+            let objects = state.store.namespace(call.name.as_deref().unwrap_or_default())?;
+            Ok(axum::Json(objects).into_response())
         }
         ("namespaces", "list") => {
-            let found = state.store.namespaces();
-            Ok(list("v1", "NamespaceList", state.store.revision(), found, &Filter::of(call)?))
+            let objects = state.store.namespaces();
+            Ok(list_response("v1", "NamespaceList", state.store.revision(), objects, &Filter::from_call(call)?))
         }
         ("pods", "list") => {
-            let found = state.store.deployments(call.namespace.as_deref());
-            let found = found.iter().flat_map(pods_of).collect();
-            Ok(list("v1", "PodList", state.store.revision(), found, &Filter::of(call)?))
+            let objects = state.store.deployments(call.namespace.as_deref());
+            let objects = objects.iter().flat_map(pods_of).collect();
+            Ok(list_response("v1", "PodList", state.store.revision(), objects, &Filter::from_call(call)?))
         }
-        _ => Err(Refusal::new(405, "MethodNotAllowed", "the stand-in's namespaces and pods can only be looked at")),
+        _ => Err(StatusError::new(405, "MethodNotAllowed", "the stand-in's namespaces and pods can only be looked at")),
     }
 }
 
-pub(super) fn list_deployments(shared: &Arc<Shared>, call: &Call) -> Result<Response, Refusal> {
+pub(super) fn list_deployments(shared: &Arc<Shared>, call: &ApiCall) -> Result<Response, StatusError> {
     let state = shared.lock();
-    let found = state.store.deployments(call.namespace.as_deref());
-    Ok(list("apps/v1", "DeploymentList", state.store.revision(), found, &Filter::of(call)?))
+    let objects = state.store.deployments(call.namespace.as_deref());
+    Ok(list_response("apps/v1", "DeploymentList", state.store.revision(), objects, &Filter::from_call(call)?))
 }
 
-fn list(api_version: &str, kind: &str, revision: u64, mut items: Vec<Value>, filter: &Filter) -> Response {
-    items.retain(|item| filter.wants(item));
+fn list_response(api_version: &str, kind: &str, revision: u64, mut items: Vec<Value>, filter: &Filter) -> Response {
+    items.retain(|item| filter.matches(item));
     axum::Json(json!({
         "kind": kind, "apiVersion": api_version,
         "metadata": { "resourceVersion": revision.to_string() },
@@ -94,11 +94,11 @@ fn list(api_version: &str, kind: &str, revision: u64, mut items: Vec<Value>, fil
     .into_response()
 }
 
-/// The pods that a deployment's status tells of.
+/// Synthesizes the pods that a deployment's status reports.
 fn pods_of(deployment: &Value) -> Vec<Value> {
     let status = &deployment["status"];
     let ready = status["readyReplicas"].as_i64().unwrap_or(0);
-    let count = status["replicas"].as_i64().unwrap_or(0).min(desired(deployment));
+    let count = status["replicas"].as_i64().unwrap_or(0).min(desired_replicas(deployment));
     let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
     (0..count)
         .map(|index| {

@@ -2,22 +2,22 @@
 
 use serde_json::{Map, Value, json};
 
-/// How a patch's lists are treated.
+/// The strategy for lists in a patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lists {
+pub(super) enum ListStrategy {
     /// A list replaces the old one (RFC 7386).
     Replace,
-    /// Named elements are merged by name, as containers and their variables are in a strategic merge.
+    /// Elements are merged by name, like containers and their environment variables in a strategic merge patch.
     MergeByName,
 }
 
 /// Applies a merge patch.
-pub(super) fn merge(target: &mut Value, patch: &Value, lists: Lists) {
+pub(super) fn merge(target: &mut Value, patch: &Value, strategy: ListStrategy) {
     match (target, patch) {
-        (Value::Array(old), Value::Array(new)) if lists == Lists::MergeByName && named(new) => {
+        (Value::Array(old), Value::Array(new)) if strategy == ListStrategy::MergeByName && all_have_names(new) => {
             for element in new {
                 match old.iter_mut().find(|candidate| candidate["name"] == element["name"]) {
-                    Some(same) => merge(same, element, lists),
+                    Some(existing) => merge(existing, element, strategy),
                     None => old.push(element.clone()),
                 }
             }
@@ -27,23 +27,23 @@ pub(super) fn merge(target: &mut Value, patch: &Value, lists: Lists) {
                 *target = json!({});
             }
             if let Value::Object(fields) = target {
-                merge_fields(fields, changes, lists);
+                merge_fields(fields, changes, strategy);
             }
         }
         (target, patch) => *target = patch.clone(),
     }
 }
 
-fn merge_fields(fields: &mut Map<String, Value>, changes: &Map<String, Value>, lists: Lists) {
+fn merge_fields(fields: &mut Map<String, Value>, changes: &Map<String, Value>, strategy: ListStrategy) {
     for (name, change) in changes {
         if change.is_null() {
             fields.remove(name);
         } else {
-            merge(fields.entry(name.clone()).or_insert(Value::Null), change, lists);
+            merge(fields.entry(name.clone()).or_insert(Value::Null), change, strategy);
         }
     }
 }
 
-fn named(list: &[Value]) -> bool {
+fn all_have_names(list: &[Value]) -> bool {
     !list.is_empty() && list.iter().all(|element| element["name"].is_string())
 }

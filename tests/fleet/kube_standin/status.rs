@@ -1,19 +1,19 @@
-//! Refusals: the `Status` objects that a real API server answers with, to the word.
+//! Error responses: the `Status` objects of a real API server, with the same wording.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-/// Why a request was refused.
+/// The reason that a request was rejected.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct StatusError {
     code: u16,
     reason: &'static str,
     message: String,
     details: Value,
 }
 
-impl Refusal {
+impl StatusError {
     pub(super) fn new(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
         Self { code, reason, message: message.into(), details: json!({}) }
     }
@@ -23,8 +23,8 @@ impl Refusal {
     }
 
     pub(super) fn not_found(group: &str, resource: &str, name: &str) -> Self {
-        let refusal = Self::new(404, "NotFound", format!("{} \"{name}\" not found", qualified(resource, group)));
-        refusal.about(group, resource, name)
+        let error = Self::new(404, "NotFound", format!("{} \"{name}\" not found", qualified_name(resource, group)));
+        error.with_details(group, resource, name)
     }
 
     pub(super) fn no_such_path() -> Self {
@@ -32,26 +32,26 @@ impl Refusal {
     }
 
     pub(super) fn already_exists(group: &str, resource: &str, name: &str) -> Self {
-        let message = format!("{} \"{name}\" already exists", qualified(resource, group));
-        Self::new(409, "AlreadyExists", message).about(group, resource, name)
+        let message = format!("{} \"{name}\" already exists", qualified_name(resource, group));
+        Self::new(409, "AlreadyExists", message).with_details(group, resource, name)
     }
 
     pub(super) fn conflict(group: &str, resource: &str, name: &str) -> Self {
         let message = format!(
             "Operation cannot be fulfilled on {} \"{name}\": the object has been modified; \
              please apply your changes to the latest version and try again",
-            qualified(resource, group)
+            qualified_name(resource, group)
         );
-        Self::new(409, "Conflict", message).about(group, resource, name)
+        Self::new(409, "Conflict", message).with_details(group, resource, name)
     }
 
     pub(super) fn invalid(kind: &str, group: &str, name: &str, field: &str, problem: &str) -> Self {
-        let message = format!("{} \"{name}\" is invalid: {field}: {problem}", qualified(kind, group));
-        Self::new(422, "Invalid", message).about(group, kind, name)
+        let message = format!("{} \"{name}\" is invalid: {field}: {problem}", qualified_name(kind, group));
+        Self::new(422, "Invalid", message).with_details(group, kind, name)
     }
 
-    /// Adds what the refusal is about.
-    pub(super) fn about(mut self, group: &str, kind: &str, name: &str) -> Self {
+    /// Adds the object that the error refers to.
+    pub(super) fn with_details(mut self, group: &str, kind: &str, name: &str) -> Self {
         self.details = json!({ "name": name, "kind": kind });
         if !group.is_empty() {
             self.details["group"] = json!(group);
@@ -59,8 +59,8 @@ impl Refusal {
         self
     }
 
-    /// A failure that names no object: what a fault produces.
-    pub(super) fn fault(code: u16) -> Self {
+    /// Returns the error for an injected fault. It names no object.
+    pub(super) fn injected(code: u16) -> Self {
         match code {
             409 => Self::new(
                 409,
@@ -75,10 +75,9 @@ impl Refusal {
     }
 
     pub(super) fn throttled(retry_after: u32) -> Response {
-        let mut refusal =
-            Self::new(429, "TooManyRequests", "The server has received too many requests, try again later");
-        refusal.details = json!({ "retryAfterSeconds": retry_after });
-        let mut response = refusal.into_response();
+        let mut error = Self::new(429, "TooManyRequests", "The server has received too many requests, try again later");
+        error.details = json!({ "retryAfterSeconds": retry_after });
+        let mut response = error.into_response();
         response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(retry_after));
         response
     }
@@ -91,14 +90,14 @@ impl Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for StatusError {
     fn into_response(self) -> Response {
         let code = StatusCode::from_u16(self.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         (code, axum::Json(self.to_json())).into_response()
     }
 }
 
-/// `deployments.apps`, but `pods`.
-pub(super) fn qualified(resource: &str, group: &str) -> String {
+/// Qualifies a resource with its group, if it has one: `deployments.apps`, but `pods`.
+pub(super) fn qualified_name(resource: &str, group: &str) -> String {
     if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") }
 }

@@ -1,11 +1,11 @@
-//! What the stand-in remembers: objects under one growing revision, and every change to deployments, for watches.
+//! The fake server's storage: objects under one increasing revision, and a log of deployment changes for watches.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
-use super::status::Refusal;
+use super::status::StatusError;
 
 /// A namespace and a name.
 pub(super) type Key = (String, String);
@@ -21,11 +21,11 @@ pub(super) struct Event {
     pub object: Value,
 }
 
-/// What a write came to.
-pub(super) struct Written {
+/// The result of a write.
+pub(super) struct WriteResult {
     pub object: Value,
-    /// The generation, where it moved: then there is something to reconcile.
-    pub moved_to: Option<i64>,
+    /// The new generation, if it changed and needs reconciling.
+    pub new_generation: Option<i64>,
 }
 
 pub(super) struct Store {
@@ -33,7 +33,7 @@ pub(super) struct Store {
     namespaces: BTreeMap<String, Value>,
     deployments: BTreeMap<Key, Value>,
     events: Vec<Event>,
-    news: watch::Sender<u64>,
+    revision_tx: watch::Sender<u64>,
 }
 
 impl Store {
@@ -43,7 +43,7 @@ impl Store {
             namespaces: BTreeMap::new(),
             deployments: BTreeMap::new(),
             events: Vec::new(),
-            news: watch::Sender::new(1),
+            revision_tx: watch::Sender::new(1),
         };
         for name in ["default", "kube-system"] {
             store.namespaces.insert(name.to_owned(), namespace_object(name, 1));
@@ -59,14 +59,14 @@ impl Store {
         self.namespaces.values().cloned().collect()
     }
 
-    pub(super) fn namespace(&self, name: &str) -> Result<Value, Refusal> {
-        self.namespaces.get(name).cloned().ok_or_else(|| Refusal::not_found("", "namespaces", name))
+    pub(super) fn namespace(&self, name: &str) -> Result<Value, StatusError> {
+        self.namespaces.get(name).cloned().ok_or_else(|| StatusError::not_found("", "namespaces", name))
     }
 
-    pub(super) fn create_namespace(&mut self, wanted: &Value) -> Result<Value, Refusal> {
-        let name = wanted["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+    pub(super) fn create_namespace(&mut self, requested: &Value) -> Result<Value, StatusError> {
+        let name = requested["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         if self.namespaces.contains_key(&name) {
-            return Err(Refusal::already_exists("", "namespaces", &name));
+            return Err(StatusError::already_exists("", "namespaces", &name));
         }
         self.revision += 1;
         let object = namespace_object(&name, self.revision);
@@ -74,22 +74,27 @@ impl Store {
         Ok(object)
     }
 
-    /// Deployments of one namespace or of all.
+    /// Returns the deployments of one namespace, or of all namespaces.
     pub(super) fn deployments(&self, namespace: Option<&str>) -> Vec<Value> {
-        let here = |key: &&Key| namespace.is_none_or(|wanted| wanted == key.0);
-        self.deployments.iter().filter(|(key, _)| here(key)).map(|(_, object)| object.clone()).collect()
+        let in_namespace = |key: &&Key| namespace.is_none_or(|requested| requested == key.0);
+        self.deployments.iter().filter(|(key, _)| in_namespace(key)).map(|(_, object)| object.clone()).collect()
     }
 
-    pub(super) fn deployment(&self, key: &Key) -> Result<&Value, Refusal> {
-        self.deployments.get(key).ok_or_else(|| Refusal::not_found(GROUP, RESOURCE, &key.1))
+    pub(super) fn deployment(&self, key: &Key) -> Result<&Value, StatusError> {
+        self.deployments.get(key).ok_or_else(|| StatusError::not_found(GROUP, RESOURCE, &key.1))
     }
 
-    pub(super) fn create(&mut self, namespace: &str, mut object: Value, dry_run: bool) -> Result<Written, Refusal> {
+    pub(super) fn create(
+        &mut self,
+        namespace: &str,
+        mut object: Value,
+        dry_run: bool,
+    ) -> Result<WriteResult, StatusError> {
         self.namespace(namespace)?;
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let key = (namespace.to_owned(), name);
         if self.deployments.contains_key(&key) {
-            return Err(Refusal::already_exists(GROUP, RESOURCE, &key.1));
+            return Err(StatusError::already_exists(GROUP, RESOURCE, &key.1));
         }
         if object["spec"]["replicas"].is_null() {
             object["spec"]["replicas"] = json!(1);
@@ -106,20 +111,20 @@ impl Store {
         if !dry_run {
             object = self.put(&key, object, "ADDED");
         }
-        Ok(Written { object, moved_to: (!dry_run).then_some(1) })
+        Ok(WriteResult { object, new_generation: (!dry_run).then_some(1) })
     }
 
-    /// Replaces a deployment by what `change` makes of it. A resourceVersion in the result is a precondition; what
-    /// belongs to the server stays as it was; a change that changes nothing is not a write.
+    /// Replaces a deployment with the result of `change`. A resourceVersion in the result is a precondition.
+    /// Server-owned fields are preserved, and a no-op change is not written.
     pub(super) fn write(
         &mut self,
         key: &Key,
         dry_run: bool,
-        change: impl FnOnce(&Value) -> Result<Value, Refusal>,
-    ) -> Result<Written, Refusal> {
+        change: impl FnOnce(&Value) -> Result<Value, StatusError>,
+    ) -> Result<WriteResult, StatusError> {
         let old = self.deployment(key)?.clone();
         let mut new = change(&old)?;
-        expect_version(&new, &old, &key.1)?;
+        check_resource_version(&new, &old, &key.1)?;
         for field in ["name", "namespace", "uid", "creationTimestamp", "generation", "resourceVersion"] {
             new["metadata"][field] = old["metadata"][field].clone();
         }
@@ -132,23 +137,23 @@ impl Store {
         drop_empty_maps(&mut new["metadata"]);
         validate(&new, &key.1)?;
         if new == old {
-            return Ok(Written { object: old, moved_to: None });
+            return Ok(WriteResult { object: old, new_generation: None });
         }
-        let mut moved_to = None;
-        // A new annotation is a new generation too, of deployments at least; a new label is not.
+        let mut new_generation = None;
+        // For deployments, a changed annotation also increments the generation. A changed label does not.
         if new["spec"] != old["spec"] || new["metadata"]["annotations"] != old["metadata"]["annotations"] {
             let generation = generation(&old) + 1;
             new["metadata"]["generation"] = json!(generation);
-            moved_to = Some(generation);
+            new_generation = Some(generation);
         }
         if dry_run {
-            return Ok(Written { object: new, moved_to: None });
+            return Ok(WriteResult { object: new, new_generation: None });
         }
         let object = self.put(key, new, "MODIFIED");
-        Ok(Written { object, moved_to })
+        Ok(WriteResult { object, new_generation })
     }
 
-    pub(super) fn delete(&mut self, key: &Key, dry_run: bool) -> Result<Value, Refusal> {
+    pub(super) fn delete(&mut self, key: &Key, dry_run: bool) -> Result<Value, StatusError> {
         let object = self.deployment(key)?.clone();
         if !dry_run {
             self.deployments.remove(key);
@@ -157,22 +162,23 @@ impl Store {
         Ok(object)
     }
 
-    /// The deployment controller has seen the newest generation: superfluous replicas are gone, new ones not ready.
+    /// Marks the latest generation as observed by the controller: surplus replicas are removed, and new ones are not
+    /// ready yet.
     pub(super) fn observe(&mut self, key: &Key) {
         let Some(object) = self.deployments.get(key) else {
             return;
         };
         let ready = object["status"]["readyReplicas"].as_i64().unwrap_or(0);
-        self.set_ready(key, ready.min(desired(object)));
+        self.set_ready(key, ready.min(desired_replicas(object)));
     }
 
-    /// All replicas of this generation are ready, unless a newer one has come.
-    pub(super) fn make_ready(&mut self, key: &Key, of_generation: i64) {
+    /// Marks all replicas of this generation ready, unless a newer generation exists.
+    pub(super) fn make_ready(&mut self, key: &Key, expected_generation: i64) {
         let Some(object) = self.deployments.get(key) else {
             return;
         };
-        if generation(object) == of_generation {
-            self.set_ready(key, desired(object));
+        if generation(object) == expected_generation {
+            self.set_ready(key, desired_replicas(object));
         }
     }
 
@@ -181,8 +187,8 @@ impl Store {
             return;
         };
         let mut new = object.clone();
-        new["status"] = status(object, ready);
-        // The real controller writes it through the status, which is why it moves no generation.
+        new["status"] = build_status(object, ready);
+        // The real controller writes this annotation through the status subresource, so the generation does not change.
         new["metadata"]["annotations"]["deployment.kubernetes.io/revision"] = json!("1");
         if new != *object {
             self.put(key, new, "MODIFIED");
@@ -199,18 +205,18 @@ impl Store {
         self.revision += 1;
         object["metadata"]["resourceVersion"] = json!(self.revision.to_string());
         self.events.push(Event { revision: self.revision, kind, object: object.clone() });
-        self.news.send_replace(self.revision);
+        self.revision_tx.send_replace(self.revision);
         object
     }
 
-    /// The events after `revision`. Nothing is ever forgotten, so no watch is ever too late.
+    /// Returns the events after `revision`. The log is never compacted, so no revision is too old to watch.
     pub(super) fn events_after(&self, revision: u64) -> Vec<Event> {
-        let from = self.events.partition_point(|event| event.revision <= revision);
-        self.events[from..].to_vec()
+        let start = self.events.partition_point(|event| event.revision <= revision);
+        self.events[start..].to_vec()
     }
 
-    pub(super) fn news(&self) -> watch::Receiver<u64> {
-        self.news.subscribe()
+    pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
+        self.revision_tx.subscribe()
     }
 }
 
@@ -218,14 +224,14 @@ fn generation(object: &Value) -> i64 {
     object["metadata"]["generation"].as_i64().unwrap_or(0)
 }
 
-pub(super) fn desired(object: &Value) -> i64 {
+pub(super) fn desired_replicas(object: &Value) -> i64 {
     object["spec"]["replicas"].as_i64().unwrap_or(1)
 }
 
-fn status(object: &Value, ready: i64) -> Value {
-    let desired = desired(object);
-    let enough = desired - desired / 4;
-    let (available, complete) = (truth(ready >= enough), ready == desired);
+fn build_status(object: &Value, ready: i64) -> Value {
+    let desired = desired_replicas(object);
+    let min_available = desired - desired / 4;
+    let (available, complete) = (condition_status(ready >= min_available), ready == desired);
     let mut status = Map::new();
     let counts = [
         ("observedGeneration", generation(object)),
@@ -235,11 +241,11 @@ fn status(object: &Value, ready: i64) -> Value {
         ("availableReplicas", ready),
         ("unavailableReplicas", desired - ready),
     ];
-    // As the real one does: zeros are left out.
+    // The real server omits zeros.
     status
         .extend(counts.iter().filter(|(_, count)| *count != 0).map(|(name, count)| ((*name).to_owned(), json!(count))));
     let progress = if complete { "NewReplicaSetAvailable" } else { "ReplicaSetUpdated" };
-    let reason = if ready >= enough { "MinimumReplicasAvailable" } else { "MinimumReplicasUnavailable" };
+    let reason = if ready >= min_available { "MinimumReplicasAvailable" } else { "MinimumReplicasUnavailable" };
     status.insert(
         "conditions".to_owned(),
         json!([
@@ -250,25 +256,25 @@ fn status(object: &Value, ready: i64) -> Value {
     Value::Object(status)
 }
 
-fn truth(value: bool) -> &'static str {
+fn condition_status(value: bool) -> &'static str {
     if value { "True" } else { "False" }
 }
 
-/// Refuses a write that was made for another version than the present one.
-pub(super) fn expect_version(wanted: &Value, present: &Value, name: &str) -> Result<(), Refusal> {
-    match wanted["metadata"]["resourceVersion"].as_str() {
+/// Fails with a conflict if the write names a resourceVersion other than the current one.
+pub(super) fn check_resource_version(requested: &Value, current: &Value, name: &str) -> Result<(), StatusError> {
+    match requested["metadata"]["resourceVersion"].as_str() {
         None | Some("") => Ok(()),
-        Some(version) if present["metadata"]["resourceVersion"] == version => Ok(()),
-        Some(_) => Err(Refusal::conflict(GROUP, RESOURCE, name)),
+        Some(version) if current["metadata"]["resourceVersion"] == version => Ok(()),
+        Some(_) => Err(StatusError::conflict(GROUP, RESOURCE, name)),
     }
 }
 
-fn validate(object: &Value, name: &str) -> Result<(), Refusal> {
-    let invalid = |field, problem| Err(Refusal::invalid("Deployment", GROUP, name, field, problem));
+fn validate(object: &Value, name: &str) -> Result<(), StatusError> {
+    let invalid = |field, problem| Err(StatusError::invalid("Deployment", GROUP, name, field, problem));
     if name.is_empty() {
         return invalid("metadata.name", "Required value: name or generateName is required");
     }
-    let replicas = desired(object);
+    let replicas = desired_replicas(object);
     if replicas < 0 {
         let problem = format!("Invalid value: {replicas}: must be greater than or equal to 0");
         return invalid("spec.replicas", &problem);

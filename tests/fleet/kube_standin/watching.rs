@@ -1,4 +1,4 @@
-//! Watches on deployments: one JSON object a line, for as long as the client listens.
+//! Watches on deployments: streams one JSON object per line until the client disconnects.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Shared;
-use super::api::{Call, streamed};
+use super::api::{ApiCall, streaming_response};
 use super::objects::Filter;
-use super::status::Refusal;
+use super::status::StatusError;
 use super::store::Event;
 
 struct Watch {
@@ -21,15 +21,15 @@ struct Watch {
     filter: Filter,
     pending: VecDeque<Event>,
     revision: u64,
-    news: watch::Receiver<u64>,
-    until: Instant,
+    revision_rx: watch::Receiver<u64>,
+    deadline: Instant,
 }
 
-pub(super) fn serve(shared: &Arc<Shared>, call: &Call) -> Result<Response, Refusal> {
-    let number = |field: &str| -> Result<u64, Refusal> {
+pub(super) fn serve(shared: &Arc<Shared>, call: &ApiCall) -> Result<Response, StatusError> {
+    let number = |field: &str| -> Result<u64, StatusError> {
         let text = call.query.get(field).map(String::as_str).unwrap_or_default();
         let text = if text.is_empty() { "0" } else { text };
-        text.parse().map_err(|_| Refusal::bad_request(format!("{field}: not a number: {text:?}")))
+        text.parse().map_err(|_| StatusError::bad_request(format!("{field}: not a number: {text:?}")))
     };
     let seconds = match number("timeoutSeconds")? {
         0 => 1800,
@@ -39,41 +39,41 @@ pub(super) fn serve(shared: &Arc<Shared>, call: &Call) -> Result<Response, Refus
     let mut revision = number("resourceVersion")?;
     let mut pending = VecDeque::new();
     if revision == 0 {
-        // "Any version": what there is comes first.
+        // Revision 0 means "any version": send the existing objects first.
         revision = state.store.revision();
-        let present = state.store.deployments(call.namespace.as_deref());
-        pending.extend(present.into_iter().map(|object| Event { revision, kind: "ADDED", object }));
+        let existing = state.store.deployments(call.namespace.as_deref());
+        pending.extend(existing.into_iter().map(|object| Event { revision, kind: "ADDED", object }));
     }
     let watch = Watch {
         shared: Arc::clone(shared),
-        filter: Filter::of(call)?,
+        filter: Filter::from_call(call)?,
         pending,
         revision,
-        news: state.store.news(),
-        until: Instant::now() + Duration::from_secs(seconds),
+        revision_rx: state.store.subscribe(),
+        deadline: Instant::now() + Duration::from_secs(seconds),
     };
-    Ok(streamed(futures::stream::unfold(watch, next_line)))
+    Ok(streaming_response(futures::stream::unfold(watch, next_line)))
 }
 
 async fn next_line(mut watch: Watch) -> Option<(Result<Bytes, std::convert::Infallible>, Watch)> {
     loop {
         while let Some(event) = watch.pending.pop_front() {
-            if watch.filter.wants(&event.object) {
+            if watch.filter.matches(&event.object) {
                 let line = format!("{}\n", json!({ "type": event.kind, "object": event.object }));
                 return Some((Ok(line.into()), watch));
             }
         }
-        // Marked as seen before the look, so that what comes in between wakes us.
-        watch.news.borrow_and_update();
-        let news = watch.shared.lock().store.events_after(watch.revision);
-        if let Some(last) = news.last() {
+        // Mark as seen before reading the store, so that a change in between still wakes this task.
+        watch.revision_rx.borrow_and_update();
+        let events = watch.shared.lock().store.events_after(watch.revision);
+        if let Some(last) = events.last() {
             watch.revision = last.revision;
-            watch.pending.extend(news);
+            watch.pending.extend(events);
             continue;
         }
         tokio::select! {
-            changed = watch.news.changed() => changed.ok()?,
-            () = tokio::time::sleep_until(watch.until) => return None,
+            changed = watch.revision_rx.changed() => changed.ok()?,
+            () = tokio::time::sleep_until(watch.deadline) => return None,
         }
     }
 }

@@ -1,75 +1,75 @@
-//! What can break, what that means for the packets, and what it means for the truth.
+//! The faults that can be injected, their packet rules, and their meaning for the ground truth.
 
 use std::fmt;
 use std::time::Duration;
 
-use super::place::{ANCHORS, Node, Place, VANTAGES};
+use super::place::{ANCHORS, Node, Site, VANTAGES};
 
-/// Packets from any of these to any of those are lost.
+/// Drops packets from any node in `from` to any node in `to`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     pub from: Vec<Node>,
     pub to: Vec<Node>,
-    /// So many of a hundred; 100 is a partition.
+    /// Percentage of packets dropped; 100 is a partition.
     pub percent: u8,
 }
 
-/// Between whom.
+/// The two ends of a faulty link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pair {
-    /// Everybody in one place, and everybody in the other.
-    Places(Place, Place),
-    /// A vantage, and the primary that it probes.
+pub enum LinkEnds {
+    /// All nodes of one site and all nodes of another.
+    Sites(Site, Site),
+    /// A vantage and the primary that it probes.
     Target(Node),
-    /// The daemon, and a witness that it asks.
+    /// The daemon and a witness that it polls.
     Vote(Node),
-    /// A client, and the primary.
+    /// A client and the primary.
     Client(u8),
-    /// A vantage, and all anchors.
+    /// A vantage and all anchors.
     Anchors(Node),
 }
 
-/// What of it is lost.
+/// The packets that a faulty link drops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum How {
-    /// What the first side sends: an asymmetric partition.
-    Forth,
-    /// What the second side sends: an asymmetric partition.
-    Back,
-    /// Everything.
+pub enum DropMode {
+    /// Packets from the first side: an asymmetric partition.
+    Forward,
+    /// Packets from the second side: an asymmetric partition.
+    Reverse,
+    /// All packets.
     Both,
-    /// So many packets of a hundred, each way.
+    /// This percentage of packets in each direction.
     Loss(u8),
 }
 
-/// What broke.
+/// The kind of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
-    /// A link. The primary goes on serving: never a reason to fail over.
-    Link(Pair, How),
-    /// A node that is not the primary hears nobody, and is not heard.
+pub enum FaultKind {
+    /// A faulty link. The primary keeps serving, so this is never a reason to fail over.
+    Link(LinkEnds, DropMode),
+    /// A node other than the primary is cut off from all others.
     Isolated(Node),
-    /// The processes of the primary got SIGKILL: an outage.
+    /// The primary's processes received SIGKILL: an outage.
     Killed,
-    /// The processes of the primary got SIGSTOP: an outage.
+    /// The primary's processes received SIGSTOP: an outage.
     Frozen,
-    /// The primary's region is cut off from everybody outside: an outage.
-    CutOff(How),
+    /// The primary's region is cut off from all other nodes: an outage.
+    CutOff(DropMode),
 }
 
-/// What broke, and when; from the beginning of its episode.
+/// A scheduled fault, with times relative to the start of its episode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fault {
-    pub what: What,
+    pub kind: FaultKind,
     pub from: Duration,
     pub until: Duration,
 }
 
-impl Pair {
-    /// Both sides of it.
+impl LinkEnds {
+    /// Returns the nodes on each side.
     pub fn sides(self) -> (Vec<Node>, Vec<Node>) {
         match self {
-            Self::Places(one, other) => (one.nodes(), other.nodes()),
+            Self::Sites(first, second) => (first.nodes(), second.nodes()),
             Self::Target(vantage) => (vec![vantage], vec![Node::Primary]),
             Self::Vote(witness) => (vec![Node::Daemon], vec![witness]),
             Self::Client(number) => (vec![Node::Client(number)], vec![Node::Primary]),
@@ -77,9 +77,9 @@ impl Pair {
         }
     }
 
-    fn kind(self) -> &'static str {
+    fn label(self) -> &'static str {
         match self {
-            Self::Places(..) => "region – region",
+            Self::Sites(..) => "region – region",
             Self::Target(_) => "vantage – target",
             Self::Vote(_) => "daemon – witness",
             Self::Client(_) => "client – region",
@@ -88,95 +88,97 @@ impl Pair {
     }
 }
 
-impl How {
-    fn kind(self) -> &'static str {
+impl DropMode {
+    fn label(self) -> &'static str {
         match self {
-            Self::Forth | Self::Back => "one way",
+            Self::Forward | Self::Reverse => "one way",
             Self::Both => "both ways",
             Self::Loss(_) => "loss",
         }
     }
 }
 
-impl What {
-    /// Its line in the table.
-    pub fn kind(self) -> String {
+impl FaultKind {
+    /// Returns the label of this kind in the report table.
+    pub fn label(self) -> String {
         match self {
-            Self::Link(pair, how) => format!("{}, {}", pair.kind(), how.kind()),
+            Self::Link(ends, mode) => format!("{}, {}", ends.label(), mode.label()),
             Self::Isolated(_) => "node isolated".to_owned(),
             Self::Killed => "outage: killed".to_owned(),
             Self::Frozen => "outage: frozen".to_owned(),
-            Self::CutOff(how) => format!("outage: region cut off, {}", how.kind()),
+            Self::CutOff(mode) => format!("outage: region cut off, {}", mode.label()),
         }
     }
 
-    /// Does the primary really stop serving?
+    /// Returns true if the primary really stops serving.
     pub fn is_outage(self) -> bool {
         matches!(self, Self::Killed | Self::Frozen | Self::CutOff(_))
     }
 
-    /// Is it a partition in one direction only?
+    /// Returns true for a partition in only one direction.
     pub fn is_asymmetric(self) -> bool {
-        matches!(self, Self::Link(_, How::Forth | How::Back))
+        matches!(self, Self::Link(_, DropMode::Forward | DropMode::Reverse))
     }
 
-    /// What becomes of the packets.
+    /// Returns the packet rules that implement this fault.
     pub fn rules(self) -> Vec<Rule> {
-        let ((one, other), how) = match self {
-            Self::Link(pair, how) => (pair.sides(), how),
+        let ((first, second), mode) = match self {
+            Self::Link(ends, mode) => (ends.sides(), mode),
             Self::Isolated(node) => {
-                let others = Node::all().into_iter().filter(|other| *other != node).collect();
-                ((vec![node], others), How::Both)
+                let others = Node::all().into_iter().filter(|second| *second != node).collect();
+                ((vec![node], others), DropMode::Both)
             }
-            Self::CutOff(how) => ((Place::A.nodes(), Place::A.others()), how),
+            Self::CutOff(mode) => ((Site::A.nodes(), Site::A.other_nodes()), mode),
             Self::Killed | Self::Frozen => return Vec::new(),
         };
         let rule = |from: &[Node], to: &[Node], percent| Rule { from: from.to_vec(), to: to.to_vec(), percent };
-        match how {
-            How::Forth => vec![rule(&one, &other, 100)],
-            How::Back => vec![rule(&other, &one, 100)],
-            How::Both => vec![rule(&one, &other, 100), rule(&other, &one, 100)],
-            How::Loss(percent) => vec![rule(&one, &other, percent), rule(&other, &one, percent)],
+        match mode {
+            DropMode::Forward => vec![rule(&first, &second, 100)],
+            DropMode::Reverse => vec![rule(&second, &first, 100)],
+            DropMode::Both => vec![rule(&first, &second, 100), rule(&second, &first, 100)],
+            DropMode::Loss(percent) => vec![rule(&first, &second, percent), rule(&second, &first, percent)],
         }
     }
 
-    /// Does it touch what these two say to each other, in either direction?
-    pub fn disturbs(self, one: Node, other: Node) -> bool {
+    /// Returns true if the fault affects traffic between these nodes in either direction.
+    pub fn affects(self, first: Node, second: Node) -> bool {
         let covers = |rule: &Rule, from, to| rule.from.contains(&from) && rule.to.contains(&to);
-        self.rules().iter().any(|rule| covers(rule, one, other) || covers(rule, other, one))
+        self.rules().iter().any(|rule| covers(rule, first, second) || covers(rule, second, first))
     }
 
-    /// The vantages that it keeps from seeing the primary, although that serves.
-    pub fn blinds(self) -> Vec<Node> {
-        let seen = |vantage: &Node| !self.is_outage() && self.disturbs(*vantage, Node::Primary);
-        VANTAGES.into_iter().filter(seen).collect()
+    /// Returns the vantages that this fault cuts off from the primary while it still serves.
+    pub fn blinded_vantages(self) -> Vec<Node> {
+        let is_blinded = |vantage: &Node| !self.is_outage() && self.affects(*vantage, Node::Primary);
+        VANTAGES.into_iter().filter(is_blinded).collect()
     }
 }
 
-impl fmt::Display for What {
+impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Link(Pair::Places(one, other), how) => write!(f, "region {one:?} – region {other:?}, {how:?}"),
-            Self::Link(Pair::Target(vantage), how) => write!(f, "{vantage} – primary, {how:?}"),
-            Self::Link(Pair::Vote(witness), how) => write!(f, "daemon – {witness}, {how:?}"),
-            Self::Link(Pair::Client(number), how) => write!(f, "client {number} – primary, {how:?}"),
-            Self::Link(Pair::Anchors(vantage), how) => write!(f, "{vantage} – anchors, {how:?}"),
+            Self::Link(LinkEnds::Sites(first, second), mode) => {
+                write!(f, "region {first:?} – region {second:?}, {mode:?}")
+            }
+            Self::Link(LinkEnds::Target(vantage), mode) => write!(f, "{vantage} – primary, {mode:?}"),
+            Self::Link(LinkEnds::Vote(witness), mode) => write!(f, "daemon – {witness}, {mode:?}"),
+            Self::Link(LinkEnds::Client(number), mode) => write!(f, "client {number} – primary, {mode:?}"),
+            Self::Link(LinkEnds::Anchors(vantage), mode) => write!(f, "{vantage} – anchors, {mode:?}"),
             Self::Isolated(node) => write!(f, "{node} isolated"),
             Self::Killed => f.write_str("primary killed"),
             Self::Frozen => f.write_str("primary frozen"),
-            Self::CutOff(how) => write!(f, "region A cut off, {how:?}"),
+            Self::CutOff(mode) => write!(f, "region A cut off, {mode:?}"),
         }
     }
 }
 
-/// Can a quorum see an outage, and each other, while nothing but these is broken? That is the daemon and at
-/// least one witness which reach each other, an anchor each, and the backup.
-pub fn quorum_sees(broken: &[What]) -> bool {
-    let clean = |one, other| !broken.iter().any(|what| what.disturbs(one, other));
-    let sees = |vantage| {
-        let anchor = (0..ANCHORS).any(|number| clean(vantage, Node::Anchor(number)));
-        anchor && clean(vantage, Node::Backup)
+/// Returns true if a quorum can detect an outage under these faults. That requires the daemon and at least one witness
+/// to reach each other, an anchor each, and the backup.
+pub fn quorum_can_detect(faults: &[FaultKind]) -> bool {
+    let is_connected = |first, second| !faults.iter().any(|fault| fault.affects(first, second));
+    let can_observe = |vantage| {
+        let anchor = (0..ANCHORS).any(|number| is_connected(vantage, Node::Anchor(number)));
+        anchor && is_connected(vantage, Node::Backup)
     };
-    sees(Node::Daemon)
-        && [Node::East, Node::Eu].into_iter().any(|witness| sees(witness) && clean(Node::Daemon, witness))
+    can_observe(Node::Daemon)
+        && [Node::East, Node::Eu].into_iter().any(|witness| can_observe(witness) && is_connected(Node::Daemon, witness))
 }

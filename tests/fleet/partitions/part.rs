@@ -1,5 +1,5 @@
-//! What runs in the namespaces besides failoverd: this program once more, as a server or as a client. Each
-//! writes down what it saw, with the machine's wall clock, which all of them share.
+//! The helper processes in the namespaces: this test binary, re-executed as a server or a client. Each logs its
+//! observations with the wall clock that all of them share.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};
@@ -13,80 +13,80 @@ use anyhow::{Context, Result, bail};
 use super::net::Network;
 use super::place::Node;
 
-/// What a part has to do, and where it writes: `serve LOG PORT…` or `ask LOG ADDRESS`.
-const PART: &str = "FAILOVERD_PART";
+/// Environment variable with the helper's role and log file: `serve LOG PORT…` or `ask LOG ADDRESS`.
+const ROLE_VARIABLE: &str = "FAILOVERD_PART";
 
-/// A client begins to ask this often, unless it waits still.
-pub const ASKS_EVERY: Duration = Duration::from_millis(200);
-/// And waits this long for the whole answer.
-pub const PATIENCE: Duration = Duration::from_millis(500);
+/// Interval at which a client starts requests, unless it is still waiting for one.
+pub const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
+/// Time that a client waits for a complete response.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The wall clock in microseconds.
-pub fn micros() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+/// Returns the wall clock time in microseconds.
+pub fn now_micros() -> i64 {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// How this program is started as a part: the arguments that lead to [`play`].
+/// Starts this binary as a helper, with the arguments that lead to [`run_helper`].
 #[derive(Clone, Debug)]
-pub struct Myself {
+pub struct HelperLauncher {
     pub arguments: Vec<String>,
 }
 
-impl Myself {
-    /// A server on these ports: 200 for everything; what is posted is written down.
+impl HelperLauncher {
+    /// Returns the command for a server on these ports. It responds 200 to everything and logs each POST.
     pub fn server(&self, network: &Network, node: Node, log: &Path, ports: &[u16]) -> Result<Command> {
         let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
-        self.part(network, node, format!("serve {} {}", log.display(), ports.join(" ")))
+        self.helper_command(network, node, format!("serve {} {}", log.display(), ports.join(" ")))
     }
 
-    /// A client of this server.
-    pub fn client(&self, network: &Network, node: Node, log: &Path, of: SocketAddr) -> Result<Command> {
-        self.part(network, node, format!("ask {} {of}", log.display()))
+    /// Returns the command for a client of the server at `target`.
+    pub fn client(&self, network: &Network, node: Node, log: &Path, target: SocketAddr) -> Result<Command> {
+        self.helper_command(network, node, format!("ask {} {target}", log.display()))
     }
 
-    fn part(&self, network: &Network, node: Node, what: String) -> Result<Command> {
-        let mut command = network.within(node, std::env::current_exe()?)?;
-        command.args(&self.arguments).env(PART, what);
+    fn helper_command(&self, network: &Network, node: Node, role: String) -> Result<Command> {
+        let mut command = network.command_in(node, std::env::current_exe()?)?;
+        command.args(&self.arguments).env(ROLE_VARIABLE, role);
         Ok(command)
     }
 }
 
-/// Does what the environment says; returns only where it could not begin.
-pub fn play() -> Result<()> {
-    let text = std::env::var(PART).context("started as a part of nothing")?;
-    let mut words = text.split(' ');
-    let (what, log) = (words.next().unwrap_or_default(), words.next().context("no log")?);
+/// Runs the role given in the environment. Returns only if it could not start.
+pub fn run_helper() -> Result<()> {
+    let text = std::env::var(ROLE_VARIABLE).context("started as a part of nothing")?;
+    let mut args = text.split(' ');
+    let (role, log) = (args.next().unwrap_or_default(), args.next().context("no log")?);
     let log = PathBuf::from(log);
-    match what {
-        "serve" => serve(&log, words.map(str::parse).collect::<Result<Vec<u16>, _>>()?),
-        "ask" => ask(&log, words.next().context("no address")?.parse()?),
-        _ => bail!("there is no part {what}"),
+    match role {
+        "serve" => run_server(&log, args.map(str::parse).collect::<Result<Vec<u16>, _>>()?),
+        "ask" => run_client(&log, args.next().context("no address")?.parse()?),
+        _ => bail!("there is no part {role}"),
     }
 }
 
-fn appended(path: &Path) -> Result<File> {
+fn open_for_append(path: &Path) -> Result<File> {
     OpenOptions::new().create(true).append(true).open(path).with_context(|| format!("opening {}", path.display()))
 }
 
-fn serve(log: &Path, ports: Vec<u16>) -> Result<()> {
+fn run_server(log: &Path, ports: Vec<u16>) -> Result<()> {
     let mut servers = Vec::new();
     for port in ports {
         let (listener, log) = (TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?, log.to_owned());
         servers.push(std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let log = log.clone();
-                std::thread::spawn(move || answer(stream, &log));
+                std::thread::spawn(move || handle_connection(stream, &log));
             }
         }));
     }
-    writeln!(appended(log)?, "ready")?;
+    writeln!(open_for_append(log)?, "ready")?;
     servers.into_iter().for_each(|server| drop(server.join()));
     Ok(())
 }
 
-/// Kept connections, a request at a time; the bodies are small.
-fn answer(mut stream: TcpStream, log: &Path) -> Result<()> {
+/// Serves a keep-alive connection, one request at a time. Bodies are small.
+fn handle_connection(mut stream: TcpStream, log: &Path) -> Result<()> {
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;
     let (mut buffer, mut request) = ([0; 4096], Vec::new());
     while let Ok(length @ 1..) = stream.read(&mut buffer) {
@@ -100,7 +100,7 @@ fn answer(mut stream: TcpStream, log: &Path) -> Result<()> {
             continue;
         }
         if head.starts_with("POST") {
-            appended(log)?.write_all(format!("posted {}\n", micros()).as_bytes())?;
+            open_for_append(log)?.write_all(format!("posted {}\n", now_micros()).as_bytes())?;
         }
         request.clear();
         stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")?;
@@ -108,33 +108,34 @@ fn answer(mut stream: TcpStream, log: &Path) -> Result<()> {
     Ok(())
 }
 
-fn ask(log: &Path, of: SocketAddr) -> Result<()> {
-    let mut log = appended(log)?;
+fn run_client(log: &Path, target: SocketAddr) -> Result<()> {
+    let mut log = open_for_append(log)?;
     loop {
-        let (asked, begun) = (micros(), Instant::now());
-        let answered = answers(of, begun + PATIENCE).then(micros);
-        // One write: what was noted before a kill is in the file.
-        let line = answered.map_or_else(|| format!("{asked} -\n"), |answered| format!("{asked} {answered}\n"));
+        let (sent_at, started) = (now_micros(), Instant::now());
+        let answered_at = request_succeeds(target, started + REQUEST_TIMEOUT).then(now_micros);
+        // Use a single write, so that everything logged before a kill is in the file.
+        let line =
+            answered_at.map_or_else(|| format!("{sent_at} -\n"), |answered_at| format!("{sent_at} {answered_at}\n"));
         log.write_all(line.as_bytes())?;
-        std::thread::sleep(ASKS_EVERY.saturating_sub(begun.elapsed()));
+        std::thread::sleep(REQUEST_INTERVAL.saturating_sub(started.elapsed()));
     }
 }
 
-/// Did the whole answer come in time?
-fn answers(of: SocketAddr, until: Instant) -> bool {
-    let left = || until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+/// Returns true if a complete response arrived before the deadline.
+fn request_succeeds(target: SocketAddr, deadline: Instant) -> bool {
+    let remaining = || deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
     let exchange = || -> std::io::Result<bool> {
-        let mut stream = TcpStream::connect_timeout(&of, left())?;
+        let mut stream = TcpStream::connect_timeout(&target, remaining())?;
         stream.write_all(b"GET /health HTTP/1.1\r\nHost: primary\r\n\r\n")?;
-        let (mut answer, mut buffer) = (Vec::new(), [0; 512]);
-        while !answer.ends_with(b"ok") {
-            stream.set_read_timeout(Some(left()))?;
+        let (mut response, mut buffer) = (Vec::new(), [0; 512]);
+        while !response.ends_with(b"ok") {
+            stream.set_read_timeout(Some(remaining()))?;
             match stream.read(&mut buffer)? {
                 0 => return Ok(false),
-                length => answer.extend_from_slice(&buffer[..length]),
+                length => response.extend_from_slice(&buffer[..length]),
             }
         }
-        Ok(answer.starts_with(b"HTTP/1.1 200") && Instant::now() <= until)
+        Ok(response.starts_with(b"HTTP/1.1 200") && Instant::now() <= deadline)
     };
     exchange().unwrap_or(false)
 }

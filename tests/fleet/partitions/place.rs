@@ -1,37 +1,37 @@
-//! Who is where: the nodes, each in a network namespace of its own, and the places that fail together. Several
-//! daemons on one state stand in a network of their own ([`super::super::apart`]).
+//! The test topology: the nodes, each in its own network namespace, and the sites that fail together. Cluster tests use
+//! a separate network ([`super::super::apart`]).
 
 use std::net::Ipv4Addr;
 
-/// How many clients there are.
+/// Number of clients.
 pub const CLIENTS: u8 = 5;
-/// How many anchors there are; one that answers is enough.
+/// Number of anchors. One that responds is enough.
 pub const ANCHORS: u8 = 2;
 
 /// One machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Node {
-    /// Serves the clients: the application, and what stands for its database.
+    /// Serves the clients: the application and a test double for its database.
     Primary,
-    /// The witness beside the primary.
+    /// The witness in the primary's region.
     East,
     /// Would serve the clients after a failover.
     Backup,
-    /// `failoverd run`, beside the backup.
+    /// `failoverd run`, in the backup's region.
     Daemon,
-    /// The witness outside of both regions.
+    /// The witness outside both regions.
     Eu,
-    /// Asks the primary, as customers do.
+    /// Sends requests to the primary, as customers do.
     Client(u8),
-    /// Answers, unless the one who asks is cut off.
+    /// Always responds, unless the sender is cut off.
     Anchor(u8),
-    /// One of several daemons on one state.
+    /// A member of a daemon cluster.
     Member(u8),
-    /// Where those keep their state.
+    /// The cluster's state store.
     Store,
 }
 
-/// What stands for it in a rule of the firewall, a certificate and a table.
+/// The node's name in firewall rules, certificates and tables.
 impl std::fmt::Display for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -52,7 +52,7 @@ impl std::fmt::Display for Node {
 pub const VANTAGES: [Node; 3] = [Node::Daemon, Node::East, Node::Eu];
 
 impl Node {
-    /// All that stand in two regions.
+    /// Returns all nodes of the two-region topology.
     pub fn all() -> Vec<Self> {
         let fixed = [Self::Primary, Self::East, Self::Backup, Self::Daemon, Self::Eu];
         let clients = (0..CLIENTS).map(Self::Client);
@@ -73,37 +73,37 @@ impl Node {
         }
     }
 
-    /// Its own address. Addresses are of the namespaces only, and lead nowhere else.
+    /// Returns the node's address, which exists only inside the namespaces.
     pub fn address(self) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, self.number(), 2)
     }
 
-    /// The router's address on its link.
+    /// Returns the router's address on the node's link.
     pub fn gateway(self) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, self.number(), 1)
     }
 
-    /// Its link, as the router calls it.
-    pub fn link(self) -> String {
+    /// Returns the name of the node's interface on the router.
+    pub fn interface_name(self) -> String {
         format!("n{}", self.number())
     }
 }
 
-/// What shares one fate where a network between regions breaks.
+/// A group of nodes that share their fate when the network between regions fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Site {
     /// The primary's region, with one of the clients.
     A,
     /// The backup's region, with one of the clients.
     B,
-    /// A third one, with one of the clients.
+    /// A third region, with one of the clients.
     C,
     /// Everything else: two clients, and the anchors.
     Internet,
 }
 
-impl Place {
-    /// Who is there.
+impl Site {
+    /// Returns the nodes at this site.
     pub fn nodes(self) -> Vec<Node> {
         match self {
             Self::A => vec![Node::Primary, Node::East, Node::Client(0)],
@@ -113,9 +113,9 @@ impl Place {
         }
     }
 
-    /// Everybody else.
-    pub fn others(self) -> Vec<Node> {
-        let own = self.nodes();
-        Node::all().into_iter().filter(|node| !own.contains(node)).collect()
+    /// Returns the nodes at all other sites.
+    pub fn other_nodes(self) -> Vec<Node> {
+        let local = self.nodes();
+        Node::all().into_iter().filter(|node| !local.contains(node)).collect()
     }
 }

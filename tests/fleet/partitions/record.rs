@@ -1,137 +1,143 @@
-//! What happened, as it was written down: by the faults, by the clients, by the recorder that the plan calls,
-//! and by the daemon about itself. Times are the wall clock's, in microseconds.
+//! The recorded history of a test: the faults, the clients' requests, the calls of the plan, and the daemon's status.
+//! Times are wall clock times in microseconds.
 
 use std::time::Duration;
 
 use kernel::model::{Health, Truth};
 
-use super::fault::What;
+use super::fault::FaultKind;
 
-/// A fault as it was.
+/// An injected fault with its actual start and end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
-    pub what: What,
+pub struct InjectedFault {
+    pub kind: FaultKind,
     pub from: i64,
     pub until: i64,
 }
 
-/// One question of a client to the primary.
+/// One request from a client to the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct ClientRequest {
     pub at: i64,
-    /// `None`: not within its patience.
-    pub answered: Option<i64>,
+    /// Time of the response; `None` if the request failed or timed out.
+    pub answered_at: Option<i64>,
 }
 
-/// What the daemon said of itself, from here on.
+/// The daemon's status from `at` until the next sample.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Seen {
+pub struct StatusSample {
     pub at: i64,
-    /// The verdicts on what the primary serves; Inconclusive is Unknown.
+    /// The verdicts on the primary's targets. Inconclusive is recorded as Unknown.
     pub verdicts: Vec<Health>,
     pub condition: Truth,
-    /// The machine stood still: it only looked, or an attempt said nothing.
+    /// True if the machine stalled, so the daemon was in tilt or discarded a probe attempt.
     pub stalled: bool,
-    /// All of it in one line.
-    pub line: String,
+    /// A one-line summary of the status.
+    pub summary: String,
 }
 
-/// Everything.
+/// Everything recorded during a test.
 #[derive(Clone, Debug, Default)]
-pub struct Record {
-    pub faults: Vec<Broken>,
-    /// Of each client.
-    pub clients: Vec<Vec<Asked>>,
-    /// When the first step of the plan came.
+pub struct History {
+    pub faults: Vec<InjectedFault>,
+    /// The requests of each client.
+    pub clients: Vec<Vec<ClientRequest>>,
+    /// The times at which the plan's first step was called.
     pub failovers: Vec<i64>,
-    pub seen: Vec<Seen>,
-    /// What the vantages logged: when, and what.
-    pub logged: Vec<(i64, String)>,
-    /// When everything was whole, and the daemon saw it.
-    pub normal: Vec<i64>,
-    /// When the daemon was not back to normal in time after the end of an episode.
-    pub lost: Vec<i64>,
+    pub statuses: Vec<StatusSample>,
+    /// The vantages' log lines with their times.
+    pub log_lines: Vec<(i64, String)>,
+    /// The times at which all faults were healed and the daemon was back to normal.
+    pub recovered_at: Vec<i64>,
+    /// The times at which the daemon failed to return to normal in time after an episode.
+    pub recovery_timeouts: Vec<i64>,
 }
 
-/// In what time an outage has to be found.
+/// The time within which an outage must be detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
     /// As `failoverd check` prints it.
     pub detection: Duration,
     /// As `failoverd check` prints it.
     pub confirm_for: Duration,
-    /// The last look at a primary that hangs, as `failoverd check` prints it.
-    pub last_look: Duration,
+    /// The final check of a primary that hangs, as `failoverd check` prints it.
+    pub final_check: Duration,
 }
 
 impl Budget {
-    /// From the outage to the first step.
-    pub fn whole(self) -> Duration {
-        self.detection + self.confirm_for + self.last_look
+    /// Returns the time from the outage to the plan's first step.
+    pub fn total(self) -> Duration {
+        self.detection + self.confirm_for + self.final_check
     }
 }
 
-/// An answer says that the client is served for so long.
-pub const WINDOW: Duration = Duration::from_secs(1);
-/// In which steps a span is looked at.
-const STEP: i64 = 50_000;
+/// A client counts as served for this long after a response.
+pub const SERVED_WINDOW: Duration = Duration::from_secs(1);
+/// Step in microseconds at which a time span is sampled.
+const SAMPLE_STEP_MICROS: i64 = 50_000;
 
-/// Microseconds.
-pub fn us(time: Duration) -> i64 {
+/// Converts a duration to microseconds.
+pub fn to_micros(time: Duration) -> i64 {
     i64::try_from(time.as_micros()).unwrap_or(i64::MAX)
 }
 
-impl Record {
-    /// Did more than half of the clients get an answer within the window before `at`?
+impl History {
+    /// Returns true if more than half of the clients got a response within the window before `at`.
     pub fn serves_majority(&self, at: i64) -> bool {
-        let served = |questions: &&Vec<Asked>| {
-            let first = questions.partition_point(|asked| asked.at < at - 2 * us(WINDOW));
-            let mut near = questions[first..].iter().take_while(|asked| asked.at <= at);
-            near.any(|asked| asked.answered.is_some_and(|answered| answered <= at && answered > at - us(WINDOW)))
+        let served = |requests: &&Vec<ClientRequest>| {
+            let first = requests.partition_point(|request| request.at < at - 2 * to_micros(SERVED_WINDOW));
+            let mut recent = requests[first..].iter().take_while(|request| request.at <= at);
+            recent.any(|request| {
+                request
+                    .answered_at
+                    .is_some_and(|answered_at| answered_at <= at && answered_at > at - to_micros(SERVED_WINDOW))
+            })
         };
         2 * self.clients.iter().filter(served).count() > self.clients.len()
     }
 
-    /// At every moment from `from` to `until`?
+    /// Returns true if a majority was served at every moment from `from` to `until`.
     pub fn served_throughout(&self, from: i64, until: i64) -> bool {
-        (0..=(until - from) / STEP).all(|step| self.serves_majority(from + step * STEP)) && self.serves_majority(until)
+        (0..=(until - from) / SAMPLE_STEP_MICROS).all(|step| self.serves_majority(from + step * SAMPLE_STEP_MICROS))
+            && self.serves_majority(until)
     }
 
-    /// How long the clients' majority was served between the first question and the last, in microseconds.
+    /// Returns the time in microseconds for which a majority was served between `from` and `until`.
     pub fn served_for(&self, from: i64, until: i64) -> i64 {
-        let steps = (0..(until - from).max(0) / STEP).filter(|step| self.serves_majority(from + step * STEP));
-        steps.count() as i64 * STEP
+        let steps = (0..(until - from).max(0) / SAMPLE_STEP_MICROS)
+            .filter(|step| self.serves_majority(from + step * SAMPLE_STEP_MICROS));
+        steps.count() as i64 * SAMPLE_STEP_MICROS
     }
 
-    /// What was broken at some time between `from` and `until`.
-    pub fn broken_within(&self, from: i64, until: i64) -> Vec<&Broken> {
+    /// Returns the faults that were active at any time between `from` and `until`.
+    pub fn faults_between(&self, from: i64, until: i64) -> Vec<&InjectedFault> {
         self.faults.iter().filter(|fault| fault.from <= until && from <= fault.until).collect()
     }
 
-    /// What the daemon said from `from` to `until`, what held at the beginning included.
-    pub fn seen_within(&self, from: i64, until: i64) -> &[Seen] {
-        let first = self.seen.partition_point(|seen| seen.at <= from).saturating_sub(1);
-        let last = self.seen.partition_point(|seen| seen.at <= until);
-        &self.seen[first.min(last)..last]
+    /// Returns the status samples from `from` to `until`, including the one in effect at `from`.
+    pub fn statuses_between(&self, from: i64, until: i64) -> &[StatusSample] {
+        let first = self.statuses.partition_point(|status| status.at <= from).saturating_sub(1);
+        let last = self.statuses.partition_point(|status| status.at <= until);
+        &self.statuses[first.min(last)..last]
     }
 
-    /// All that happened around a moment, for the one who has to find out why.
+    /// Formats all events between `from` and `until`, for debugging.
     pub fn timeline(&self, from: i64, until: i64) -> String {
         let mut lines: Vec<(i64, String)> = Vec::new();
-        for fault in self.broken_within(from, until) {
-            lines.push((fault.from, format!("broken: {}", fault.what)));
-            lines.push((fault.until, format!("whole:  {}", fault.what)));
+        for fault in self.faults_between(from, until) {
+            lines.push((fault.from, format!("broken: {}", fault.kind)));
+            lines.push((fault.until, format!("whole:  {}", fault.kind)));
         }
         lines.extend(self.failovers.iter().map(|at| (*at, "FAILOVER: the first step".to_owned())));
-        lines.extend(self.seen.iter().map(|seen| (seen.at, seen.line.clone())));
-        lines.extend(self.logged.iter().cloned());
+        lines.extend(self.statuses.iter().map(|status| (status.at, status.summary.clone())));
+        lines.extend(self.log_lines.iter().cloned());
         let mut served = None;
-        for step in 0..(until - from).max(0) / STEP {
-            let (at, before) = (from + step * STEP, served);
+        for step in 0..(until - from).max(0) / SAMPLE_STEP_MICROS {
+            let (at, previous) = (from + step * SAMPLE_STEP_MICROS, served);
             served = Some(self.serves_majority(at));
-            if served != before {
-                let word = if served == Some(true) { "serves" } else { "does not serve" };
-                lines.push((at, format!("clients: the primary {word} a majority")));
+            if served != previous {
+                let verb = if served == Some(true) { "serves" } else { "does not serve" };
+                lines.push((at, format!("clients: the primary {verb} a majority")));
             }
         }
         lines.retain(|(at, _)| (from..=until).contains(at));

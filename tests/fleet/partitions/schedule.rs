@@ -1,23 +1,23 @@
-//! Which faults come when: drawn from a seed, and nothing else.
+//! Generates fault schedules from a seed alone.
 //!
-//! One thing is not drawn: two of the three vantages that are both kept from the primary while it serves.
-//! Together they are a quorum, and what a quorum says is the truth by definition: no setting of two of
-//! three can tell that from an outage. It takes the network of two regions to fail towards a third, and
-//! towards nobody else. One vantage at a time may lie, in whatever way, with anything else around it.
+//! One case is never generated: two of the three vantages both cut off from the primary while it serves. Together they
+//! are a quorum, whose verdict is the truth by definition, so no two-of-three setting can tell that from an outage. It
+//! would require two regions to lose their paths to a third and to nothing else. One vantage at a time may be wrong in
+//! any way, combined with any other faults.
 
 use std::time::Duration;
 
-use super::fault::{Fault, How, Pair, What};
-use super::place::{ANCHORS, CLIENTS, Node, Place, VANTAGES};
+use super::fault::{DropMode, Fault, FaultKind, LinkEnds};
+use super::place::{ANCHORS, CLIENTS, Node, Site, VANTAGES};
 
-/// Faults, after which everything is whole again and the daemon has to find its way back.
+/// A set of faults, after which everything is healed and the daemon must return to normal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Episode {
     pub faults: Vec<Fault>,
 }
 
 impl Episode {
-    /// When its last fault is over.
+    /// Returns the time at which the last fault ends.
     pub fn length(&self) -> Duration {
         self.faults.iter().map(|fault| fault.until).max().unwrap_or_default()
     }
@@ -27,7 +27,7 @@ impl Episode {
 pub struct Rng(u64);
 
 impl Rng {
-    /// The same seed, the same numbers.
+    /// Creates a generator that is deterministic in `seed`.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -44,8 +44,8 @@ impl Rng {
         self.next() % bound.max(1)
     }
 
-    fn pick<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len() as u64) as usize]
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len() as u64) as usize]
     }
 
     fn millis(&mut self, low: u64, high: u64) -> Duration {
@@ -53,124 +53,130 @@ impl Rng {
     }
 }
 
-fn how(rng: &mut Rng) -> How {
+fn random_drop_mode(rng: &mut Rng) -> DropMode {
     match rng.below(5) {
-        0 => How::Forth,
-        1 => How::Back,
-        2 | 3 => How::Both,
-        _ => How::Loss(30 + rng.below(21) as u8),
+        0 => DropMode::Forward,
+        1 => DropMode::Reverse,
+        2 | 3 => DropMode::Both,
+        _ => DropMode::Loss(30 + rng.below(21) as u8),
     }
 }
 
-fn partition(rng: &mut Rng) -> What {
-    let pair = match rng.below(12) {
-        0 | 1 => Pair::Places(Place::A, rng.pick(&[Place::B, Place::C])),
-        2 => Pair::Places(Place::B, rng.pick(&[Place::C, Place::Internet])),
-        3 | 4 => Pair::Target(rng.pick(&VANTAGES)),
-        5 | 6 => Pair::Vote(rng.pick(&[Node::East, Node::Eu])),
-        7 | 8 => Pair::Client(rng.below(u64::from(CLIENTS)) as u8),
-        9 => Pair::Anchors(rng.pick(&VANTAGES)),
+fn random_partition(rng: &mut Rng) -> FaultKind {
+    let ends = match rng.below(12) {
+        0 | 1 => LinkEnds::Sites(Site::A, rng.pick(&[Site::B, Site::C])),
+        2 => LinkEnds::Sites(Site::B, rng.pick(&[Site::C, Site::Internet])),
+        3 | 4 => LinkEnds::Target(rng.pick(&VANTAGES)),
+        5 | 6 => LinkEnds::Vote(rng.pick(&[Node::East, Node::Eu])),
+        7 | 8 => LinkEnds::Client(rng.below(u64::from(CLIENTS)) as u8),
+        9 => LinkEnds::Anchors(rng.pick(&VANTAGES)),
         _ => {
             let anchor = Node::Anchor(rng.below(u64::from(ANCHORS)) as u8);
-            return What::Isolated(rng.pick(&[Node::Daemon, Node::East, Node::Eu, Node::Backup, anchor]));
+            return FaultKind::Isolated(rng.pick(&[Node::Daemon, Node::East, Node::Eu, Node::Backup, anchor]));
         }
     };
-    What::Link(pair, how(rng))
+    FaultKind::Link(ends, random_drop_mode(rng))
 }
 
-fn outage(rng: &mut Rng) -> What {
+fn random_outage(rng: &mut Rng) -> FaultKind {
     match rng.below(6) {
-        0 | 1 => What::Killed,
-        2 | 3 => What::Frozen,
-        4 => What::CutOff(How::Both),
-        _ => What::CutOff(rng.pick(&[How::Forth, How::Back])),
+        0 | 1 => FaultKind::Killed,
+        2 | 3 => FaultKind::Frozen,
+        4 => FaultKind::CutOff(DropMode::Both),
+        _ => FaultKind::CutOff(rng.pick(&[DropMode::Forward, DropMode::Reverse])),
     }
 }
 
-fn overlap(one: &Fault, other: &Fault) -> bool {
-    one.from < other.until && other.from < one.until
+fn overlaps(first: &Fault, second: &Fault) -> bool {
+    first.from < second.until && second.from < first.until
 }
 
-/// Would it blind a second vantage at once, or break twice what is broken?
-fn fits(fault: &Fault, beside: &[Fault]) -> bool {
-    let mut blind = fault.what.blinds();
-    for other in beside.iter().filter(|other| overlap(fault, other)) {
-        if other.what == fault.what {
+/// Returns false if the fault would blind a second vantage or duplicate an active fault.
+fn is_compatible(fault: &Fault, scheduled: &[Fault]) -> bool {
+    let mut blinded = fault.kind.blinded_vantages();
+    for second in scheduled.iter().filter(|second| overlaps(fault, second)) {
+        if second.kind == fault.kind {
             return false;
         }
-        blind.extend(other.what.blinds());
+        blinded.extend(second.kind.blinded_vantages());
     }
-    blind.sort_unstable();
-    blind.dedup();
-    blind.len() <= 1
+    blinded.sort_unstable();
+    blinded.dedup();
+    blinded.len() <= 1
 }
 
-/// The next episode. An outage that lasts is longer than `budget`, the time in which it has to be found.
-pub fn draw(rng: &mut Rng, budget: Duration) -> Episode {
+/// Generates a random episode. A sustained outage lasts longer than `budget`, the time within which it must be
+/// detected.
+pub fn random_episode(rng: &mut Rng, budget: Duration) -> Episode {
     let mut faults = Vec::new();
     let mut length = rng.millis(12_000, 20_000);
     if rng.below(4) > 0 {
         let from = rng.millis(500, 7_000);
-        // One in six is over before anybody should act.
-        let lasts = match rng.below(6) {
+        // One outage in six ends before the daemon should act.
+        let duration = match rng.below(6) {
             0 => rng.millis(300, budget.as_millis() as u64 / 2),
             _ => budget + rng.millis(3_000, 10_000),
         };
-        faults.push(Fault { what: outage(rng), from, until: from + lasts });
-        length = from + lasts + rng.millis(0, 4_000);
+        faults.push(Fault { kind: random_outage(rng), from, until: from + duration });
+        length = from + duration + rng.millis(0, 4_000);
     }
-    let wanted = 1 + rng.below(4) as usize;
-    // Bounded: what does not fit after so many attempts is left out.
+    let partition_count = 1 + rng.below(4) as usize;
+    // Limit the attempts, and omit the faults that do not fit by then.
     for _ in 0..40 {
-        if faults.iter().filter(|fault| !fault.what.is_outage()).count() >= wanted {
+        if faults.iter().filter(|fault| !fault.kind.is_outage()).count() >= partition_count {
             break;
         }
         let from = rng.millis(0, length.as_millis() as u64 - 1_000);
         let until = (from + rng.millis(1_000, 15_000)).min(length);
-        let fault = Fault { what: partition(rng), from, until };
-        if fits(&fault, &faults) {
+        let fault = Fault { kind: random_partition(rng), from, until };
+        if is_compatible(&fault, &faults) {
             faults.push(fault);
         }
     }
     Episode { faults }
 }
 
-/// Every kind at least once, in little more than a minute. The seed chooses directions, ends and losses.
-pub fn each_kind(rng: &mut Rng, budget: Duration) -> Vec<Episode> {
-    let kinds = |rng: &mut Rng| [rng.pick(&[How::Forth, How::Back]), How::Both, How::Loss(30 + rng.below(21) as u8)];
-    let place = rng.pick(&[Place::B, Place::C]);
-    let (seer, witness, alone) = (rng.pick(&VANTAGES), rng.pick(&[Node::East, Node::Eu]), rng.pick(&VANTAGES));
+/// Generates every kind of fault at least once, in little more than a minute. The seed chooses directions, endpoints
+/// and loss rates.
+pub fn coverage_episodes(rng: &mut Rng, budget: Duration) -> Vec<Episode> {
+    let drop_modes = |rng: &mut Rng| {
+        [rng.pick(&[DropMode::Forward, DropMode::Reverse]), DropMode::Both, DropMode::Loss(30 + rng.below(21) as u8)]
+    };
+    let site = rng.pick(&[Site::B, Site::C]);
+    let (vantage, witness, isolated) = (rng.pick(&VANTAGES), rng.pick(&[Node::East, Node::Eu]), rng.pick(&VANTAGES));
     let client = rng.below(u64::from(CLIENTS)) as u8;
-    let beside = |one: Pair, other: Pair, rng: &mut Rng| {
+    let concurrent_links = |first: LinkEnds, second: LinkEnds, rng: &mut Rng| {
         let mut faults = Vec::new();
-        for (number, (how, also)) in kinds(rng).into_iter().zip(kinds(rng)).enumerate() {
+        for (number, (mode, second_mode)) in drop_modes(rng).into_iter().zip(drop_modes(rng)).enumerate() {
             let from = Duration::from_millis(3_500) * number as u32;
             let until = from + Duration::from_millis(3_500);
-            faults.push(Fault { what: What::Link(one, how), from, until });
-            faults.push(Fault { what: What::Link(other, also), from, until });
+            faults.push(Fault { kind: FaultKind::Link(first, mode), from, until });
+            faults.push(Fault { kind: FaultKind::Link(second, second_mode), from, until });
         }
         Episode { faults }
     };
-    let long = budget + Duration::from_secs(3);
-    let with_outage = |what, beside: &[What]| {
-        let begin = Duration::from_millis(500);
-        let outage = Fault { what, from: begin, until: begin + long };
-        let others = beside.iter().map(|what| Fault { what: *what, from: Duration::ZERO, until: begin + long });
+    let outage_duration = budget + Duration::from_secs(3);
+    let with_outage = |kind, concurrent: &[FaultKind]| {
+        let start = Duration::from_millis(500);
+        let outage = Fault { kind, from: start, until: start + outage_duration };
+        let others =
+            concurrent.iter().map(|kind| Fault { kind: *kind, from: Duration::ZERO, until: start + outage_duration });
         Episode { faults: std::iter::once(outage).chain(others).collect() }
     };
     let mut episodes = vec![
-        beside(Pair::Places(Place::A, place), Pair::Client(client), rng),
-        beside(Pair::Target(seer), Pair::Anchors(rng.pick(&VANTAGES)), rng),
+        concurrent_links(LinkEnds::Sites(Site::A, site), LinkEnds::Client(client), rng),
+        concurrent_links(LinkEnds::Target(vantage), LinkEnds::Anchors(rng.pick(&VANTAGES)), rng),
     ];
-    let [vote_one_way, vote_both, vote_loss] = kinds(rng).map(|how| What::Link(Pair::Vote(witness), how));
-    let alone = Fault { what: What::Isolated(alone), from: Duration::ZERO, until: Duration::from_secs(4) };
-    episodes.push(Episode { faults: vec![alone] });
-    episodes.push(with_outage(What::Killed, &[vote_one_way]));
-    episodes.push(with_outage(What::Frozen, &[vote_both]));
-    episodes.push(with_outage(What::CutOff(How::Both), &[]));
-    episodes.push(with_outage(What::CutOff(rng.pick(&[How::Forth, How::Back])), &[]));
-    // Where a loss falls on the only witness that is left, nobody can say in what time it is seen.
-    let loss = Fault { what: vote_loss, from: Duration::ZERO, until: Duration::from_secs(4) };
+    let [vote_one_way, vote_both, vote_loss] =
+        drop_modes(rng).map(|mode| FaultKind::Link(LinkEnds::Vote(witness), mode));
+    let isolated = Fault { kind: FaultKind::Isolated(isolated), from: Duration::ZERO, until: Duration::from_secs(4) };
+    episodes.push(Episode { faults: vec![isolated] });
+    episodes.push(with_outage(FaultKind::Killed, &[vote_one_way]));
+    episodes.push(with_outage(FaultKind::Frozen, &[vote_both]));
+    episodes.push(with_outage(FaultKind::CutOff(DropMode::Both), &[]));
+    episodes.push(with_outage(FaultKind::CutOff(rng.pick(&[DropMode::Forward, DropMode::Reverse])), &[]));
+    // No outage here: packet loss on the only remaining witness makes the detection time unpredictable.
+    let loss = Fault { kind: vote_loss, from: Duration::ZERO, until: Duration::from_secs(4) };
     episodes.push(Episode { faults: vec![loss] });
     episodes
 }

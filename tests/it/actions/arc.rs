@@ -1,5 +1,5 @@
-//! `arc.routing_control`, against a double: moto does not know the API (it answers 500), and there is
-//! no other server for it. The double follows the pages that it names; it is not AWS.
+//! `arc.routing_control` against a test double. moto does not implement the API (it returns 500), and no other server
+//! does. The double follows the linked documentation; it is not AWS.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -11,48 +11,51 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use super::{Subject, accepted, aws, before, done, impossible, refused, unknown, unseen};
+use super::{
+    ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
+    expect_unknown, expect_unobservable,
+};
 use crate::fleet::moto::SECRET_KEY;
 
-const PANEL: &str = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/routingcontrol";
-const RULE: &str = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/safetyrule/one-is-on";
+const CONTROL_ARN_PREFIX: &str = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/routingcontrol";
+const SAFETY_RULE_ARN: &str = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/safetyrule/one-is-on";
 
-fn control(name: &str) -> String {
-    format!("{PANEL}/{name}")
+fn control_arn(name: &str) -> String {
+    format!("{CONTROL_ARN_PREFIX}/{name}")
 }
 
-/// How an endpoint behaves.
+/// The behaviour of an endpoint.
 #[derive(Clone, Copy, PartialEq)]
-enum Mood {
-    Well,
-    /// 503, as API_UpdateRoutingControlStates names it: `EndpointTemporarilyUnavailableException`.
+enum Behavior {
+    Healthy,
+    /// Returns 503 `EndpointTemporarilyUnavailableException`, as documented in API_UpdateRoutingControlStates.
     Unavailable,
-    /// It takes the request and never answers.
-    Silent,
-    /// It does what is asked, and answers 500.
-    DoneBut500,
-    /// It answers reads, and 503 to changes.
+    /// Accepts the request and never responds.
+    Hang,
+    /// Applies the request, then returns 500.
+    ApplyThen500,
+    /// Serves reads, and returns 503 for updates.
     ReadOnly,
     /// A policy denies its region.
-    Denies,
+    AccessDenied,
 }
 
-/// A cluster as a double: five endpoints that share their states.
+/// A mock ARC cluster: five endpoints with shared state.
 /// <https://docs.aws.amazon.com/routing-control/latest/APIReference/API_UpdateRoutingControlStates.html>
-struct Cluster {
+struct MockCluster {
     states: Mutex<BTreeMap<String, String>>,
-    /// The bodies of the updates that came, with the endpoint that they came to.
+    /// The endpoint index and body of each update received.
     updates: Mutex<Vec<(usize, Value)>>,
-    moods: Mutex<[Mood; 5]>,
+    behaviors: Mutex<[Behavior; 5]>,
 }
 
-impl Cluster {
+impl MockCluster {
     fn state(&self, name: &str) -> String {
-        self.states.lock().expect("a lock")[&control(name)].clone()
+        self.states.lock().expect("a lock")[&control_arn(name)].clone()
     }
 
-    fn mood(&self, endpoint: usize, mood: Mood) {
-        self.moods.lock().expect("a lock")[endpoint] = mood;
+    fn set_behavior(&self, endpoint: usize, behavior: Behavior) {
+        self.behaviors.lock().expect("a lock")[endpoint] = behavior;
     }
 
     fn updates(&self) -> Vec<(usize, Value)> {
@@ -63,13 +66,15 @@ impl Cluster {
         let states = self.states.lock().expect("a lock");
         let arn = body["RoutingControlArn"].as_str().unwrap_or_default();
         match states.get(arn) {
-            Some(state) => answer(StatusCode::OK, &json!({ "RoutingControlArn": arn, "RoutingControlState": state })),
-            None => error(StatusCode::BAD_REQUEST, "ResourceNotFoundException"),
+            Some(state) => {
+                json_response(StatusCode::OK, &json!({ "RoutingControlArn": arn, "RoutingControlState": state }))
+            }
+            None => error_response(StatusCode::BAD_REQUEST, "ResourceNotFoundException"),
         }
     }
 
-    /// All of them or none. A safety rule that does not hold afterwards, and is not overridden, is a
-    /// `ConflictException`; this one wants one control to be on ("assertion rule" with ATLEAST 1).
+    /// Applies all entries or none. An update that violates a safety rule without overriding it fails with
+    /// `ConflictException`. The rule here requires one control to be on ("assertion rule" with ATLEAST 1).
     /// <https://docs.aws.amazon.com/r53recovery/latest/dg/routing-control.safety-rules.html>
     fn update(&self, endpoint: usize, body: &Value) -> Response {
         self.updates.lock().expect("a lock").push((endpoint, body.clone()));
@@ -78,62 +83,69 @@ impl Cluster {
         for entry in body["UpdateRoutingControlStateEntries"].as_array().into_iter().flatten() {
             let arn = entry["RoutingControlArn"].as_str().unwrap_or_default();
             let Some(state) = new.get_mut(arn) else {
-                return error(StatusCode::BAD_REQUEST, "ResourceNotFoundException");
+                return error_response(StatusCode::BAD_REQUEST, "ResourceNotFoundException");
             };
             *state = entry["RoutingControlState"].as_str().unwrap_or_default().to_owned();
         }
-        let overridden = body["SafetyRulesToOverride"].as_array().is_some_and(|rules| rules.contains(&json!(RULE)));
+        let overridden =
+            body["SafetyRulesToOverride"].as_array().is_some_and(|rules| rules.contains(&json!(SAFETY_RULE_ARN)));
         if !overridden && new.values().all(|state| state == "Off") {
-            return error(StatusCode::CONFLICT, "ConflictException");
+            return error_response(StatusCode::CONFLICT, "ConflictException");
         }
         *states = new;
-        answer(StatusCode::OK, &json!({}))
+        json_response(StatusCode::OK, &json!({}))
     }
 }
 
-fn answer(status: StatusCode, body: &Value) -> Response {
+fn json_response(status: StatusCode, body: &Value) -> Response {
     (status, [("content-type", "application/x-amz-json-1.0")], body.to_string()).into_response()
 }
 
-fn error(status: StatusCode, code: &str) -> Response {
-    answer(status, &json!({ "__type": code, "message": "told by the double" }))
+fn error_response(status: StatusCode, code: &str) -> Response {
+    json_response(status, &json!({ "__type": code, "message": "told by the double" }))
 }
 
-async fn serve(State((cluster, endpoint)): State<(Arc<Cluster>, usize)>, headers: HeaderMap, body: String) -> Response {
+async fn serve(
+    State((cluster, endpoint)): State<(Arc<MockCluster>, usize)>,
+    headers: HeaderMap,
+    body: String,
+) -> Response {
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     assert!(header("authorization").contains("/route53-recovery-cluster/aws4_request"), "not signed for it");
-    let mood = cluster.moods.lock().expect("a lock")[endpoint];
-    match mood {
-        Mood::Silent => std::future::pending::<()>().await,
-        Mood::Unavailable => return error(StatusCode::SERVICE_UNAVAILABLE, "EndpointTemporarilyUnavailableException"),
-        Mood::ReadOnly if header("x-amz-target").contains("Update") => {
-            return error(StatusCode::SERVICE_UNAVAILABLE, "EndpointTemporarilyUnavailableException");
+    let behavior = cluster.behaviors.lock().expect("a lock")[endpoint];
+    match behavior {
+        Behavior::Hang => std::future::pending::<()>().await,
+        Behavior::Unavailable => {
+            return error_response(StatusCode::SERVICE_UNAVAILABLE, "EndpointTemporarilyUnavailableException");
         }
-        Mood::Denies => return error(StatusCode::FORBIDDEN, "AccessDeniedException"),
-        Mood::Well | Mood::DoneBut500 | Mood::ReadOnly => {}
+        Behavior::ReadOnly if header("x-amz-target").contains("Update") => {
+            return error_response(StatusCode::SERVICE_UNAVAILABLE, "EndpointTemporarilyUnavailableException");
+        }
+        Behavior::AccessDenied => return error_response(StatusCode::FORBIDDEN, "AccessDeniedException"),
+        Behavior::Healthy | Behavior::ApplyThen500 | Behavior::ReadOnly => {}
     }
     let body: Value = serde_json::from_str(&body).unwrap_or_default();
     match header("x-amz-target") {
         "ToggleCustomerAPI.GetRoutingControlState" => cluster.get(&body),
         "ToggleCustomerAPI.UpdateRoutingControlStates" => {
-            let done = cluster.update(endpoint, &body);
-            if mood == Mood::DoneBut500 {
-                error(StatusCode::INTERNAL_SERVER_ERROR, "InternalServerException")
+            let response = cluster.update(endpoint, &body);
+            if behavior == Behavior::ApplyThen500 {
+                error_response(StatusCode::INTERNAL_SERVER_ERROR, "InternalServerException")
             } else {
-                done
+                response
             }
         }
-        _ => error(StatusCode::BAD_REQUEST, "ValidationException"),
+        _ => error_response(StatusCode::BAD_REQUEST, "ValidationException"),
     }
 }
 
-/// The cluster and its endpoints, as the step names them.
-async fn cluster() -> Result<(Arc<Cluster>, Value)> {
-    let states = [("east", "On"), ("west", "Off")].map(|(name, state)| (control(name), state.to_owned()));
-    let cluster = Arc::new(Cluster {
+/// Starts the cluster, and returns it with the step's `endpoints` parameter.
+async fn start_cluster() -> Result<(Arc<MockCluster>, Value)> {
+    let states = [("east", "On"), ("west", "Off")].map(|(name, state)| (control_arn(name), state.to_owned()));
+    let cluster = Arc::new(MockCluster {
         states: Mutex::new(states.into()),
         updates: Mutex::default(),
-        moods: Mutex::new([Mood::Well; 5]),
+        behaviors: Mutex::new([Behavior::Healthy; 5]),
     });
     let mut endpoints = Vec::new();
     for (index, region) in
@@ -148,101 +160,101 @@ async fn cluster() -> Result<(Arc<Cluster>, Value)> {
     Ok((cluster, json!(endpoints)))
 }
 
-fn subject(endpoints: &Value, more: Value) -> Subject {
-    let states = json!({ control("east"): "Off", control("west"): "On" });
+fn build_action(endpoints: &Value, overrides: Value) -> ActionUnderTest {
+    let states = json!({ control_arn("east"): "Off", control_arn("west"): "On" });
     let mut params = json!({ "endpoints": endpoints, "states": states });
-    params.as_object_mut().expect("a table").extend(more.as_object().expect("a table").clone());
-    // The endpoints are in the parameters: nothing is asked at this port.
-    Subject::new("arc.routing_control", params, &aws(9))
+    params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+    // The endpoints come from the parameters, so this port is never contacted.
+    ActionUnderTest::new("arc.routing_control", params, &aws_clients(9))
 }
 
 #[tokio::test]
-async fn all_controls_move_in_one_call_and_back() -> Result<()> {
-    let (cluster, endpoints) = cluster().await?;
-    let subject = subject(&endpoints, json!({}));
-    let stood = before(subject.observe().await)?;
-    accepted(subject.apply().await)?;
-    assert_eq!(subject.permits.asked(), 1);
-    subject.verify().await?;
-    done(subject.observe().await)?;
+async fn controls_switch_in_one_call_and_compensate() -> Result<()> {
+    let (cluster, endpoints) = start_cluster().await?;
+    let action = build_action(&endpoints, json!({}));
+    let prior_state = expect_not_done(action.observe().await)?;
+    expect_accepted(action.apply().await)?;
+    assert_eq!(action.permits.request_count(), 1);
+    action.verify().await?;
+    expect_done(action.observe().await)?;
     assert_eq!((cluster.state("east").as_str(), cluster.state("west").as_str()), ("Off", "On"));
     let updates = cluster.updates();
     assert_eq!(updates.len(), 1);
     ensure!(updates[0].1.get("SafetyRulesToOverride").is_none(), "{updates:?}");
-    accepted(subject.compensate(&stood).await)?;
+    expect_accepted(action.compensate(&prior_state).await)?;
     assert_eq!((cluster.state("east").as_str(), cluster.state("west").as_str()), ("On", "Off"));
-    refused(subject.compensate(&Value::Null).await, false)?;
+    expect_refused(action.compensate(&Value::Null).await, false)?;
     ensure!(!format!("{updates:?}").contains(SECRET_KEY), "a secret was sent");
     Ok(())
 }
 
 #[tokio::test]
-async fn the_endpoints_are_tried_in_turn() -> Result<()> {
-    let (cluster, mut endpoints) = cluster().await?;
+async fn endpoints_are_tried_in_order() -> Result<()> {
+    let (cluster, mut endpoints) = start_cluster().await?;
     endpoints[0]["url"] = json!("http://127.0.0.1:9/v1");
-    cluster.mood(1, Mood::Unavailable);
-    cluster.mood(2, Mood::Silent);
-    let subject = subject(&endpoints, json!({}));
-    subject.run().await?;
+    cluster.set_behavior(1, Behavior::Unavailable);
+    cluster.set_behavior(2, Behavior::Hang);
+    let action = build_action(&endpoints, json!({}));
+    action.run().await?;
     let updates = cluster.updates();
     assert_eq!(updates.len(), 1);
     assert_eq!(updates[0].0, 3, "the first that answers");
     for endpoint in 1..5 {
-        cluster.mood(endpoint, Mood::Unavailable);
+        cluster.set_behavior(endpoint, Behavior::Unavailable);
     }
-    let reason = unseen(subject.observe().await)?;
+    let reason = expect_unobservable(action.observe().await)?;
     ensure!(reason.contains("no endpoint of the cluster answered"), "{reason}");
-    refused(subject.apply().await, true)?;
+    expect_refused(action.apply().await, true)?;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_safety_rule_holds_unless_it_is_named() -> Result<()> {
-    let (cluster, endpoints) = cluster().await?;
-    let off = json!({ control("east"): "Off", control("west"): "Off" });
-    let held = subject(&endpoints, json!({ "states": off }));
-    // ARC says no more than "try again", also where a rule stands in the way.
-    let reason = refused(held.apply().await, true)?;
+async fn safety_rule_blocks_unless_overridden() -> Result<()> {
+    let (cluster, endpoints) = start_cluster().await?;
+    let off = json!({ control_arn("east"): "Off", control_arn("west"): "Off" });
+    let blocked = build_action(&endpoints, json!({ "states": off }));
+    // ARC reports only "try again", even if a safety rule blocks the update.
+    let reason = expect_refused(blocked.apply().await, true)?;
     ensure!(reason.contains("Conflict"), "{reason}");
     assert_eq!(cluster.state("east"), "On");
-    let named = subject(&endpoints, json!({ "states": off, "overrides": [RULE] }));
-    named.run().await?;
+    let overriding = build_action(&endpoints, json!({ "states": off, "overrides": [SAFETY_RULE_ARN] }));
+    overriding.run().await?;
     assert_eq!((cluster.state("east").as_str(), cluster.state("west").as_str()), ("Off", "Off"));
     Ok(())
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_is_looked_at() -> Result<()> {
-    let (cluster, endpoints) = cluster().await?;
-    cluster.mood(0, Mood::DoneBut500);
-    let subject = subject(&endpoints, json!({})).within(Duration::from_secs(10));
-    unknown(subject.apply().await)?;
-    done(subject.observe().await)?;
+async fn unknown_outcome_is_resolved_by_observation() -> Result<()> {
+    let (cluster, endpoints) = start_cluster().await?;
+    cluster.set_behavior(0, Behavior::ApplyThen500);
+    let action = build_action(&endpoints, json!({})).with_timeout(Duration::from_secs(10));
+    expect_unknown(action.apply().await)?;
+    expect_done(action.observe().await)?;
     assert_eq!(cluster.updates().len(), 1);
     Ok(())
 }
 
 #[tokio::test]
-async fn what_is_not_there_or_not_permitted_changes_nothing() -> Result<()> {
-    let (cluster, endpoints) = cluster().await?;
-    let missing = subject(&endpoints, json!({ "states": { control("none"): "On" } }));
-    let reason = impossible(missing.observe().await)?;
+async fn missing_control_or_denied_permit_changes_nothing() -> Result<()> {
+    let (cluster, endpoints) = start_cluster().await?;
+    let missing = build_action(&endpoints, json!({ "states": { control_arn("none"): "On" } }));
+    let reason = expect_impossible(missing.observe().await)?;
     ensure!(reason.contains("ResourceNotFound"), "{reason}");
-    refused(missing.apply().await, false)?;
-    subject(&endpoints, json!({})).overtaken().apply().await.expect_err("the epoch was overtaken");
+    expect_refused(missing.apply().await, false)?;
+    build_action(&endpoints, json!({})).overtaken().apply().await.expect_err("the epoch was overtaken");
     ensure!(cluster.updates().is_empty(), "something was changed");
     Ok(())
 }
 
 #[tokio::test]
-async fn endpoint_that_fails_to_write_is_left_for_the_next() -> Result<()> {
-    let (cluster, endpoints) = cluster().await?;
-    cluster.mood(0, Mood::ReadOnly);
-    cluster.mood(1, Mood::Denies);
-    let subject = subject(&endpoints, json!({}));
-    unknown(subject.apply().await)?;
-    subject.run().await?;
+async fn failed_write_moves_to_next_endpoint() -> Result<()> {
+    let (cluster, endpoints) = start_cluster().await?;
+    cluster.set_behavior(0, Behavior::ReadOnly);
+    cluster.set_behavior(1, Behavior::AccessDenied);
+    let action = build_action(&endpoints, json!({}));
+    expect_unknown(action.apply().await)?;
+    action.run().await?;
     assert_eq!(cluster.updates().iter().map(|(endpoint, _)| *endpoint).collect::<Vec<_>>(), [2]);
-    (0..5).for_each(|endpoint| cluster.mood(endpoint, Mood::Denies));
-    impossible(subject.observe().await).map(drop)
+    (0..5).for_each(|endpoint| cluster.set_behavior(endpoint, Behavior::AccessDenied));
+    expect_impossible(action.observe().await).map(drop)
 }

@@ -7,28 +7,31 @@ use anyhow::{Result, ensure};
 use failoverd::clients::Clients;
 use serde_json::{Value, json};
 
-use super::{Subject, accepted, aws, before, done, going, impossible, refused, unknown, unseen};
-use crate::fleet::moto::{Fault, HOLD, Kind, Moto};
+use super::{
+    ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
+    expect_refused, expect_unknown, expect_unobservable,
+};
+use crate::fleet::moto::{Fault, FaultKind, HOLD, Moto};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
 
-fn arn(region: &str, name: &str) -> String {
+fn cluster_arn(region: &str, name: &str) -> String {
     format!("arn:aws:rds:{region}:123456789012:cluster:{name}")
 }
 
-async fn cluster(moto: &Moto, region: &str, name: &str, more: &[(&str, &str)]) -> Result<()> {
+async fn create_cluster(moto: &Moto, region: &str, name: &str, extra: &[(&str, &str)]) -> Result<()> {
     let mut params = vec![("DBClusterIdentifier", name), ("Engine", "aurora-postgresql")];
-    params.extend_from_slice(more);
+    params.extend_from_slice(extra);
     moto.query("rds", region, "CreateDBCluster", &params).await?;
     moto.query("rds", region, "DescribeDBClusters", &[("DBClusterIdentifier", name)]).await.map(drop)
 }
 
-async fn member(moto: &Moto, cluster: &str, name: &str) -> Result<()> {
-    member_of(moto, (EAST, "aurora-postgresql"), cluster, name).await
+async fn add_instance(moto: &Moto, cluster: &str, name: &str) -> Result<()> {
+    add_instance_in(moto, (EAST, "aurora-postgresql"), cluster, name).await
 }
 
-async fn member_of(moto: &Moto, (region, engine): (&str, &str), cluster: &str, name: &str) -> Result<()> {
+async fn add_instance_in(moto: &Moto, (region, engine): (&str, &str), cluster: &str, name: &str) -> Result<()> {
     let params = [
         ("DBInstanceIdentifier", name),
         ("DBClusterIdentifier", cluster),
@@ -38,49 +41,49 @@ async fn member_of(moto: &Moto, (region, engine): (&str, &str), cluster: &str, n
     moto.query("rds", region, "CreateDBInstance", &params).await.map(drop)
 }
 
-const OWNER: [(&str, &str); 2] = [("MasterUsername", "postgres"), ("MasterUserPassword", "rds-s3cret-password")];
+const MASTER_USER: [(&str, &str); 2] = [("MasterUsername", "postgres"), ("MasterUserPassword", "rds-s3cret-password")];
 
-async fn aurora() -> Result<(Moto, Subject)> {
+async fn setup_cluster() -> Result<(Moto, ActionUnderTest)> {
     let moto = Moto::start().await?;
-    cluster(&moto, EAST, "shop", &OWNER).await?;
+    create_cluster(&moto, EAST, "shop", &MASTER_USER).await?;
     for name in ["shop-1", "shop-2"] {
-        member(&moto, "shop", name).await?;
+        add_instance(&moto, "shop", name).await?;
     }
     moto.query("rds", EAST, "DescribeDBClusters", &[("DBClusterIdentifier", "shop")]).await?;
     moto.set_delay("rds_cluster_failover", Duration::ZERO).await?;
     let params = json!({ "region": EAST, "cluster": "shop", "instance": "shop-2" });
-    let subject = Subject::new("rds.failover_cluster", params, &aws(moto.port()));
-    Ok((moto, subject))
+    let action = ActionUnderTest::new("rds.failover_cluster", params, &aws_clients(moto.port()));
+    Ok((moto, action))
 }
 
-/// RDS promotes a cluster as a whole.
+/// RDS can only promote a whole cluster.
 #[tokio::test]
-async fn a_member_is_not_promoted_by_itself() -> Result<()> {
-    let (moto, _) = aurora().await?;
+async fn cluster_member_cannot_be_promoted_individually() -> Result<()> {
+    let (moto, _) = setup_cluster().await?;
     let params = json!({ "region": EAST, "instance": "shop-2" });
-    let subject = Subject::new("rds.promote_read_replica", params, &aws(moto.port()));
-    let reason = impossible(subject.observe().await)?;
+    let action = ActionUnderTest::new("rds.promote_read_replica", params, &aws_clients(moto.port()));
+    let reason = expect_impossible(action.observe().await)?;
     ensure!(reason.contains("a member of the cluster shop"), "{reason}");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_cluster_goes_over_to_the_chosen_instance_once() -> Result<()> {
-    let (moto, subject) = aurora().await?;
+async fn cluster_fails_over_to_chosen_instance_once() -> Result<()> {
+    let (moto, action) = setup_cluster().await?;
     moto.set_delay("rds_cluster_failover", HOLD).await?;
-    assert_eq!(before(subject.observe().await)?["writer"], "shop-1");
-    moto.fault(Fault::new(Kind::SuccessThenReset).action("FailoverDBCluster")).await?;
-    unknown(subject.apply().await)?;
-    let reason = unseen(subject.observe().await)?;
+    assert_eq!(expect_not_done(action.observe().await)?["writer"], "shop-1");
+    moto.inject_fault(Fault::new(FaultKind::SuccessThenReset).action("FailoverDBCluster")).await?;
+    expect_unknown(action.apply().await)?;
+    let reason = expect_unobservable(action.observe().await)?;
     ensure!(reason.contains("failing-over"), "{reason}");
     moto.set_delay("rds_cluster_failover", Duration::ZERO).await?;
-    let (_, outputs) = subject.yields().await?;
+    let (_, outputs) = action.verify_with_outputs().await?;
     ensure!(outputs["endpoint"].starts_with("shop.cluster-") && outputs["port"] == "5432", "{outputs:?}");
-    done(subject.observe().await)?;
-    refused(subject.apply().await, true)?;
+    expect_done(action.observe().await)?;
+    expect_refused(action.apply().await, true)?;
     assert_eq!(moto.calls_of("FailoverDBCluster").await?.len(), 1);
-    let seen = moto.cli(EAST, &["rds", "describe-db-clusters", "--db-cluster-identifier", "shop"]).await?;
-    let members = seen["DBClusters"][0]["DBClusterMembers"].as_array().cloned().unwrap_or_default();
+    let described = moto.cli(EAST, &["rds", "describe-db-clusters", "--db-cluster-identifier", "shop"]).await?;
+    let members = described["DBClusters"][0]["DBClusterMembers"].as_array().cloned().unwrap_or_default();
     let writers: Vec<_> = members.iter().filter(|m| m["IsClusterWriter"] == true).collect();
     assert_eq!(writers.len(), 1);
     assert_eq!(writers[0]["DBInstanceIdentifier"], "shop-2");
@@ -88,189 +91,195 @@ async fn a_cluster_goes_over_to_the_chosen_instance_once() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_cluster_that_cannot_go_there_is_left_alone() -> Result<()> {
-    let (moto, subject) = aurora().await?;
-    let clients = aws(moto.port());
-    for (cluster, instance, why) in [("shop", "other", "not a member"), ("none", "shop-2", "NotFound")] {
+async fn invalid_cluster_failover_changes_nothing() -> Result<()> {
+    let (moto, action) = setup_cluster().await?;
+    let clients = aws_clients(moto.port());
+    for (cluster, instance, expected) in [("shop", "other", "not a member"), ("none", "shop-2", "NotFound")] {
         let params = json!({ "region": EAST, "cluster": cluster, "instance": instance });
-        let subject = Subject::new("rds.failover_cluster", params, &clients);
-        let reason = impossible(subject.observe().await)?;
-        ensure!(reason.contains(why), "{reason}");
-        refused(subject.apply().await, false)?;
+        let action = ActionUnderTest::new("rds.failover_cluster", params, &clients);
+        let reason = expect_impossible(action.observe().await)?;
+        ensure!(reason.contains(expected), "{reason}");
+        expect_refused(action.apply().await, false)?;
     }
     ensure!(moto.calls_of("FailoverDBCluster").await?.is_empty(), "a failover was asked for");
     moto.set_cluster_status(EAST, "shop", "backtracking").await?;
-    unseen(subject.observe().await)?;
-    let reason = refused(subject.apply().await, true)?;
+    expect_unobservable(action.observe().await)?;
+    let reason = expect_refused(action.apply().await, true)?;
     ensure!(reason.contains("InvalidDBClusterState"), "{reason}");
     moto.set_cluster_status(EAST, "shop", "available").await?;
-    subject.overtaken().apply().await.expect_err("the epoch was overtaken");
+    action.overtaken().apply().await.expect_err("the epoch was overtaken");
     Ok(())
 }
 
-async fn global() -> Result<(Moto, Arc<Clients>)> {
-    let (moto, clients) = headless().await?;
-    member_of(&moto, (WEST, "aurora-postgresql"), "shop-west", "shop-west-1").await?;
+async fn setup_global() -> Result<(Moto, Arc<Clients>)> {
+    let (moto, clients) = setup_headless_global().await?;
+    add_instance_in(&moto, (WEST, "aurora-postgresql"), "shop-west", "shop-west-1").await?;
     Ok((moto, clients))
 }
 
-/// A global database whose secondary has no instance.
-async fn headless() -> Result<(Moto, Arc<Clients>)> {
+/// Creates a global database whose secondary has no instance.
+async fn setup_headless_global() -> Result<(Moto, Arc<Clients>)> {
     let moto = Moto::start().await?;
     let version = ("EngineVersion", "16.6");
     let params = [("GlobalClusterIdentifier", "world"), ("Engine", "aurora-postgresql"), version];
     moto.query("rds", EAST, "CreateGlobalCluster", &params).await?;
-    let of = ("GlobalClusterIdentifier", "world");
-    cluster(&moto, EAST, "shop-east", &[OWNER[0], OWNER[1], of, version]).await?;
-    cluster(&moto, WEST, "shop-west", &[of, version]).await?;
+    let membership = ("GlobalClusterIdentifier", "world");
+    create_cluster(&moto, EAST, "shop-east", &[MASTER_USER[0], MASTER_USER[1], membership, version]).await?;
+    create_cluster(&moto, WEST, "shop-west", &[membership, version]).await?;
     moto.set_delay("rds_global", Duration::ZERO).await?;
-    let clients = aws(moto.port());
+    let clients = aws_clients(moto.port());
     Ok((moto, clients))
 }
 
-fn move_to(clients: &Arc<Clients>, kind: &str, more: Value) -> Subject {
-    let mut params = json!({ "region": WEST, "global_cluster": "world", "cluster": arn(WEST, "shop-west") });
-    params.as_object_mut().expect("a table").extend(more.as_object().expect("a table").clone());
-    Subject::new(kind, params, clients)
+fn global_action(clients: &Arc<Clients>, kind: &str, extra: Value) -> ActionUnderTest {
+    let mut params = json!({ "region": WEST, "global_cluster": "world", "cluster": cluster_arn(WEST, "shop-west") });
+    params.as_object_mut().expect("a table").extend(extra.as_object().expect("a table").clone());
+    ActionUnderTest::new(kind, params, clients)
 }
 
-async fn writer(moto: &Moto) -> Result<Value> {
-    let seen = moto.cli(WEST, &["rds", "describe-global-clusters", "--global-cluster-identifier", "world"]).await?;
-    let members = seen["GlobalClusters"][0]["GlobalClusterMembers"].as_array().cloned().unwrap_or_default();
+async fn global_writer(moto: &Moto) -> Result<Value> {
+    let described =
+        moto.cli(WEST, &["rds", "describe-global-clusters", "--global-cluster-identifier", "world"]).await?;
+    let members = described["GlobalClusters"][0]["GlobalClusterMembers"].as_array().cloned().unwrap_or_default();
     Ok(members.into_iter().find(|m| m["IsWriter"] == true).map(|m| m["DBClusterArn"].clone()).unwrap_or_default())
 }
 
 #[tokio::test]
-async fn a_global_database_fails_over_while_its_primary_is_gone() -> Result<()> {
-    let (moto, clients) = global().await?;
+async fn global_database_fails_over_with_primary_down() -> Result<()> {
+    let (moto, clients) = setup_global().await?;
     moto.set_cluster_status(EAST, "shop-east", "inaccessible-encryption-credentials").await?;
     moto.set_delay("rds_global", HOLD).await?;
-    let subject = move_to(&clients, "rds.failover_global_cluster", json!({ "allow_data_loss": true }));
-    assert_eq!(before(subject.observe().await)?["writer"], arn(EAST, "shop-east"));
-    moto.fault(Fault::new(Kind::SuccessThen500).action("FailoverGlobalCluster")).await?;
-    unknown(subject.apply().await)?;
-    going(subject.observe().await)?;
+    let action = global_action(&clients, "rds.failover_global_cluster", json!({ "allow_data_loss": true }));
+    assert_eq!(expect_not_done(action.observe().await)?["writer"], cluster_arn(EAST, "shop-east"));
+    moto.inject_fault(Fault::new(FaultKind::SuccessThen500).action("FailoverGlobalCluster")).await?;
+    expect_unknown(action.apply().await)?;
+    expect_in_progress(action.observe().await)?;
     moto.set_delay("rds_global", Duration::ZERO).await?;
-    let (_, outputs) = subject.yields().await?;
+    let (_, outputs) = action.verify_with_outputs().await?;
     ensure!(outputs["endpoint"].starts_with("shop-west.cluster-"), "{outputs:?}");
-    done(subject.observe().await)?;
+    expect_done(action.observe().await)?;
     let calls = moto.calls_of("FailoverGlobalCluster").await?;
     assert_eq!(calls.len(), 1);
     assert_eq!(calls[0].params["AllowDataLoss"], "true");
     assert_eq!(calls[0].region.as_deref(), Some(WEST), "the lost region is not asked");
-    assert_eq!(writer(&moto).await?, arn(WEST, "shop-west").as_str());
+    assert_eq!(global_writer(&moto).await?, cluster_arn(WEST, "shop-west").as_str());
     Ok(())
 }
 
 #[tokio::test]
-async fn a_global_database_switches_over_while_all_is_well() -> Result<()> {
-    let (moto, clients) = global().await?;
-    let subject = move_to(&clients, "rds.switchover_global_cluster", json!({}));
+async fn global_database_switches_over_when_healthy() -> Result<()> {
+    let (moto, clients) = setup_global().await?;
+    let action = global_action(&clients, "rds.switchover_global_cluster", json!({}));
     moto.set_cluster_status(EAST, "shop-east", "backing-up").await?;
-    let reason = refused(subject.apply().await, true)?;
+    let reason = expect_refused(action.apply().await, true)?;
     ensure!(reason.contains("InvalidDBClusterState"), "{reason}");
     moto.set_cluster_status(EAST, "shop-east", "available").await?;
-    subject.run().await?;
-    done(subject.observe().await)?;
-    assert_eq!(writer(&moto).await?, arn(WEST, "shop-west").as_str());
+    action.run().await?;
+    expect_done(action.observe().await)?;
+    assert_eq!(global_writer(&moto).await?, cluster_arn(WEST, "shop-west").as_str());
     let calls = moto.calls_of("SwitchoverGlobalCluster").await?;
     assert_eq!(calls[0].region.as_deref(), Some(EAST), "the old primary begins it");
-    // Its own cluster must take writes too, before traffic follows.
+    // Verification also requires the new primary cluster to be writable before traffic moves.
     moto.set_cluster_status(WEST, "shop-west", "maintenance").await?;
-    let seen = format!("{:?}", subject.verify_once().await);
-    ensure!(seen.contains("NotYet") && seen.contains("maintenance"), "{seen}");
+    let described = format!("{:?}", action.verify_once().await);
+    ensure!(described.contains("NotYet") && described.contains("maintenance"), "{described}");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_global_database_that_cannot_go_there_is_left_alone() -> Result<()> {
-    let (moto, clients) = global().await?;
-    let lossy = |more: Value| move_to(&clients, "rds.failover_global_cluster", more);
+async fn invalid_global_failover_changes_nothing() -> Result<()> {
+    let (moto, clients) = setup_global().await?;
+    let lossy_failover = |extra: Value| global_action(&clients, "rds.failover_global_cluster", extra);
     let cases = [
-        (json!({ "allow_data_loss": true, "cluster": arn(WEST, "other") }), "not a member"),
+        (json!({ "allow_data_loss": true, "cluster": cluster_arn(WEST, "other") }), "not a member"),
         (json!({ "allow_data_loss": true, "global_cluster": "nowhere" }), "NotFound"),
     ];
-    for (more, why) in cases {
-        let subject = lossy(more);
-        let reason = impossible(subject.observe().await)?;
-        ensure!(reason.contains(why), "{reason}");
-        refused(subject.apply().await, false)?;
+    for (extra, expected) in cases {
+        let action = lossy_failover(extra);
+        let reason = expect_impossible(action.observe().await)?;
+        ensure!(reason.contains(expected), "{reason}");
+        expect_refused(action.apply().await, false)?;
     }
-    lossy(json!({ "allow_data_loss": true })).overtaken().apply().await.expect_err("the epoch was overtaken");
+    lossy_failover(json!({ "allow_data_loss": true })).overtaken().apply().await.expect_err("the epoch was overtaken");
     ensure!(moto.calls_of("FailoverGlobalCluster").await?.is_empty(), "a failover was asked for");
-    // Somebody else's move: it is waited for.
+    // A failover that another caller started is waited for.
     moto.set_delay("rds_global", HOLD).await?;
-    let east = json!({ "allow_data_loss": true, "cluster": arn(EAST, "shop-east"), "region": EAST });
-    accepted(lossy(json!({ "allow_data_loss": true })).apply().await)?;
-    done(lossy(east).observe().await)?;
-    refused(lossy(json!({ "allow_data_loss": true })).apply().await, true)?;
+    let east = json!({ "allow_data_loss": true, "cluster": cluster_arn(EAST, "shop-east"), "region": EAST });
+    expect_accepted(lossy_failover(json!({ "allow_data_loss": true })).apply().await)?;
+    expect_done(lossy_failover(east).observe().await)?;
+    expect_refused(lossy_failover(json!({ "allow_data_loss": true })).apply().await, true)?;
     Ok(())
 }
 
 #[tokio::test]
-async fn where_rds_chooses_the_writer_it_is_asked_once() -> Result<()> {
-    let (moto, _) = aurora().await?;
+async fn failover_with_rds_chosen_writer_is_requested_once() -> Result<()> {
+    let (moto, _) = setup_cluster().await?;
     moto.query(
         "rds",
         EAST,
         "CreateDBCluster",
-        &[("DBClusterIdentifier", "my"), ("Engine", "mysql"), OWNER[0], OWNER[1]],
+        &[("DBClusterIdentifier", "my"), ("Engine", "mysql"), MASTER_USER[0], MASTER_USER[1]],
     )
     .await?;
     for name in ["my-1", "my-2", "my-3"] {
-        member_of(&moto, (EAST, "mysql"), "my", name).await?;
+        add_instance_in(&moto, (EAST, "mysql"), "my", name).await?;
     }
     for (cluster, instance) in [("shop", None), ("my", Some("my-3"))] {
         let step = || {
-            Subject::new(
+            ActionUnderTest::new(
                 "rds.failover_cluster",
                 json!({ "region": EAST, "cluster": cluster, "instance": instance }),
-                &aws(moto.port()),
+                &aws_clients(moto.port()),
             )
         };
         step().run().await?;
-        ensure!(done(step().observe().await)?.contains(&format!("its writer is {cluster}-2")));
-        refused(step().apply().await, true)?;
+        ensure!(expect_done(step().observe().await)?.contains(&format!("its writer is {cluster}-2")));
+        expect_refused(step().apply().await, true)?;
     }
     assert_eq!(moto.calls_of("FailoverDBCluster").await?.len(), 2);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_secondary_and_a_replica_cluster_come_to_stand_alone() -> Result<()> {
-    let (moto, clients) = headless().await?;
-    cluster(&moto, WEST, "copy", &[OWNER[0], OWNER[1], ("ReplicationSourceIdentifier", &arn(EAST, "shop-east"))])
-        .await?;
+async fn secondary_and_replica_clusters_are_promoted() -> Result<()> {
+    let (moto, clients) = setup_headless_global().await?;
+    create_cluster(
+        &moto,
+        WEST,
+        "copy",
+        &[MASTER_USER[0], MASTER_USER[1], ("ReplicationSourceIdentifier", &cluster_arn(EAST, "shop-east"))],
+    )
+    .await?;
     let step = |name: &str, global: Option<&str>| {
-        Subject::new(
+        ActionUnderTest::new(
             "rds.promote_cluster",
             json!({ "region": WEST, "cluster": name, "global_cluster": global }),
             &clients,
         )
     };
-    for (name, global, call) in
+    for (name, global, api_call) in
         [("shop-west", Some("world"), "RemoveFromGlobalCluster"), ("copy", None, "PromoteReadReplicaDBCluster")]
     {
-        let subject = step(name, global);
-        ensure!(impossible(subject.observe().await)?.contains("no instance"));
-        member_of(&moto, (WEST, "aurora-postgresql"), name, &format!("{name}-1")).await?;
+        let action = step(name, global);
+        ensure!(expect_impossible(action.observe().await)?.contains("no instance"));
+        add_instance_in(&moto, (WEST, "aurora-postgresql"), name, &format!("{name}-1")).await?;
         if global.is_some() {
-            ensure!(impossible(step(name, None).observe().await)?.contains("global_cluster = "));
+            ensure!(expect_impossible(step(name, None).observe().await)?.contains("global_cluster = "));
         }
-        before(subject.observe().await)?;
-        moto.fault(Fault::new(Kind::SuccessThenReset).action(call)).await?;
-        unknown(subject.apply().await)?;
-        ensure!(subject.yields().await?.1["endpoint"].starts_with(name));
-        done(subject.observe().await)?;
-        refused(subject.apply().await, true)?;
-        assert_eq!(moto.calls_of(call).await?.len(), 1);
+        expect_not_done(action.observe().await)?;
+        moto.inject_fault(Fault::new(FaultKind::SuccessThenReset).action(api_call)).await?;
+        expect_unknown(action.apply().await)?;
+        ensure!(action.verify_with_outputs().await?.1["endpoint"].starts_with(name));
+        expect_done(action.observe().await)?;
+        expect_refused(action.apply().await, true)?;
+        assert_eq!(moto.calls_of(api_call).await?.len(), 1);
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn a_cluster_is_restored_once_and_gets_its_writer() -> Result<()> {
-    let (moto, _) = aurora().await?;
+async fn cluster_is_restored_once_with_a_writer() -> Result<()> {
+    let (moto, _) = setup_cluster().await?;
     moto.query(
         "rds",
         EAST,
@@ -283,68 +292,68 @@ async fn a_cluster_is_restored_once_and_gets_its_writer() -> Result<()> {
             "region": EAST, "cluster": name, "source": "shop", key: value, "security_groups": [],
             "class": "db.serverless", "capacity": [0.5, 16],
         });
-        Subject::new("rds.restore_cluster", params, &aws(moto.port()))
+        ActionUnderTest::new("rds.restore_cluster", params, &aws_clients(moto.port()))
     };
-    for (key, value, call) in [
+    for (key, value, api_call) in [
         ("snapshot", "newest", "RestoreDBClusterFromSnapshot"),
         ("restore_time", "latest", "RestoreDBClusterToPointInTime"),
     ] {
-        let subject = step(value, key, value);
-        before(subject.observe().await)?;
-        moto.fault(Fault::new(Kind::SuccessThenReset).action(call)).await?;
-        unknown(subject.apply().await)?;
-        subject.run().await?;
-        done(subject.observe().await)?;
-        let calls = moto.calls_of(call).await?;
+        let action = step(value, key, value);
+        expect_not_done(action.observe().await)?;
+        moto.inject_fault(Fault::new(FaultKind::SuccessThenReset).action(api_call)).await?;
+        expect_unknown(action.apply().await)?;
+        action.run().await?;
+        expect_done(action.observe().await)?;
+        let calls = moto.calls_of(api_call).await?;
         assert_eq!(calls.len(), 1);
         assert_eq!(calls[0].params["ServerlessV2ScalingConfiguration.MinCapacity"], "0.5");
     }
     assert_eq!(moto.calls_of("CreateDBInstance").await?.len(), 2);
-    ensure!(impossible(step("shop", "snapshot", "newest").observe().await)?.contains("did not make it"));
+    ensure!(expect_impossible(step("shop", "snapshot", "newest").observe().await)?.contains("did not make it"));
     ensure!(
-        impossible(step("new", "restore_time", "2001-01-01T00:00:00Z").observe().await)?
+        expect_impossible(step("new", "restore_time", "2001-01-01T00:00:00Z").observe().await)?
             .contains("can be restored from")
     );
     Ok(())
 }
 
 #[tokio::test]
-async fn secondary_is_ready_with_an_instance_and_the_version_of_the_primary() -> Result<()> {
-    let (moto, clients) = headless().await?;
-    let subject = move_to(&clients, "rds.failover_global_cluster", json!({ "allow_data_loss": true }));
-    ensure!(subject.not_ready().await.contains("has no DB instance"));
-    impossible(subject.observe().await)?;
+async fn secondary_readiness_requires_instance_and_matching_version() -> Result<()> {
+    let (moto, clients) = setup_headless_global().await?;
+    let action = global_action(&clients, "rds.failover_global_cluster", json!({ "allow_data_loss": true }));
+    ensure!(action.not_ready_reasons().await.contains("has no DB instance"));
+    expect_impossible(action.observe().await)?;
     let scale =
         json!({ "region": WEST, "cluster": "shop-west", "instances": ["shop-west-1"], "class": "db.r6g.large" });
-    Subject::new("rds.scale_cluster", scale, &clients).run().await?;
-    assert_eq!(subject.not_ready().await, "");
+    ActionUnderTest::new("rds.scale_cluster", scale, &clients).run().await?;
+    assert_eq!(action.not_ready_reasons().await, "");
     moto.control("/_rds_cluster_version", &json!({ "region": WEST, "id": "shop-west", "version": "16.4" })).await?;
-    ensure!(subject.not_ready().await.contains("16.4, and the primary 16.6"));
-    before(subject.observe().await).map(drop)
+    ensure!(action.not_ready_reasons().await.contains("16.4, and the primary 16.6"));
+    expect_not_done(action.observe().await).map(drop)
 }
 
 #[tokio::test]
 async fn cluster_is_scaled_once_and_its_capacity_is_not_lowered() -> Result<()> {
-    let (moto, _) = aurora().await?;
+    let (moto, _) = setup_cluster().await?;
     let scale = |mut params: Value| {
         (params["region"], params["cluster"]) = (json!(EAST), json!("shop"));
-        Subject::new("rds.scale_cluster", params, &aws(moto.port()))
+        ActionUnderTest::new("rds.scale_cluster", params, &aws_clients(moto.port()))
     };
-    let subject = scale(json!({ "instances": ["shop-2", "shop-3"], "class": "db.r6g.4xlarge", "capacity": [8, 64] }));
-    moto.forget_calls().await?;
-    moto.fault(Fault::error(400, "InsufficientDBInstanceCapacity").action("CreateDBInstance").times(1)).await?;
-    ensure!(unknown(subject.apply().await)?.contains("2 of 3 changes"));
-    subject.run().await?;
-    ensure!(done(subject.observe().await)?.contains("shop-3 is available as db.r6g.4xlarge"));
-    for call in ["ModifyDBCluster", "ModifyDBInstance"] {
-        assert_eq!(moto.calls_of(call).await?.len(), 1, "{call}");
+    let action = scale(json!({ "instances": ["shop-2", "shop-3"], "class": "db.r6g.4xlarge", "capacity": [8, 64] }));
+    moto.clear_calls().await?;
+    moto.inject_fault(Fault::error(400, "InsufficientDBInstanceCapacity").action("CreateDBInstance").times(1)).await?;
+    ensure!(expect_unknown(action.apply().await)?.contains("2 of 3 changes"));
+    action.run().await?;
+    ensure!(expect_done(action.observe().await)?.contains("shop-3 is available as db.r6g.4xlarge"));
+    for api_call in ["ModifyDBCluster", "ModifyDBInstance"] {
+        assert_eq!(moto.calls_of(api_call).await?.len(), 1, "{api_call}");
     }
     moto.set_db_status(EAST, "shop-2", "modifying").await?;
-    going(subject.observe().await)?;
-    done(scale(json!({ "capacity": [2, 16] })).observe().await)?;
-    before(scale(json!({ "capacity": [2, 16], "exact": true })).observe().await)?;
+    expect_in_progress(action.observe().await)?;
+    expect_done(scale(json!({ "capacity": [2, 16] })).observe().await)?;
+    expect_not_done(scale(json!({ "capacity": [2, 16], "exact": true })).observe().await)?;
     moto.create_db(EAST, "billing").await?;
     let foreign = scale(json!({ "instances": ["billing"], "class": "db.r6g.large" }));
-    ensure!(refused(foreign.apply().await, false)?.contains("not a member"));
+    ensure!(expect_refused(foreign.apply().await, false)?.contains("not a member"));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `aws.call`, by the examples that users copy.
+//! `aws.call`, tested with the shipped examples.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,12 +7,15 @@ use anyhow::{Context, Result, ensure};
 use failoverd::config::{LoadOptions, load};
 use serde_json::json;
 
-use super::{Subject, accepted, aws, before, done, impossible, refused, unknown, unseen};
+use super::{
+    ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
+    expect_unknown, expect_unobservable,
+};
 use crate::fleet::child::{command, run};
-use crate::fleet::moto::{Fault, Kind, Moto};
+use crate::fleet::moto::{Fault, FaultKind, Moto};
 
 #[tokio::test]
-async fn each_example_is_done_and_undone() -> Result<()> {
+async fn every_example_applies_and_compensates() -> Result<()> {
     let moto = Moto::start().await?;
     moto.set_delay("rds_global", Duration::ZERO).await?;
     let mut python = command(crate::fleet::venv_bin("python")?);
@@ -21,52 +24,52 @@ async fn each_example_is_done_and_undone() -> Result<()> {
     let example = include_str!("../../../config/examples/aws-calls.toml").to_owned();
     let file = tempfile::Builder::new().suffix(".toml").tempfile()?;
     std::fs::write(file.path(), names.iter().fold(example, |text, (name, real)| text.replace(name, real)))?;
-    let loaded = load(&LoadOptions::file_only(file.path())).map_err(|faults| anyhow::anyhow!("{faults}"))?;
-    moto.forget_calls().await?;
-    let (clients, steps, mut broken) = (aws(moto.port()), &loaded.settings.plans[0].steps, Vec::new());
+    let loaded = load(&LoadOptions::file_only(file.path())).map_err(|diagnostics| anyhow::anyhow!("{diagnostics}"))?;
+    moto.clear_calls().await?;
+    let (clients, steps, mut failures) = (aws_clients(moto.port()), &loaded.settings.plans[0].steps, Vec::new());
     for step in steps {
         let params = &step.work.action().context("an action")?.params["aws"]["call"];
-        let subject = Subject::new("aws.call", params.clone(), &clients);
-        let tried = async {
-            let stood = subject.run().await?;
-            done(subject.observe().await)?;
+        let action = ActionUnderTest::new("aws.call", params.clone(), &clients);
+        let attempt = async {
+            let prior_state = action.run().await?;
+            expect_done(action.observe().await)?;
             if params["undo"].is_null() {
-                return refused(subject.compensate(&stood).await, false).map(drop);
+                return expect_refused(action.compensate(&prior_state).await, false).map(drop);
             }
-            accepted(subject.compensate(&stood).await)?;
-            ensure!(before(subject.observe().await)? == stood, "it is not as before");
+            expect_accepted(action.compensate(&prior_state).await)?;
+            ensure!(expect_not_done(action.observe().await)? == prior_state, "it is not as before");
             Ok(())
         };
-        broken.extend(tried.await.err().map(|error| format!("{}: {error:#}", step.name)));
+        failures.extend(attempt.await.err().map(|error| format!("{}: {error:#}", step.name)));
     }
-    ensure!(steps.len() == 9 && broken.is_empty(), "{broken:?}");
+    ensure!(steps.len() == 9 && failures.is_empty(), "{failures:?}");
     let unsigned = moto.calls().await?.into_iter().find(|call| call.signed != Some(true));
     ensure!(unsigned.is_none(), "{unsigned:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn errors_mean_what_they_mean_for_the_sdk() -> Result<()> {
+async fn errors_are_classified_like_sdk_errors() -> Result<()> {
     let moto = Moto::start().await?;
     let call = |operation: &str| json!({ "target": format!("AWSEvents.{operation}"), "input": { "Name": "r" } });
     let params = json!({
         "region": "us-west-2", "api": "events", "needs": ["events:EnableRule"], "touches": ["arn:aws:events:::rule/r"],
         "request": call("EnableRule"), "look": call("DescribeRule"), "done_when": { "State": "ENABLED" },
     });
-    let subject = Subject::new("aws.call", params, &aws(moto.port()));
-    ensure!(impossible(subject.observe().await)?.contains("ResourceNotFound"));
+    let action = ActionUnderTest::new("aws.call", params, &aws_clients(moto.port()));
+    ensure!(expect_impossible(action.observe().await)?.contains("ResourceNotFound"));
     let rule = json!({ "Name": "r", "ScheduleExpression": "rate(1 hour)", "State": "DISABLED" });
     moto.json("events", "us-west-2", "AWSEvents.PutRule", rule).await?;
-    for (fault, again) in [(Kind::Throttle, true), (Kind::AccessDenied, false)] {
-        moto.fault(Fault::new(fault).times(1)).await?;
-        refused(subject.apply().await, again)?;
+    for (fault, retryable) in [(FaultKind::Throttle, true), (FaultKind::AccessDenied, false)] {
+        moto.inject_fault(Fault::new(fault).times(1)).await?;
+        expect_refused(action.apply().await, retryable)?;
     }
-    moto.fault(Fault::new(Kind::Html502).times(1)).await?;
-    unseen(subject.observe().await)?;
-    moto.fault(Fault::new(Kind::SuccessThenReset).times(1)).await?;
-    unknown(subject.apply().await)?;
-    done(subject.observe().await)?;
-    subject.overtaken().apply().await.expect_err("the epoch was overtaken");
+    moto.inject_fault(Fault::new(FaultKind::Html502).times(1)).await?;
+    expect_unobservable(action.observe().await)?;
+    moto.inject_fault(Fault::new(FaultKind::SuccessThenReset).times(1)).await?;
+    expect_unknown(action.apply().await)?;
+    expect_done(action.observe().await)?;
+    action.overtaken().apply().await.expect_err("the epoch was overtaken");
     assert_eq!(moto.calls_of("EnableRule").await?.len(), 3);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Credentials from the shared files, as the daemon finds them through its environment.
+//! AWS credentials from the shared config files, located through the daemon's environment.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -8,22 +8,22 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::SOON;
+use super::WAIT_TIMEOUT;
 use crate::fleet::process::Failoverd;
 use crate::fleet::{eventually, scratch_dir};
 
-/// A daemon's files, and a double of AWS that records the access key of each signed request and refuses it.
-struct Setup {
+/// A daemon's files, and an AWS mock that records the access key of each signed request and rejects it.
+struct Fixture {
     dir: TempDir,
     url: String,
     keys: Arc<Mutex<Vec<String>>>,
 }
 
-impl Setup {
+impl Fixture {
     async fn new() -> Result<Self> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         let (url, keys) = (format!("http://{}", listener.local_addr()?), Arc::<Mutex<Vec<String>>>::default());
-        let seen = Arc::clone(&keys);
+        let recorded = Arc::clone(&keys);
         let app = axum::Router::new().fallback(move |uri: Uri, headers: HeaderMap| async move {
             // <https://docs.aws.amazon.com/singlesignon/latest/PortalAPIReference/API_GetRoleCredentials.html>
             if uri.path() == "/federation/credentials" {
@@ -31,7 +31,7 @@ impl Setup {
                 return (StatusCode::OK, json!({ "roleCredentials": role }).to_string());
             }
             let key = headers.get("authorization").and_then(|value| value.to_str().ok()?.split("Credential=").nth(1)?.split('/').next());
-            seen.lock().expect("a lock").extend(key.map(str::to_owned));
+            recorded.lock().expect("a lock").extend(key.map(str::to_owned));
             (StatusCode::SERVICE_UNAVAILABLE, String::new())
         });
         tokio::spawn(async move { axum::serve(listener, app).await });
@@ -42,7 +42,7 @@ impl Setup {
         Ok(Self { dir, url, keys })
     }
 
-    fn write(&self, name: impl AsRef<Path>, text: &str) -> Result<()> {
+    fn write_aws_file(&self, name: impl AsRef<Path>, text: &str) -> Result<()> {
         std::fs::write(self.dir.path().join(".aws").join(name), text).context("the file is written")
     }
 
@@ -57,10 +57,10 @@ impl Setup {
             )
     }
 
-    async fn wait_for(&self, key: &str) -> Result<()> {
-        eventually(SOON, &format!("a request signed with {key}"), async || {
+    async fn wait_for_key(&self, key: &str) -> Result<()> {
+        eventually(WAIT_TIMEOUT, &format!("a request signed with {key}"), async || {
             let keys = self.keys.lock().expect("a lock");
-            ensure!(keys.iter().any(|seen| seen == key), "{keys:?}");
+            ensure!(keys.iter().any(|recorded| recorded == key), "{keys:?}");
             Ok(())
         })
         .await
@@ -69,28 +69,31 @@ impl Setup {
 
 #[tokio::test]
 async fn renewed_credentials_file_is_read_without_a_reload() -> Result<()> {
-    let setup = Setup::new().await?;
+    let fixture = Fixture::new().await?;
     let renew = |key: &str| {
-        setup.write("credentials", &format!("[default]\naws_access_key_id = {key}\naws_secret_access_key = x\n"))
+        fixture.write_aws_file(
+            "credentials",
+            &format!("[default]\naws_access_key_id = {key}\naws_secret_access_key = x\n"),
+        )
     };
     renew("FIRST")?;
-    let _daemon = setup.daemon().start()?;
-    setup.wait_for("FIRST").await?;
+    let _daemon = fixture.daemon().start()?;
+    fixture.wait_for_key("FIRST").await?;
     renew("SECOND")?;
-    setup.wait_for("SECOND").await
+    fixture.wait_for_key("SECOND").await
 }
 
 #[tokio::test]
 async fn identity_center_profile_gives_credentials() -> Result<()> {
-    let setup = Setup::new().await?;
+    let fixture = Fixture::new().await?;
     let profile = "[default]\nsso_session = firm\nsso_account_id = 123456789012\nsso_role_name = Operator\n";
-    setup.write(
+    fixture.write_aws_file(
         "config",
-        &format!("{profile}[sso-session firm]\nsso_region = us-west-2\nsso_start_url = {}\n", setup.url),
+        &format!("{profile}[sso-session firm]\nsso_region = us-west-2\nsso_start_url = {}\n", fixture.url),
     )?;
-    // The name of the file is the SHA-1 of the session's name.
+    // The file name is the SHA-1 of the session name.
     let token = json!({ "accessToken": "x", "expiresAt": "2099-01-01T00:00:00Z" });
-    setup.write("sso/cache/d340949e974e2927a82574196497892f16292449.json", &token.to_string())?;
-    let _daemon = setup.daemon().start()?;
-    setup.wait_for("PORTAL").await
+    fixture.write_aws_file("sso/cache/d340949e974e2927a82574196497892f16292449.json", &token.to_string())?;
+    let _daemon = fixture.daemon().start()?;
+    fixture.wait_for_key("PORTAL").await
 }

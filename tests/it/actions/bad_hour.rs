@@ -1,5 +1,5 @@
-//! The daemon runs every AWS action during a bad hour of the double: seeded server errors, throttling, lost answers and
-//! stale reads. Each must end done without a person, and what must not happen twice happens once.
+//! The daemon runs every AWS action while the mock injects seeded server errors, throttling, lost responses and stale
+//! reads. Every run must finish without an operator, and non-repeatable calls must execute exactly once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,18 +9,18 @@ use failoverd::services::registry::actions::KINDS;
 use kernel::report::view::{RunView, StepStateView};
 use serde_json::{Value, json};
 
-use super::rds_fence::{element, security_group};
+use super::rds_fence::{create_security_group, xml_value};
 use crate::fleet::eventually;
 use crate::fleet::moto::Moto;
-use crate::operations::shop::{Shop, Sketch};
+use crate::operations::shop::{Shop, ShopOptions};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
-/// The share of calls that fail.
-const SHARE: f64 = 0.4;
-const PATIENCE: Duration = Duration::from_secs(200);
-/// Calls that must be carried out once, whatever is lost on the way back.
-const ONCE: [&str; 14] = [
+/// The fraction of calls that fail.
+const FAILURE_RATE: f64 = 0.4;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
+/// Calls that must execute exactly once, even if their responses are lost.
+const EXACTLY_ONCE_CALLS: [&str; 14] = [
     "PromoteReadReplica",
     "SwitchoverReadReplica",
     "RestoreDBInstanceFromDBSnapshot",
@@ -37,8 +37,8 @@ const ONCE: [&str; 14] = [
     "StopReplicationToReplica",
 ];
 
-/// One service for each step, all lost with the shop's API.
-fn services(steps: &Steps) -> Result<String> {
+/// Returns a configuration with one service per step. All of them fail over when the shop's API is down.
+fn services_config(steps: &Steps) -> Result<String> {
     let (mut scenarios, mut plans) = (serde_json::Map::new(), serde_json::Map::new());
     for (kind, params) in steps {
         let (family, action) = kind.split_once('.').context("a family and an action")?;
@@ -53,40 +53,40 @@ fn services(steps: &Steps) -> Result<String> {
     Ok(toml::to_string(&json!({ "scenarios": scenarios, "plans": plans }))?)
 }
 
-/// Calls a query API with parameters that are written as `Name=value Name=value`.
+/// Calls a query API with parameters in the form `Name=value Name=value`.
 async fn query(moto: &Moto, service: &str, region: &str, action: &str, params: &str) -> Result<String> {
     let params: Vec<(&str, &str)> = params.split(' ').filter_map(|pair| pair.split_once('=')).collect();
     moto.query(service, region, action, &params).await
 }
 
-/// An Aurora cluster with two instances.
-async fn cluster(moto: &Moto, region: &str, name: &str, more: &str) -> Result<()> {
-    let of = format!("DBClusterIdentifier={name} Engine=aurora-postgresql");
-    query(moto, "rds", region, "CreateDBCluster", &format!("{of} {more}")).await?;
+/// Creates an Aurora cluster with two instances.
+async fn create_cluster(moto: &Moto, region: &str, name: &str, extra: &str) -> Result<()> {
+    let cluster_params = format!("DBClusterIdentifier={name} Engine=aurora-postgresql");
+    query(moto, "rds", region, "CreateDBCluster", &format!("{cluster_params} {extra}")).await?;
     for number in 1..=2 {
-        let member = format!("{of} DBInstanceIdentifier={name}-{number} DBInstanceClass=db.r6g.large");
+        let member = format!("{cluster_params} DBInstanceIdentifier={name}-{number} DBInstanceClass=db.r6g.large");
         query(moto, "rds", region, "CreateDBInstance", &member).await?;
     }
-    query(moto, "rds", region, "DescribeDBClusters", &of).await.map(drop)
+    query(moto, "rds", region, "DescribeDBClusters", &cluster_params).await.map(drop)
 }
 
 type Steps = Vec<(&'static str, Value)>;
 
-async fn instances(moto: &Moto) -> Result<Steps> {
+async fn instance_steps(moto: &Moto) -> Result<Steps> {
     moto.create_db_with_replica("shop", "shop-west").await?;
-    super::rds::oracle_pair(moto).await?;
+    super::rds::create_oracle_pair(moto).await?;
     for name in ["zones", "stopped", "fenced", "source"] {
         moto.create_db(EAST, name).await?;
     }
     query(moto, "rds", EAST, "ModifyDBInstance", "DBInstanceIdentifier=zones MultiAZ=true").await?;
     query(moto, "rds", EAST, "CreateDBSnapshot", "DBInstanceIdentifier=source DBSnapshotIdentifier=nightly").await?;
-    let closed = security_group(moto, "closed").await?;
+    let closed_group = create_security_group(moto, "closed").await?;
     Ok(vec![
         ("rds.promote_read_replica", json!({ "region": WEST, "instance": "shop-west" })),
         ("rds.switchover_read_replica", json!({ "region": WEST, "instance": "ledger-west" })),
         ("rds.failover", json!({ "region": EAST, "instance": "zones" })),
         ("rds.stop", json!({ "region": EAST, "instance": "stopped" })),
-        ("rds.fence", json!({ "region": EAST, "instance": "fenced", "security_group": closed })),
+        ("rds.fence", json!({ "region": EAST, "instance": "fenced", "security_group": closed_group })),
         ("rds.create_read_replica", json!({ "region": EAST, "instance": "copy", "source": "source" })),
         ("rds.restore_snapshot", json!({ "region": EAST, "instance": "restored", "snapshot": "nightly" })),
         (
@@ -96,16 +96,16 @@ async fn instances(moto: &Moto) -> Result<Steps> {
     ])
 }
 
-async fn clusters(moto: &Moto) -> Result<Steps> {
-    const OWNER: &str = "MasterUsername=postgres MasterUserPassword=rds-s3cret-password";
+async fn cluster_steps(moto: &Moto) -> Result<Steps> {
+    const MASTER_USER: &str = "MasterUsername=postgres MasterUserPassword=rds-s3cret-password";
     for name in ["lost", "planned", "left"] {
         let global = format!("GlobalClusterIdentifier={name}");
         query(moto, "rds", EAST, "CreateGlobalCluster", &format!("{global} Engine=aurora-postgresql")).await?;
-        cluster(moto, EAST, &format!("{name}-east"), &format!("{global} {OWNER}")).await?;
-        cluster(moto, WEST, &format!("{name}-west"), &global).await?;
+        create_cluster(moto, EAST, &format!("{name}-east"), &format!("{global} {MASTER_USER}")).await?;
+        create_cluster(moto, WEST, &format!("{name}-west"), &global).await?;
     }
     for name in ["local", "small"] {
-        cluster(moto, EAST, name, OWNER).await?;
+        create_cluster(moto, EAST, name, MASTER_USER).await?;
     }
     query(moto, "rds", EAST, "CreateDBClusterSnapshot", "DBClusterIdentifier=local DBClusterSnapshotIdentifier=daily")
         .await?;
@@ -132,9 +132,9 @@ async fn clusters(moto: &Moto) -> Result<Steps> {
     ])
 }
 
-async fn compute_and_caches(moto: &Moto) -> Result<Steps> {
-    super::compute::scaling_group(moto).await?;
-    super::compute::service(moto).await?;
+async fn compute_and_cache_steps(moto: &Moto) -> Result<Steps> {
+    super::compute::create_scaling_group(moto).await?;
+    super::compute::create_ecs_service(moto).await?;
     let role = "arn:aws:iam::123456789012:role/eks";
     moto.cli(
         WEST,
@@ -143,8 +143,8 @@ async fn compute_and_caches(moto: &Moto) -> Result<Steps> {
     .await?;
     let group = "ReplicationGroupId=cache ReplicationGroupDescription=x Engine=redis ReplicasPerNodeGroup=2 AutomaticFailoverEnabled=true";
     query(moto, "elasticache", EAST, "CreateReplicationGroup", group).await?;
-    let lone = "CacheClusterId=lone Engine=redis CacheNodeType=cache.t3.micro NumCacheNodes=1";
-    query(moto, "elasticache", EAST, "CreateCacheCluster", lone).await?;
+    let standalone = "CacheClusterId=lone Engine=redis CacheNodeType=cache.t3.micro NumCacheNodes=1";
+    query(moto, "elasticache", EAST, "CreateCacheCluster", standalone).await?;
     moto.create_global_datastore("world", &[(EAST, "cache-east"), (WEST, "cache-west")]).await?;
     Ok(vec![
         // More than the group's maximum.
@@ -163,11 +163,11 @@ async fn compute_and_caches(moto: &Moto) -> Result<Steps> {
     ])
 }
 
-async fn traffic(moto: &Moto) -> Result<Steps> {
+async fn traffic_steps(moto: &Moto) -> Result<Steps> {
     let zone = moto.create_zone("shop.example").await?;
     for set in ["east", "west"] {
         let policy = format!("<SetIdentifier>{set}</SetIdentifier><Weight>1</Weight><TTL>");
-        let xml = crate::fleet::aws::record("web.shop.example", "A", 60, "192.0.2.1").replace("<TTL>", &policy);
+        let xml = crate::fleet::aws::record_xml("web.shop.example", "A", 60, "192.0.2.1").replace("<TTL>", &policy);
         moto.change_records(&zone, &[("CREATE", &xml)]).await?;
     }
     let control = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/routingcontrol/west";
@@ -181,13 +181,13 @@ async fn traffic(moto: &Moto) -> Result<Steps> {
     ])
 }
 
-async fn others(moto: &Moto, folder: &std::path::Path) -> Result<Steps> {
+async fn other_steps(moto: &Moto, dir: &std::path::Path) -> Result<Steps> {
     let secret = json!({ "Name": "db", "SecretString": "{}", "ClientRequestToken": "x".repeat(32), "AddReplicaRegions": [{ "Region": WEST }] });
     moto.json("secretsmanager", EAST, "secretsmanager.CreateSecret", secret).await?;
     query(moto, "iam", EAST, "CreateUser", "UserName=deploy").await?;
-    let key = element(&query(moto, "iam", EAST, "CreateAccessKey", "UserName=deploy").await?, "AccessKeyId")?;
-    let topic = element(&query(moto, "sns", WEST, "CreateTopic", "Name=pages").await?, "TopicArn")?;
-    let file = folder.join("dump");
+    let key = xml_value(&query(moto, "iam", EAST, "CreateAccessKey", "UserName=deploy").await?, "AccessKeyId")?;
+    let topic = xml_value(&query(moto, "sns", WEST, "CreateTopic", "Name=pages").await?, "TopicArn")?;
+    let file = dir.join("dump");
     std::fs::write(&file, "rows")?;
     moto.cli(EAST, &["s3api", "create-bucket", "--bucket", "backups"]).await?;
     moto.cli(
@@ -210,64 +210,69 @@ async fn others(moto: &Moto, folder: &std::path::Path) -> Result<Steps> {
         ),
         ("iam.deactivate_access_key", json!({ "user": "deploy", "access_key_id": key })),
         ("sns.publish", json!({ "topic": topic, "message": "moved" })),
-        ("s3.fetch", json!({ "region": EAST, "bucket": "backups", "key": "dump", "to": folder.join("fetched") })),
+        ("s3.fetch", json!({ "region": EAST, "bucket": "backups", "key": "dump", "to": dir.join("fetched") })),
         ("aws.call", enable),
     ])
 }
 
-async fn survive(seed: u64) -> Result<()> {
-    let (moto, folder) = (Moto::start().await?, tempfile::tempdir()?);
+async fn run_with_faults(seed: u64) -> Result<()> {
+    let (moto, dir) = (Moto::start().await?, tempfile::tempdir()?);
     let steps = [
-        instances(&moto).await?,
-        clusters(&moto).await?,
-        compute_and_caches(&moto).await?,
-        traffic(&moto).await?,
-        others(&moto, folder.path()).await?,
+        instance_steps(&moto).await?,
+        cluster_steps(&moto).await?,
+        compute_and_cache_steps(&moto).await?,
+        traffic_steps(&moto).await?,
+        other_steps(&moto, dir.path()).await?,
     ]
     .concat();
-    let of_aws: BTreeSet<&str> = KINDS.iter().filter(|kind| (kind.calls_aws)()).map(|kind| kind.name).collect();
+    let aws_kinds: BTreeSet<&str> = KINDS.iter().filter(|kind| (kind.calls_aws)()).map(|kind| kind.name).collect();
     assert_eq!(
         steps.iter().map(|(kind, _)| *kind).collect::<BTreeSet<_>>(),
-        of_aws,
+        aws_kinds,
         "each action of AWS needs a step here"
     );
     // As in AWS, a failover takes longer than a read is stale.
     for delay in ["rds_reboot", "rds_cluster_failover", "elasticache_failover"] {
         moto.set_delay(delay, Duration::from_secs(3)).await?;
     }
-    let mut shop = Shop::open(Sketch { more: &services(&steps)?, ..Sketch::default() }).await?;
+    let mut shop =
+        Shop::open(ShopOptions { extra_config: &services_config(&steps)?, ..ShopOptions::default() }).await?;
     for (name, value) in moto.env() {
         shop.set_env(&name, value);
     }
     let _daemon = shop.start().await?;
-    moto.forget_calls().await?;
-    moto.control("/_bad_hour", &json!({ "seed": seed, "share": SHARE })).await?;
+    moto.clear_calls().await?;
+    moto.control("/_bad_hour", &json!({ "seed": seed, "share": FAILURE_RATE })).await?;
     shop.break_api();
 
     let client = shop.client()?;
-    eventually(PATIENCE, "every run to be done", async || {
+    eventually(WAIT_TIMEOUT, "every run to be done", async || {
         let runs = client.runs().await?;
-        let open = runs.iter().filter(|run| run.ended.is_none());
-        let open: Vec<_> = open.map(|run| (&run.scenario, run.steps[0].state, &run.steps[0].detail)).collect();
+        let unfinished = runs.iter().filter(|run| run.ended.is_none());
+        let unfinished: Vec<_> =
+            unfinished.map(|run| (&run.scenario, run.steps[0].state, &run.steps[0].detail)).collect();
         // A failed notification ends its run too.
         let is_done = |run: &&RunView| {
             run.steps.iter().all(|step| matches!(step.state, StepStateView::Done | StepStateView::AlreadyDone))
         };
-        // The shop's own scenario is one more.
-        let done = runs.iter().filter(is_done).count();
-        ensure!(done == steps.len() + 1, "seed {seed}: {done} of {} are done; open: {open:#?}", steps.len() + 1);
+        // The shop's own scenario adds one run.
+        let done_count = runs.iter().filter(is_done).count();
+        ensure!(
+            done_count == steps.len() + 1,
+            "seed {seed}: {done_count} of {} are done; open: {unfinished:#?}",
+            steps.len() + 1
+        );
         Ok(())
     })
     .await?;
 
     let calls = moto.calls().await?;
-    let carried_out = |action: &'static str| {
-        calls.iter().filter(move |call| call.carried_out && call.action.as_deref() == Some(action))
-    };
-    for action in ONCE {
-        assert_eq!(carried_out(action).count(), 1, "seed {seed}: {action}");
+    let executed_calls =
+        |action: &'static str| calls.iter().filter(move |call| call.executed && call.action.as_deref() == Some(action));
+    for action in EXACTLY_ONCE_CALLS {
+        assert_eq!(executed_calls(action).count(), 1, "seed {seed}: {action}");
     }
-    let failovers = carried_out("RebootDBInstance").filter(|call| call.params["ForceFailover"] == "true");
+    let failovers = executed_calls("RebootDBInstance").filter(|call| call.params["ForceFailover"] == "true");
     assert_eq!(failovers.count(), 1, "seed {seed}: Multi-AZ failovers");
     for fault in ["error503", "throttle", "success_then", "stale"] {
         ensure!(calls.iter().any(|call| format!("{:?}", call.fault).contains(fault)), "seed {seed} had no {fault}");
@@ -275,8 +280,8 @@ async fn survive(seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// `BAD_HOUR_SEED` chooses another hour.
+/// Set `BAD_HOUR_SEED` to try another sequence of faults.
 #[tokio::test]
-async fn every_aws_action_ends_done_without_a_person() -> Result<()> {
-    survive(std::env::var("BAD_HOUR_SEED").map_or(Ok(1), |seed| seed.parse())?).await
+async fn every_aws_action_completes_despite_faults() -> Result<()> {
+    run_with_faults(std::env::var("BAD_HOUR_SEED").map_or(Ok(1), |seed| seed.parse())?).await
 }

@@ -8,13 +8,16 @@ use failoverd::clients::Clients;
 use kernel::model::Observed;
 use serde_json::{Value, json};
 
-use super::{Subject, accepted, aws, before, done, going, impossible, refused, unknown, unseen};
-use crate::fleet::moto::{Fault, HOLD, Kind, Moto};
+use super::{
+    ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
+    expect_refused, expect_unknown, expect_unobservable,
+};
+use crate::fleet::moto::{Fault, FaultKind, HOLD, Moto};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
 
-async fn group(moto: &Moto, automatic: bool) -> Result<()> {
+async fn create_replication_group(moto: &Moto, automatic: bool) -> Result<()> {
     let automatic = automatic.to_string();
     let params = [
         ("ReplicationGroupId", "cache"),
@@ -26,24 +29,24 @@ async fn group(moto: &Moto, automatic: bool) -> Result<()> {
     moto.query("elasticache", EAST, "CreateReplicationGroup", &params).await.map(drop)
 }
 
-async fn cache(automatic: bool) -> Result<(Moto, Arc<Clients>)> {
+async fn setup_cache(automatic: bool) -> Result<(Moto, Arc<Clients>)> {
     let moto = Moto::start().await?;
-    group(&moto, automatic).await?;
+    create_replication_group(&moto, automatic).await?;
     moto.set_delay("elasticache_failover", Duration::ZERO).await?;
-    let clients = aws(moto.port());
+    let clients = aws_clients(moto.port());
     Ok((moto, clients))
 }
 
-fn failover(clients: &Arc<Clients>, more: Value) -> Subject {
+fn failover_action(clients: &Arc<Clients>, overrides: Value) -> ActionUnderTest {
     let mut params = json!({ "region": EAST, "replication_group": "cache" });
-    params.as_object_mut().expect("a table").extend(more.as_object().expect("a table").clone());
-    Subject::new("elasticache.failover", params, clients)
+    params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+    ActionUnderTest::new("elasticache.failover", params, clients)
 }
 
-async fn primary(moto: &Moto) -> Result<Value> {
-    let look = ["elasticache", "describe-replication-groups", "--replication-group-id", "cache"];
-    let seen = moto.cli(EAST, &look).await?;
-    let members = seen["ReplicationGroups"][0]["NodeGroups"][0]["NodeGroupMembers"].clone();
+async fn primary_node(moto: &Moto) -> Result<Value> {
+    let describe_args = ["elasticache", "describe-replication-groups", "--replication-group-id", "cache"];
+    let described = moto.cli(EAST, &describe_args).await?;
+    let members = described["ReplicationGroups"][0]["NodeGroups"][0]["NodeGroupMembers"].clone();
     let members = members.as_array().cloned().unwrap_or_default();
     Ok(members
         .into_iter()
@@ -53,129 +56,130 @@ async fn primary(moto: &Moto) -> Result<Value> {
 }
 
 #[tokio::test]
-async fn a_failing_primary_is_left_for_another_node_once() -> Result<()> {
-    let (moto, clients) = cache(true).await?;
+async fn failing_primary_fails_over_once() -> Result<()> {
+    let (moto, clients) = setup_cache(true).await?;
     moto.set_delay("elasticache_failover", HOLD).await?;
-    let subject = failover(&clients, json!({ "from": "cache-001" }));
-    assert_eq!(before(subject.observe().await)?["primary"], "cache-001");
-    moto.fault(Fault::new(Kind::SuccessThenReset).action("TestFailover")).await?;
-    unknown(subject.apply().await)?;
-    let reason = unseen(subject.observe().await)?;
+    let action = failover_action(&clients, json!({ "from": "cache-001" }));
+    assert_eq!(expect_not_done(action.observe().await)?["primary"], "cache-001");
+    moto.inject_fault(Fault::new(FaultKind::SuccessThenReset).action("TestFailover")).await?;
+    expect_unknown(action.apply().await)?;
+    let reason = expect_unobservable(action.observe().await)?;
     ensure!(reason.contains("modifying"), "{reason}");
     moto.set_delay("elasticache_failover", Duration::ZERO).await?;
-    subject.verify().await?;
-    done(subject.observe().await)?;
-    refused(subject.apply().await, true)?;
+    action.verify().await?;
+    expect_done(action.observe().await)?;
+    expect_refused(action.apply().await, true)?;
     assert_eq!(moto.calls_of("TestFailover").await?.len(), 1);
-    assert_eq!(primary(&moto).await?, "cache-002");
+    assert_eq!(primary_node(&moto).await?, "cache-002");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_chosen_node_is_promoted_where_aws_does_not_choose() -> Result<()> {
-    let (moto, clients) = cache(false).await?;
-    let subject = failover(&clients, json!({ "to": "cache-003" }));
-    subject.run().await?;
-    done(subject.observe().await)?;
-    assert_eq!(primary(&moto).await?, "cache-003");
+async fn chosen_node_is_promoted_without_automatic_failover() -> Result<()> {
+    let (moto, clients) = setup_cache(false).await?;
+    let action = failover_action(&clients, json!({ "to": "cache-003" }));
+    action.run().await?;
+    expect_done(action.observe().await)?;
+    assert_eq!(primary_node(&moto).await?, "cache-003");
     assert_eq!(moto.calls_of("ModifyReplicationGroup").await?.len(), 1);
     Ok(())
 }
 
 #[tokio::test]
-async fn the_way_has_to_fit_the_replication_group() -> Result<()> {
-    let (moto, clients) = cache(true).await?;
+async fn failover_method_must_match_replication_group() -> Result<()> {
+    let (moto, clients) = setup_cache(true).await?;
     let missing = json!({ "replication_group": "none", "from": "cache-001" });
-    for (more, why) in [
+    for (overrides, expected) in [
         (json!({ "to": "cache-002" }), "automatic failover of cache is enabled"),
         (json!({ "from": "other-001" }), "not a node of cache"),
         (missing, "NotFound"),
     ] {
-        let subject = failover(&clients, more);
-        let reason = impossible(subject.observe().await)?;
-        ensure!(reason.contains(why), "{reason}");
-        refused(subject.apply().await, false)?;
+        let action = failover_action(&clients, overrides);
+        let reason = expect_impossible(action.observe().await)?;
+        ensure!(reason.contains(expected), "{reason}");
+        expect_refused(action.apply().await, false)?;
     }
     moto.set_elasticache_status(EAST, "cache", "snapshotting").await?;
-    let subject = failover(&clients, json!({ "from": "cache-001" }));
-    unseen(subject.observe().await)?;
-    refused(subject.apply().await, true)?;
+    let action = failover_action(&clients, json!({ "from": "cache-001" }));
+    expect_unobservable(action.observe().await)?;
+    expect_refused(action.apply().await, true)?;
     moto.set_elasticache_status(EAST, "cache", "available").await?;
-    subject.overtaken().apply().await.expect_err("the epoch was overtaken");
+    action.overtaken().apply().await.expect_err("the epoch was overtaken");
     ensure!(moto.calls_of("TestFailover").await?.is_empty(), "a failover was asked for");
-    let (moto, clients) = cache(false).await?;
-    let reason = impossible(failover(&clients, json!({ "from": "cache-001" })).observe().await)?;
+    let (moto, clients) = setup_cache(false).await?;
+    let reason = expect_impossible(failover_action(&clients, json!({ "from": "cache-001" })).observe().await)?;
     ensure!(reason.contains("automatic failover of cache is disabled"), "{reason}");
     drop(moto);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_cache_is_rebooted_and_waited_for() -> Result<()> {
+async fn reboot_waits_until_available() -> Result<()> {
     let moto = Moto::start().await?;
     let params =
         [("CacheClusterId", "lone"), ("Engine", "redis"), ("CacheNodeType", "cache.t3.micro"), ("NumCacheNodes", "1")];
     moto.query("elasticache", EAST, "CreateCacheCluster", &params).await?;
     moto.set_delay("elasticache_reboot", HOLD).await?;
-    let clients = aws(moto.port());
-    let reboot = |name: &str| Subject::new("elasticache.reboot", json!({ "region": EAST, "cluster": name }), &clients);
-    let subject = reboot("lone");
-    assert_eq!(subject.observe().await, Observed::Unobservable);
-    accepted(subject.apply().await)?;
-    going(subject.observe().await)?;
-    let reason = refused(subject.apply().await, true)?;
+    let clients = aws_clients(moto.port());
+    let reboot =
+        |name: &str| ActionUnderTest::new("elasticache.reboot", json!({ "region": EAST, "cluster": name }), &clients);
+    let action = reboot("lone");
+    assert_eq!(action.observe().await, Observed::Unobservable);
+    expect_accepted(action.apply().await)?;
+    expect_in_progress(action.observe().await)?;
+    let reason = expect_refused(action.apply().await, true)?;
     ensure!(reason.contains("InvalidCacheClusterState"), "{reason}");
     moto.set_delay("elasticache_reboot", Duration::ZERO).await?;
-    subject.verify().await?;
+    action.verify().await?;
     let calls = moto.calls_of("RebootCacheCluster").await?;
     ensure!(calls[0].params.to_string().contains("0001"), "{:?}", calls[0].params);
-    let seen = moto.cli(EAST, &["elasticache", "describe-cache-clusters", "--cache-cluster-id", "lone"]).await?;
-    assert_eq!(seen["CacheClusters"][0]["CacheClusterStatus"], "available");
+    let described = moto.cli(EAST, &["elasticache", "describe-cache-clusters", "--cache-cluster-id", "lone"]).await?;
+    assert_eq!(described["CacheClusters"][0]["CacheClusterStatus"], "available");
     let missing = reboot("none");
-    impossible(missing.observe().await)?;
-    refused(missing.apply().await, false)?;
+    expect_impossible(missing.observe().await)?;
+    expect_refused(missing.apply().await, false)?;
     moto.set_elasticache_status(EAST, "lone", "deleting").await?;
-    impossible(subject.observe().await)?;
+    expect_impossible(action.observe().await)?;
     reboot("lone").overtaken().apply().await.expect_err("the epoch was overtaken");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_global_datastore_fails_over_once() -> Result<()> {
+async fn global_datastore_fails_over_once() -> Result<()> {
     let moto = Moto::start().await?;
     moto.create_global_datastore("ldgnf-cache", &[(EAST, "cache-east"), (WEST, "cache-west")]).await?;
     moto.set_delay("elasticache_global", HOLD).await?;
-    let clients = aws(moto.port());
-    let to = |global: &str, group: &str| {
+    let clients = aws_clients(moto.port());
+    let failover_to = |global: &str, group: &str| {
         let params = json!({ "region": WEST, "global_replication_group": global, "replication_group": group });
-        Subject::new("elasticache.failover_global", params, &clients)
+        ActionUnderTest::new("elasticache.failover_global", params, &clients)
     };
-    let subject = to("ldgnf-cache", "cache-west");
-    assert_eq!(before(subject.observe().await)?["primary"], "cache-east in us-east-1");
-    moto.fault(Fault::new(Kind::SuccessThen500).action("FailoverGlobalReplicationGroup")).await?;
-    unknown(subject.apply().await)?;
-    unseen(subject.observe().await)?;
-    refused(subject.apply().await, true).expect_err("an answer of 500 is unknown");
+    let action = failover_to("ldgnf-cache", "cache-west");
+    assert_eq!(expect_not_done(action.observe().await)?["primary"], "cache-east in us-east-1");
+    moto.inject_fault(Fault::new(FaultKind::SuccessThen500).action("FailoverGlobalReplicationGroup")).await?;
+    expect_unknown(action.apply().await)?;
+    expect_unobservable(action.observe().await)?;
+    expect_refused(action.apply().await, true).expect_err("an answer of 500 is unknown");
     moto.clear_faults().await?;
-    refused(subject.apply().await, true)?;
+    expect_refused(action.apply().await, true)?;
     moto.set_delay("elasticache_global", Duration::ZERO).await?;
-    subject.verify().await?;
-    done(subject.observe().await)?;
-    let carried_out = moto.calls_of("FailoverGlobalReplicationGroup").await?;
-    assert_eq!(carried_out.iter().filter(|call| call.carried_out).count(), 1);
-    let look = [
+    action.verify().await?;
+    expect_done(action.observe().await)?;
+    let calls = moto.calls_of("FailoverGlobalReplicationGroup").await?;
+    assert_eq!(calls.iter().filter(|call| call.executed).count(), 1);
+    let describe_args = [
         "elasticache",
         "describe-global-replication-groups",
         "--global-replication-group-id",
         "ldgnf-cache",
         "--show-member-info",
     ];
-    let seen = moto.cli(WEST, &look).await?;
-    let members = seen["GlobalReplicationGroups"][0]["Members"].as_array().cloned().unwrap_or_default();
+    let described = moto.cli(WEST, &describe_args).await?;
+    let members = described["GlobalReplicationGroups"][0]["Members"].as_array().cloned().unwrap_or_default();
     let primary: Vec<_> = members.iter().filter(|m| m["Role"] == "PRIMARY").collect();
     assert_eq!(primary.len(), 1);
     assert_eq!(primary[0]["ReplicationGroupId"], "cache-west");
-    impossible(to("ldgnf-cache", "other").observe().await)?;
-    impossible(to("none", "cache-west").observe().await)?;
+    expect_impossible(failover_to("ldgnf-cache", "other").observe().await)?;
+    expect_impossible(failover_to("none", "cache-west").observe().await)?;
     Ok(())
 }

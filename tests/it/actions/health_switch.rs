@@ -1,4 +1,4 @@
-//! `health_switch.set`, asked as a health checker asks.
+//! `health_switch.set`, observed over HTTP as a health checker would.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,86 +6,88 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use failoverd::clients::health_switch::{Switches, read};
-use failoverd::control::health_switch::{Look, router};
+use failoverd::control::health_switch::{SwitchLookup, router};
 use kernel::model::Verified;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Subject, accepted, before, clients, done, impossible, refused};
+use super::{
+    ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
+};
 use crate::fleet::scratch_dir;
 
-/// The endpoint as the daemon serves it, but for the look at each question. Each is a start of its own:
-/// nothing is kept.
+/// Serves the endpoint as the daemon does, except that it rereads the switches on every request. Each call simulates a
+/// restart: no state is carried over.
 async fn serve(directory: &Path) -> Result<String> {
     let switches = Switches::new(directory.to_owned(), BTreeMap::from([("east".into(), true)]));
-    let look: Look = Arc::new(move |name| {
+    let lookup: SwitchLookup = Arc::new(move |name| {
         switches.refresh();
-        switches.look(name)
+        switches.state(name)
     });
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}/health/east", listener.local_addr()?);
-    tokio::spawn(async move { axum::serve(listener, router(look)).await });
+    tokio::spawn(async move { axum::serve(listener, router(lookup)).await });
     Ok(url)
 }
 
-/// Asked by another client than ours.
+/// Returns the HTTP status that curl, an independent client, gets.
 async fn curl(url: &str) -> Result<String> {
     let mut curl = crate::fleet::child::command("curl");
     curl.args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--max-time", "5", url]);
-    crate::fleet::child::run(curl, super::SOON).await
+    crate::fleet::child::run(curl, super::WAIT_TIMEOUT).await
 }
 
-fn set(directory: &TempDir, on: bool, url: &str) -> Subject {
+fn set_action(directory: &TempDir, on: bool, url: &str) -> ActionUnderTest {
     let params: Value = json!({ "name": "east", "on": on, "directory": directory.path(), "url": url });
-    Subject::new("health_switch.set", params, &Arc::new(clients()))
+    ActionUnderTest::new("health_switch.set", params, &Arc::new(clients()))
 }
 
 #[tokio::test]
-async fn a_switch_is_set_and_outlives_a_restart() -> Result<()> {
+async fn switch_persists_across_restart() -> Result<()> {
     let dir = scratch_dir("switches")?;
     let url = serve(dir.path()).await?;
     assert_eq!(curl(&url).await?, "200", "its default");
-    let off = set(&dir, false, &url);
-    let was = off.run().await?;
+    let off = set_action(&dir, false, &url);
+    let prior_state = off.run().await?;
     assert_eq!(curl(&url).await?, "503");
-    done(off.observe().await)?;
-    assert_eq!(off.permits.asked(), 1);
-    let again = serve(dir.path()).await?;
-    assert_eq!(curl(&again).await?, "503", "after a restart");
+    expect_done(off.observe().await)?;
+    assert_eq!(off.permits.request_count(), 1);
+    let restarted_url = serve(dir.path()).await?;
+    assert_eq!(curl(&restarted_url).await?, "503", "after a restart");
     let setting = read(dir.path(), "east")?.expect("a setting");
     assert_eq!((setting.on, setting.epoch, setting.run.as_deref()), (false, 5, Some("RUN-20261101-001")));
-    accepted(off.compensate(&was).await)?;
-    assert_eq!(curl(&again).await?, "200");
+    expect_accepted(off.compensate(&prior_state).await)?;
+    assert_eq!(curl(&restarted_url).await?, "200");
     Ok(())
 }
 
 #[tokio::test]
-async fn an_older_run_does_not_set_it_and_a_newer_one_marks_it() -> Result<()> {
+async fn older_epoch_is_fenced_and_newer_epoch_is_recorded() -> Result<()> {
     let dir = scratch_dir("switches")?;
     let url = serve(dir.path()).await?;
-    set(&dir, false, &url).run().await?;
-    let older = set(&dir, true, &url).at_epoch(4);
-    ensure!(impossible(older.observe().await)?.starts_with("fenced by epoch 5"), "observe");
-    ensure!(refused(older.apply().await, false)?.starts_with("fenced by epoch 5"), "apply");
-    set(&dir, true, &url).overtaken().apply().await.expect_err("overtaken");
+    set_action(&dir, false, &url).run().await?;
+    let older = set_action(&dir, true, &url).at_epoch(4);
+    ensure!(expect_impossible(older.observe().await)?.starts_with("fenced by epoch 5"), "observe");
+    ensure!(expect_refused(older.apply().await, false)?.starts_with("fenced by epoch 5"), "apply");
+    set_action(&dir, true, &url).overtaken().apply().await.expect_err("overtaken");
     assert_eq!(curl(&url).await?, "503");
-    let newer = set(&dir, false, &url).at_epoch(6);
-    before(newer.observe().await)?;
+    let newer = set_action(&dir, false, &url).at_epoch(6);
+    expect_not_done(newer.observe().await)?;
     newer.run().await?;
     assert_eq!(read(dir.path(), "east")?.expect("a setting").epoch, 6);
     Ok(())
 }
 
 #[tokio::test]
-async fn an_endpoint_that_answers_otherwise_is_not_done() -> Result<()> {
+async fn mismatching_endpoint_fails_verification() -> Result<()> {
     let (dir, other) = (scratch_dir("switches")?, scratch_dir("switches")?);
     let url = serve(other.path()).await?;
-    let off = set(&dir, false, &url);
-    accepted(off.apply().await)?;
+    let off = set_action(&dir, false, &url);
+    expect_accepted(off.apply().await)?;
     let Verified::NotYet { evidence } = off.verify_once().await else { anyhow::bail!("another directory is served") };
     ensure!(evidence.contains("answers 200, not 503"), "{evidence}");
     std::fs::write(dir.path().join("east.json"), "no setting")?;
-    ensure!(impossible(off.observe().await)?.contains("put it right"), "what is not ours");
-    refused(off.apply().await, false)?;
+    ensure!(expect_impossible(off.observe().await)?.contains("put it right"), "what is not ours");
+    expect_refused(off.apply().await, false)?;
     Ok(())
 }

@@ -8,51 +8,53 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use kernel::model::{Observed, Verified};
 use serde_json::{Value, json};
 
-use super::{CANARY, Subject, accepted, before, clients, done, refused, secret, unknown, unseen};
+use super::{
+    ActionUnderTest, CANARY, clients, expect_accepted, expect_done, expect_not_done, expect_refused, expect_unknown,
+    expect_unobservable, secret_file,
+};
 use crate::fleet::proxy::{Mode, Proxy};
 
 const KIND: &str = "http.request";
 
-/// A request as the server got it.
+/// A request as the server received it.
 #[derive(Clone, Debug)]
-pub struct Got {
-    /// Method, path and headers, a line each.
+pub struct EchoedRequest {
+    /// The request line and the headers, one per line.
     pub head: String,
     pub body: String,
 }
 
 #[derive(Clone)]
-struct State {
+struct EchoState {
     status: u16,
     retry_after: bool,
-    /// So many bytes come before what it says.
+    /// Number of filler bytes at the start of the response body.
     padding: usize,
-    got: Vec<Got>,
+    requests: Vec<EchoedRequest>,
 }
 
-/// A server that answers what it is told to, and quotes the whole request: the worst that can come
-/// back.
-pub struct Echo {
+/// A server that returns a configurable status and echoes the whole request, which is the worst case for redaction.
+pub struct EchoServer {
     port: u16,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<EchoState>>,
     server: tokio::task::JoinHandle<()>,
 }
 
-impl Echo {
+impl EchoServer {
     pub async fn start(status: u16) -> Result<Self> {
         let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
         let port = listener.local_addr()?.port();
-        let state = Arc::new(Mutex::new(State { status, retry_after: false, padding: 0, got: Vec::new() }));
+        let state = Arc::new(Mutex::new(EchoState { status, retry_after: false, padding: 0, requests: Vec::new() }));
         let shared = state.clone();
-        let answer = move |method: Method, uri: Uri, headers: HeaderMap, body: String| async move {
+        let handler = move |method: Method, uri: Uri, headers: HeaderMap, body: String| async move {
             let mut head = format!("{method} {uri}\n");
             for (name, value) in &headers {
                 head += &format!("{name}: {}\n", value.to_str().unwrap_or("?"));
             }
-            let got = Got { head, body };
+            let received = EchoedRequest { head, body };
             let mut state = shared.lock().expect("not poisoned");
-            let text = format!("{}{}{}", ".".repeat(state.padding), got.head, got.body);
-            state.got.push(got);
+            let text = format!("{}{}{}", ".".repeat(state.padding), received.head, received.body);
+            state.requests.push(received);
             let mut headers = HeaderMap::new();
             headers.insert("location", "/elsewhere".parse().expect("a header"));
             if state.retry_after {
@@ -60,7 +62,7 @@ impl Echo {
             }
             (StatusCode::from_u16(state.status).expect("a status"), headers, text)
         };
-        let app = axum::Router::new().fallback(answer);
+        let app = axum::Router::new().fallback(handler);
         let server = tokio::spawn(async move {
             let _ = axum::serve(listener, app).await;
         });
@@ -71,52 +73,52 @@ impl Echo {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    pub fn answer(&self, status: u16) {
+    pub fn set_status(&self, status: u16) {
         self.state.lock().expect("not poisoned").status = status;
     }
 
-    fn retry_after(&self, given: bool) {
-        self.state.lock().expect("not poisoned").retry_after = given;
+    fn set_retry_after(&self, enabled: bool) {
+        self.state.lock().expect("not poisoned").retry_after = enabled;
     }
 
-    fn pad(&self, bytes: usize) {
+    fn set_padding(&self, bytes: usize) {
         self.state.lock().expect("not poisoned").padding = bytes;
     }
 
-    pub fn last(&self) -> Option<Got> {
-        self.state.lock().expect("not poisoned").got.last().cloned()
+    pub fn last_request(&self) -> Option<EchoedRequest> {
+        self.state.lock().expect("not poisoned").requests.last().cloned()
     }
 
-    fn count(&self) -> usize {
-        self.state.lock().expect("not poisoned").got.len()
+    fn request_count(&self) -> usize {
+        self.state.lock().expect("not poisoned").requests.len()
     }
 }
 
-impl Drop for Echo {
+impl Drop for EchoServer {
     fn drop(&mut self) {
         self.server.abort();
     }
 }
 
-fn request(params: Value) -> Subject {
-    Subject::new(KIND, params, &Arc::new(clients())).within(Duration::from_secs(5))
+fn request_action(params: Value) -> ActionUnderTest {
+    ActionUnderTest::new(KIND, params, &Arc::new(clients())).with_timeout(Duration::from_secs(5))
 }
 
 #[tokio::test]
-async fn a_request_carries_what_the_step_says_and_the_epoch() -> Result<()> {
-    let echo = Echo::start(200).await?;
-    let (_file, token) = secret(&format!("Bearer {CANARY}"))?;
+async fn request_includes_configured_fields_and_epoch() -> Result<()> {
+    let echo = EchoServer::start(200).await?;
+    let (_file, token) = secret_file(&format!("Bearer {CANARY}"))?;
     let params = json!({
         "url": format!("{}/drain", echo.url()), "method": "PUT",
         "headers": { "Authorization": token }, "json": { "region": "us-east-1" },
     });
-    let subject = request(params);
-    assert_eq!(subject.observe().await, Observed::Unobservable);
-    let evidence = accepted(subject.apply().await)?;
+    let action = request_action(params);
+    assert_eq!(action.observe().await, Observed::Unobservable);
+    let evidence = expect_accepted(action.apply().await)?;
     ensure!(evidence.starts_with("status 200: PUT /drain"), "{evidence}");
     ensure!(evidence.contains("[redacted]") && evidence.chars().count() < 230, "{evidence}");
-    subject.verify().await?;
-    let got = echo.last().context("a request")?;
+    action.verify().await?;
+    let received = echo.last_request().context("a request")?;
     for line in [
         format!("authorization: Bearer {CANARY}"),
         "content-type: application/json".into(),
@@ -124,153 +126,157 @@ async fn a_request_carries_what_the_step_says_and_the_epoch() -> Result<()> {
         "failoverd-run: RUN-20261101-001".into(),
         "idempotency-key: RUN-20261101-001/step".into(),
     ] {
-        ensure!(got.head.contains(&format!("{line}\n")), "{line} is not in\n{}", got.head);
+        ensure!(received.head.contains(&format!("{line}\n")), "{line} is not in\n{}", received.head);
     }
-    assert_eq!(got.body, r#"{"region":"us-east-1"}"#);
+    assert_eq!(received.body, r#"{"region":"us-east-1"}"#);
     Ok(())
 }
 
 #[tokio::test]
-async fn each_status_says_what_is_known() -> Result<()> {
-    let echo = Echo::start(200).await?;
-    let subject = request(json!({ "url": echo.url(), "body": "x" }));
-    for (status, again) in [(400, false), (403, false), (404, false), (409, false), (307, false), (429, true)] {
-        echo.answer(status);
-        let reason = refused(subject.apply().await, again)?;
+async fn status_codes_map_to_outcomes() -> Result<()> {
+    let echo = EchoServer::start(200).await?;
+    let action = request_action(json!({ "url": echo.url(), "body": "x" }));
+    for (status, retryable) in [(400, false), (403, false), (404, false), (409, false), (307, false), (429, true)] {
+        echo.set_status(status);
+        let reason = expect_refused(action.apply().await, retryable)?;
         ensure!(reason.contains(&format!("status {status}")), "{reason}");
     }
-    // 302 and 303: how many servers answer a POST that they have carried out.
+    // Many servers return 302 or 303 after executing a POST.
     for status in [500, 502, 503, 504, 408, 302, 303] {
-        echo.answer(status);
-        unknown(subject.apply().await)?;
+        echo.set_status(status);
+        expect_unknown(action.apply().await)?;
     }
-    // A proxy in front says so also where the server behind it was lost at work.
-    echo.retry_after(true);
-    echo.answer(503);
-    unknown(subject.apply().await)?;
-    let posts = echo.count();
-    let subject = request(json!({ "url": echo.url(), "status": [202, 409] }));
+    // A proxy also sends 503 with `Retry-After` if its backend died while handling the request.
+    echo.set_retry_after(true);
+    echo.set_status(503);
+    expect_unknown(action.apply().await)?;
+    let posts = echo.request_count();
+    let action = request_action(json!({ "url": echo.url(), "status": [202, 409] }));
     for status in [202, 409] {
-        echo.answer(status);
-        accepted(subject.apply().await)?;
+        echo.set_status(status);
+        expect_accepted(action.apply().await)?;
     }
-    echo.answer(200);
-    unknown(subject.apply().await)?;
-    assert_eq!(echo.count(), posts + 3, "redirects are not followed, and nothing is repeated");
+    echo.set_status(200);
+    expect_unknown(action.apply().await)?;
+    assert_eq!(echo.request_count(), posts + 3, "redirects are not followed, and nothing is repeated");
     Ok(())
 }
 
 #[tokio::test]
-async fn observing_tells_whether_it_was_done() -> Result<()> {
-    let echo = Echo::start(200).await?;
+async fn observe_reports_completion() -> Result<()> {
+    let echo = EchoServer::start(200).await?;
     let observe = |contains: &str| {
         let observe = json!({ "url": format!("{}/state", echo.url()), "contains": contains });
-        request(json!({ "url": echo.url(), "observe": observe }))
+        request_action(json!({ "url": echo.url(), "observe": observe }))
     };
-    done(observe("GET /state").observe().await)?;
+    expect_done(observe("GET /state").observe().await)?;
     observe("GET /state").verify().await?;
-    before(observe("not there").observe().await)?;
-    echo.answer(404);
-    before(observe("GET /state").observe().await)?;
+    expect_not_done(observe("not there").observe().await)?;
+    echo.set_status(404);
+    expect_not_done(observe("GET /state").observe().await)?;
     for status in [302, 403, 500] {
-        echo.answer(status);
-        unseen(observe("GET /state").observe().await)?;
+        echo.set_status(status);
+        expect_unobservable(observe("GET /state").observe().await)?;
     }
     Ok(())
 }
 
-/// Read as "not done", a part of an answer would make the request a second time (S8).
+/// Treating a truncated response as "not done" would send the request a second time (S8).
 #[tokio::test]
-async fn a_part_of_an_answer_tells_only_what_is_in_it() -> Result<()> {
-    let echo = Echo::start(200).await?;
+async fn truncated_response_is_not_treated_as_not_done() -> Result<()> {
+    let echo = EchoServer::start(200).await?;
     let proxy = Proxy::to_port(echo.port).await?;
     let observe = |contains: &str| {
         let observe = json!({ "url": format!("http://127.0.0.1:{}/state", proxy.port()), "contains": contains });
-        request(json!({ "url": echo.url(), "observe": observe }))
+        request_action(json!({ "url": echo.url(), "observe": observe }))
     };
     let marker = observe("idempotency-key");
-    done(marker.observe().await)?;
-    // Behind the head of the answer and its first line.
+    expect_done(marker.observe().await)?;
+    // Cut the response after its headers and the first line of the body.
     proxy.set(Mode::DropAfter(190)).await?;
-    done(observe("GET /state").observe().await)?;
-    let reason = unseen(marker.observe().await)?;
+    expect_done(observe("GET /state").observe().await)?;
+    let reason = expect_unobservable(marker.observe().await)?;
     ensure!(reason.contains("broke off"), "{reason}");
     ensure!(matches!(marker.verify_once().await, Verified::NotYet { .. }), "a part proves nothing");
 
-    // What comes after 64 KiB is not read.
+    // Only the first 64 KiB are read.
     proxy.set(Mode::Pass).await?;
-    for (padding, seen) in [(60 * 1024, true), (64 * 1024, false)] {
-        echo.pad(padding);
-        if seen {
-            done(marker.observe().await)?;
-            before(observe("not there").observe().await)?;
+    for (padding, within_limit) in [(60 * 1024, true), (64 * 1024, false)] {
+        echo.set_padding(padding);
+        if within_limit {
+            expect_done(marker.observe().await)?;
+            expect_not_done(observe("not there").observe().await)?;
         } else {
-            unseen(marker.observe().await)?;
+            expect_unobservable(marker.observe().await)?;
         }
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn only_what_was_not_sent_is_a_refusal_of_the_network() -> Result<()> {
-    let echo = Echo::start(200).await?;
+async fn network_error_is_refusal_only_before_send() -> Result<()> {
+    let echo = EchoServer::start(200).await?;
     let proxy = Proxy::to_port(echo.port).await?;
-    let (_file, url) = secret(&format!("http://user:{CANARY}@127.0.0.1:{}/{CANARY}", proxy.port()))?;
-    let subject = request(json!({ "url": url })).within(Duration::from_secs(1));
+    let (_file, url) = secret_file(&format!("http://user:{CANARY}@127.0.0.1:{}/{CANARY}", proxy.port()))?;
+    let action = request_action(json!({ "url": url })).with_timeout(Duration::from_secs(1));
     proxy.set(Mode::Refuse).await?;
-    refused(subject.apply().await, true)?;
-    assert_eq!(echo.count(), 0);
-    proxy.set(Mode::LoseAnswers).await?;
-    unknown(subject.apply().await)?;
-    assert_eq!(echo.count(), 1, "it was done, and once");
+    expect_refused(action.apply().await, true)?;
+    assert_eq!(echo.request_count(), 0);
+    proxy.set(Mode::DropResponses).await?;
+    expect_unknown(action.apply().await)?;
+    assert_eq!(echo.request_count(), 1, "it was done, and once");
     proxy.set(Mode::DropAfter(5)).await?;
-    unknown(subject.apply().await)?;
+    expect_unknown(action.apply().await)?;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_request_that_cannot_be_made_is_refused_with_its_reason() -> Result<()> {
-    let echo = Echo::start(200).await?;
+async fn invalid_request_is_refused_with_reason() -> Result<()> {
+    let echo = EchoServer::start(200).await?;
     let missing = json!({ "env": "FAILOVERD_TEST_NOT_SET" });
-    let reason = refused(request(json!({ "url": echo.url(), "headers": { "x": missing } })).apply().await, false)?;
+    let reason =
+        expect_refused(request_action(json!({ "url": echo.url(), "headers": { "x": missing } })).apply().await, false)?;
     ensure!(reason.contains("FAILOVERD_TEST_NOT_SET is not set"), "{reason}");
-    let (_file, unfit) = secret(&format!("{CANARY}\u{7f}\ncr"))?;
-    refused(request(json!({ "url": echo.url(), "headers": { "x": unfit } })).apply().await, false)?;
-    let (_file, url) = secret(&format!("no-scheme-{CANARY}"))?;
-    refused(request(json!({ "url": url })).apply().await, false)?;
-    refused(request(json!({ "url": echo.url(), "ca_file": "/nonexistent" })).apply().await, false)?;
-    let denied = request(json!({ "url": echo.url() })).overtaken();
+    let (_file, invalid_header) = secret_file(&format!("{CANARY}\u{7f}\ncr"))?;
+    expect_refused(
+        request_action(json!({ "url": echo.url(), "headers": { "x": invalid_header } })).apply().await,
+        false,
+    )?;
+    let (_file, url) = secret_file(&format!("no-scheme-{CANARY}"))?;
+    expect_refused(request_action(json!({ "url": url })).apply().await, false)?;
+    expect_refused(request_action(json!({ "url": echo.url(), "ca_file": "/nonexistent" })).apply().await, false)?;
+    let denied = request_action(json!({ "url": echo.url() })).overtaken();
     denied.apply().await.expect_err("overtaken");
-    let late = request(json!({ "url": echo.url() })).within(Duration::ZERO);
+    let late = request_action(json!({ "url": echo.url() })).with_timeout(Duration::ZERO);
     let context = late.context.clone();
-    refused(late.apply_at(&context).await, true)?;
-    assert_eq!((echo.count(), denied.permits.asked()), (0, 1));
+    expect_refused(late.apply_at(&context).await, true)?;
+    assert_eq!((echo.request_count(), denied.permits.request_count()), (0, 1));
     Ok(())
 }
 
-/// A body that answers 200 and says that it failed.
+/// Covers servers that return 200 with a failure in the body.
 #[tokio::test]
-async fn the_body_of_an_answer_has_to_be_as_expected() -> Result<()> {
-    let echo = Echo::start(200).await?;
+async fn response_body_must_match_expectation() -> Result<()> {
+    let echo = EchoServer::start(200).await?;
     let body = json!({ "state": "drained", "nodes": { "left": 0 } });
-    let expecting = |expect: Value, more: Value| {
+    let expecting = |expect: Value, overrides: Value| {
         let mut params = json!({ "url": echo.url(), "method": "PUT", "body": body.to_string(), "expect": expect });
-        params.as_object_mut().expect("a table").extend(more.as_object().expect("a table").clone());
-        request(params)
+        params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        request_action(params)
     };
-    accepted(expecting(json!({ "contains": "\"drained\"" }), json!({})).apply().await)?;
-    let reason = refused(expecting(json!({ "contains": "not there" }), json!({})).apply().await, true)?;
+    expect_accepted(expecting(json!({ "contains": "\"drained\"" }), json!({})).apply().await)?;
+    let reason = expect_refused(expecting(json!({ "contains": "not there" }), json!({})).apply().await, true)?;
     ensure!(reason.contains("the body does not contain `not there`"), "{reason}");
-    let once = json!({ "idempotent": false });
-    unknown(expecting(json!({ "contains": "not there" }), once).apply().await)?;
-    // The server quotes the head of the request before its body: that is not JSON.
-    let reason = refused(expecting(json!({ "json": { "/state": "drained" } }), json!({})).apply().await, true)?;
+    let non_idempotent = json!({ "idempotent": false });
+    expect_unknown(expecting(json!({ "contains": "not there" }), non_idempotent).apply().await)?;
+    // The server echoes the request head before the body, so the response is not JSON.
+    let reason = expect_refused(expecting(json!({ "json": { "/state": "drained" } }), json!({})).apply().await, true)?;
     ensure!(reason.contains("not JSON"), "{reason}");
     Ok(())
 }
 
-/// A server that answers with this JSON.
-async fn says(value: Value) -> Result<String> {
+/// Starts a server that returns this JSON, and returns its URL.
+async fn start_json_server(value: Value) -> Result<String> {
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
     let url = format!("http://{}", listener.local_addr()?);
     let app = axum::Router::new().fallback(move || async move { axum::Json(value) });
@@ -279,66 +285,70 @@ async fn says(value: Value) -> Result<String> {
 }
 
 #[tokio::test]
-async fn values_of_a_json_answer_are_compared_and_handed_on() -> Result<()> {
-    let (_file, token) = secret(CANARY)?;
-    let url =
-        says(json!({ "state": "up", "n": 2.0, "at": { "host": "db.example" }, "secret": CANARY, "list": [] })).await?;
+async fn json_values_are_checked_and_exported_as_outputs() -> Result<()> {
+    let (_file, token) = secret_file(CANARY)?;
+    let url = start_json_server(
+        json!({ "state": "up", "n": 2.0, "at": { "host": "db.example" }, "secret": CANARY, "list": [] }),
+    )
+    .await?;
     let expect = |json: Value| {
-        request(json!({
+        request_action(json!({
             "url": url, "idempotent": true, "expect": { "json": json }, "headers": { "x-token": token },
         }))
     };
-    accepted(expect(json!({ "/state": "up", "/n": 2 })).apply().await)?;
-    let reason = refused(expect(json!({ "/state": "down" })).apply().await, true)?;
+    expect_accepted(expect(json!({ "/state": "up", "/n": 2 })).apply().await)?;
+    let reason = expect_refused(expect(json!({ "/state": "down" })).apply().await, true)?;
     ensure!(reason.contains("/state is \"up\", not \"down\""), "{reason}");
-    refused(expect(json!({ "/missing": 1 })).apply().await, true)?;
+    expect_refused(expect(json!({ "/missing": 1 })).apply().await, true)?;
 
-    let handing = |outputs: Value| {
-        request(json!({
+    let with_outputs = |outputs: Value| {
+        request_action(json!({
             "url": url, "method": "GET", "outputs": outputs, "headers": { "x-token": token },
         }))
     };
-    let subject = handing(json!({ "host": "/at/host", "count": "/n" }));
-    accepted(subject.apply().await)?;
-    let Verified::Yes { outputs, .. } = subject.verify_once().await else { anyhow::bail!("not verified") };
+    let action = with_outputs(json!({ "host": "/at/host", "count": "/n" }));
+    expect_accepted(action.apply().await)?;
+    let Verified::Yes { outputs, .. } = action.verify_once().await else { anyhow::bail!("not verified") };
     assert_eq!(
         outputs.into_iter().collect::<Vec<_>>(),
         [("count".into(), "2.0".into()), ("host".into(), "db.example".into())]
     );
-    for (pointer, why) in [("/secret", "holds a secret"), ("/list", "no text"), ("/missing", "there is no /missing")] {
-        let Verified::NotYet { evidence } = handing(json!({ "x": pointer })).verify_once().await else {
+    for (pointer, expected) in
+        [("/secret", "holds a secret"), ("/list", "no text"), ("/missing", "there is no /missing")]
+    {
+        let Verified::NotYet { evidence } = with_outputs(json!({ "x": pointer })).verify_once().await else {
             anyhow::bail!("{pointer} was handed on")
         };
-        ensure!(evidence.contains(why), "{evidence}");
+        ensure!(evidence.contains(expected), "{evidence}");
     }
     let observe = json!({ "url": url, "contains": "up" });
     let outputs = json!({ "host": "/at/host" });
     let params = json!({ "url": url, "observe": observe, "outputs": outputs, "headers": { "x-token": token } });
-    let subject = request(params);
-    let Verified::Yes { outputs, .. } = subject.verify_once().await else { anyhow::bail!("not verified") };
+    let action = request_action(params);
+    let Verified::Yes { outputs, .. } = action.verify_once().await else { anyhow::bail!("not verified") };
     assert_eq!(outputs["host"], "db.example");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_busy_server_is_given_the_time_that_it_asks_for() -> Result<()> {
-    let echo = Echo::start(429).await?;
-    echo.retry_after(true);
-    let subject = request(json!({ "url": echo.url(), "idempotent": true }));
-    let began = std::time::Instant::now();
-    refused(subject.apply().await, true)?;
-    echo.answer(503);
-    unknown(subject.apply().await)?;
-    ensure!(began.elapsed() >= Duration::from_secs(2), "{:?}", began.elapsed());
-    // Not longer than the step has time; and nobody else's header is heeded.
-    let began = std::time::Instant::now();
-    refused(request(json!({ "url": says_busy().await? })).apply().await, true)?;
-    ensure!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+async fn retry_after_is_honoured() -> Result<()> {
+    let echo = EchoServer::start(429).await?;
+    echo.set_retry_after(true);
+    let action = request_action(json!({ "url": echo.url(), "idempotent": true }));
+    let started = std::time::Instant::now();
+    expect_refused(action.apply().await, true)?;
+    echo.set_status(503);
+    expect_unknown(action.apply().await)?;
+    ensure!(started.elapsed() >= Duration::from_secs(2), "{:?}", started.elapsed());
+    // The wait is limited by the step's remaining time, and no other header affects it.
+    let started = std::time::Instant::now();
+    expect_refused(request_action(json!({ "url": start_busy_server().await? })).apply().await, true)?;
+    ensure!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
     Ok(())
 }
 
-/// A server that wants to be left alone for an hour.
-async fn says_busy() -> Result<String> {
+/// Starts a server that returns 429 with a `Retry-After` of one hour.
+async fn start_busy_server() -> Result<String> {
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
     let url = format!("http://{}", listener.local_addr()?);
     let busy = async || (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "3600")], "busy");

@@ -3,42 +3,45 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use super::{Subject, aws, before, done, impossible, refused, unknown, unseen};
-use crate::fleet::moto::{Fault, Kind, Moto};
+use super::{
+    ActionUnderTest, aws_clients, expect_done, expect_impossible, expect_not_done, expect_refused, expect_unknown,
+    expect_unobservable,
+};
+use crate::fleet::moto::{Fault, FaultKind, Moto};
 
 const EAST: &str = "us-east-1";
-const UPDATE: &str = "UpdateAccessKey";
+const UPDATE_ACCESS_KEY: &str = "UpdateAccessKey";
 
 #[tokio::test]
-async fn a_leaked_key_works_no_more() -> Result<()> {
+async fn access_key_is_deactivated() -> Result<()> {
     let moto = Moto::start().await?;
     moto.query("iam", EAST, "CreateUser", &[("UserName", "deploy")]).await?;
-    let made = moto.cli(EAST, &["iam", "create-access-key", "--user-name", "deploy"]).await?;
-    let key = made["AccessKey"]["AccessKeyId"].as_str().context("a key")?.to_owned();
-    let clients = aws(moto.port());
-    let of = |user: &str, key: &str| {
-        Subject::new("iam.deactivate_access_key", json!({ "user": user, "access_key_id": key }), &clients)
+    let created = moto.cli(EAST, &["iam", "create-access-key", "--user-name", "deploy"]).await?;
+    let key = created["AccessKey"]["AccessKeyId"].as_str().context("a key")?.to_owned();
+    let clients = aws_clients(moto.port());
+    let deactivate = |user: &str, key: &str| {
+        ActionUnderTest::new("iam.deactivate_access_key", json!({ "user": user, "access_key_id": key }), &clients)
     };
-    let subject = of("deploy", &key);
-    before(subject.observe().await)?;
-    for (fault, again) in [(Fault::new(Kind::Throttle), true), (Fault::new(Kind::AccessDenied), false)] {
-        moto.fault(fault.action(UPDATE).times(1)).await?;
-        refused(subject.apply().await, again)?;
+    let action = deactivate("deploy", &key);
+    expect_not_done(action.observe().await)?;
+    for (fault, retryable) in [(Fault::new(FaultKind::Throttle), true), (Fault::new(FaultKind::AccessDenied), false)] {
+        moto.inject_fault(fault.action(UPDATE_ACCESS_KEY).times(1)).await?;
+        expect_refused(action.apply().await, retryable)?;
     }
-    of("deploy", &key).overtaken().apply().await.expect_err("the epoch was overtaken");
-    moto.fault(Fault::new(Kind::SuccessThenReset).action(UPDATE).times(1)).await?;
-    unknown(subject.apply().await)?;
-    done(subject.observe().await)?;
-    subject.verify().await?;
-    let seen = moto.cli(EAST, &["iam", "list-access-keys", "--user-name", "deploy"]).await?;
-    assert_eq!(seen["AccessKeyMetadata"][0]["Status"], "Inactive");
-    let none = "AKIAIOSFODNN7EXAMPLE";
-    for (user, key, why) in [("deploy", none, "no access key"), ("nobody", none, "NoSuchEntity")] {
-        let reason = impossible(of(user, key).observe().await)?;
-        ensure!(reason.contains(why), "{reason}");
+    deactivate("deploy", &key).overtaken().apply().await.expect_err("the epoch was overtaken");
+    moto.inject_fault(Fault::new(FaultKind::SuccessThenReset).action(UPDATE_ACCESS_KEY).times(1)).await?;
+    expect_unknown(action.apply().await)?;
+    expect_done(action.observe().await)?;
+    action.verify().await?;
+    let listed = moto.cli(EAST, &["iam", "list-access-keys", "--user-name", "deploy"]).await?;
+    assert_eq!(listed["AccessKeyMetadata"][0]["Status"], "Inactive");
+    let unknown_key = "AKIAIOSFODNN7EXAMPLE";
+    for (user, key, expected) in [("deploy", unknown_key, "no access key"), ("nobody", unknown_key, "NoSuchEntity")] {
+        let reason = expect_impossible(deactivate(user, key).observe().await)?;
+        ensure!(reason.contains(expected), "{reason}");
     }
-    refused(of("deploy", none).apply().await, false)?;
-    moto.fault(Fault::new(Kind::Error500).action("ListAccessKeys").times(1)).await?;
-    unseen(subject.observe().await)?;
+    expect_refused(deactivate("deploy", unknown_key).apply().await, false)?;
+    moto.inject_fault(Fault::new(FaultKind::Error500).action("ListAccessKeys").times(1)).await?;
+    expect_unobservable(action.observe().await)?;
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! `kubernetes.scale`: the same against the real API server and the stand-in, and faults against
-//! the stand-in alone.
+//! `kubernetes.scale`: the same checks against the real API server and the fake, plus fault injection against the fake.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,336 +9,357 @@ use kernel::model::{Observed, Verified};
 use kube::Api;
 use serde_json::{Value, json};
 
-use super::{Subject, accepted, before, clients, done, impossible, refused, unknown, unseen};
+use super::{
+    ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
+    expect_unknown, expect_unobservable,
+};
 use crate::fleet::kube::{ADMIN, BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
-use crate::fleet::kube_standin::{Fault, KubeStandIn};
+use crate::fleet::kube_standin::{FakeApiServer, Fault};
 
 const KIND: &str = "kubernetes.scale";
-const SPACE: &str = "shop";
+const NAMESPACE: &str = "shop";
 
-fn scale(kube: &Kube, name: &str, replicas: u32) -> Subject {
+fn scale(kube: &Kube, name: &str, replicas: u32) -> ActionUnderTest {
     scale_as(kube, BACKUP_CONTEXT, name, replicas)
 }
 
-fn scale_as(kube: &Kube, context: &str, name: &str, replicas: u32) -> Subject {
+fn scale_as(kube: &Kube, context: &str, name: &str, replicas: u32) -> ActionUnderTest {
     let params = json!({
         "kubeconfig": kube.kubeconfig(), "context": context,
-        "deployment": format!("{SPACE}/{name}"), "replicas": replicas,
+        "deployment": format!("{NAMESPACE}/{name}"), "replicas": replicas,
     });
-    Subject::new(KIND, params, &Arc::new(clients()))
+    ActionUnderTest::new(KIND, params, &Arc::new(clients()))
 }
 
-async fn deployment(kube: &Kube, name: &str) -> Result<Deployment> {
-    let api: Api<Deployment> = Api::namespaced(kube.client(BACKUP_CONTEXT).await?, SPACE);
+async fn get_deployment(kube: &Kube, name: &str) -> Result<Deployment> {
+    let api: Api<Deployment> = Api::namespaced(kube.client(BACKUP_CONTEXT).await?, NAMESPACE);
     Ok(api.get(name).await?)
 }
 
-async fn epoch(kube: &Kube, name: &str) -> Result<Option<String>> {
-    let annotations = deployment(kube, name).await?.metadata.annotations.unwrap_or_default();
+async fn epoch_annotation(kube: &Kube, name: &str) -> Result<Option<String>> {
+    let annotations = get_deployment(kube, name).await?.metadata.annotations.unwrap_or_default();
     Ok(annotations.get("failoverd/epoch").cloned())
 }
 
-async fn scales(kube: &Kube) -> Result<()> {
-    kube.create_deployment(SPACE, "api", 1).await?;
-    kube.wait_ready(SPACE, "api", 1, super::SOON).await?;
-    let subject = scale(kube, "api", 3);
+async fn check_scale_up(kube: &Kube) -> Result<()> {
+    kube.create_deployment(NAMESPACE, "api", 1).await?;
+    kube.wait_ready(NAMESPACE, "api", 1, super::WAIT_TIMEOUT).await?;
+    let action = scale(kube, "api", 3);
     kube.set_ready_delay(Duration::MAX);
-    let stood = before(subject.observe().await)?;
-    assert_eq!(stood["replicas"], 1);
-    accepted(subject.apply().await)?;
-    ensure!(matches!(subject.observe().await, Observed::InProgress { .. }), "not ready yet");
-    ensure!(matches!(subject.verify_once().await, Verified::NotYet { .. }), "not ready yet");
+    let prior_state = expect_not_done(action.observe().await)?;
+    assert_eq!(prior_state["replicas"], 1);
+    expect_accepted(action.apply().await)?;
+    ensure!(matches!(action.observe().await, Observed::InProgress { .. }), "not ready yet");
+    ensure!(matches!(action.verify_once().await, Verified::NotYet { .. }), "not ready yet");
     kube.set_ready_delay(Duration::ZERO);
-    subject.verify().await?;
-    done(subject.observe().await)?;
-    assert_eq!((kube.replicas(SPACE, "api").await?, epoch(kube, "api").await?.as_deref()), (3, Some("5")));
-    // Again: nothing is called. More is left alone.
-    accepted(subject.apply().await)?;
-    accepted(scale(kube, "api", 2).apply().await)?;
-    assert_eq!((kube.replicas(SPACE, "api").await?, subject.permits.asked()), (3, 1));
+    action.verify().await?;
+    expect_done(action.observe().await)?;
+    assert_eq!(
+        (kube.replicas(NAMESPACE, "api").await?, epoch_annotation(kube, "api").await?.as_deref()),
+        (3, Some("5"))
+    );
+    // A repeated apply makes no call, and a higher replica count is kept.
+    expect_accepted(action.apply().await)?;
+    expect_accepted(scale(kube, "api", 2).apply().await)?;
+    assert_eq!((kube.replicas(NAMESPACE, "api").await?, action.permits.request_count()), (3, 1));
 
-    accepted(subject.compensate(&stood).await)?;
-    assert_eq!(kube.replicas(SPACE, "api").await?, 1);
-    accepted(subject.compensate(&stood).await)?;
-    assert_eq!(subject.permits.asked(), 2, "it stands as before");
-    refused(subject.compensate(&Value::Null).await, false)?;
-    stops(kube).await
+    expect_accepted(action.compensate(&prior_state).await)?;
+    assert_eq!(kube.replicas(NAMESPACE, "api").await?, 1);
+    expect_accepted(action.compensate(&prior_state).await)?;
+    assert_eq!(action.permits.request_count(), 2, "it stands as before");
+    expect_refused(action.compensate(&Value::Null).await, false)?;
+    check_scale_to_zero(kube).await
 }
 
-/// `exact` scales down too, and waits until the others are gone.
-async fn stops(kube: &Kube) -> Result<()> {
-    kube.create_deployment(SPACE, "jobs", 2).await?;
-    kube.wait_ready(SPACE, "jobs", 2, super::SOON).await?;
+/// With `exact`, the action also scales down and waits until the surplus pods are gone.
+async fn check_scale_to_zero(kube: &Kube) -> Result<()> {
+    kube.create_deployment(NAMESPACE, "jobs", 2).await?;
+    kube.wait_ready(NAMESPACE, "jobs", 2, super::WAIT_TIMEOUT).await?;
     let params = json!({
         "kubeconfig": kube.kubeconfig(), "context": BACKUP_CONTEXT,
-        "deployment": format!("{SPACE}/jobs"), "replicas": 0, "exact": true,
+        "deployment": format!("{NAMESPACE}/jobs"), "replicas": 0, "exact": true,
     });
-    let subject = Subject::new(KIND, params, &Arc::new(clients()));
-    let stood = before(subject.observe().await)?;
-    assert_eq!(stood["replicas"], 2);
-    subject.run().await?;
-    assert_eq!(kube.replicas(SPACE, "jobs").await?, 0);
-    let evidence = done(subject.observe().await)?;
+    let action = ActionUnderTest::new(KIND, params, &Arc::new(clients()));
+    let prior_state = expect_not_done(action.observe().await)?;
+    assert_eq!(prior_state["replicas"], 2);
+    action.run().await?;
+    assert_eq!(kube.replicas(NAMESPACE, "jobs").await?, 0);
+    let evidence = expect_done(action.observe().await)?;
     ensure!(evidence.contains("0 of 0"), "{evidence}");
-    accepted(subject.compensate(&stood).await)?;
-    assert_eq!(kube.replicas(SPACE, "jobs").await?, 2);
+    expect_accepted(action.compensate(&prior_state).await)?;
+    assert_eq!(kube.replicas(NAMESPACE, "jobs").await?, 2);
     Ok(())
 }
 
-async fn refuses(kube: &Kube) -> Result<()> {
-    kube.create_deployment(SPACE, "web", 1).await?;
+async fn check_refusals(kube: &Kube) -> Result<()> {
+    kube.create_deployment(NAMESPACE, "web", 1).await?;
     let missing = scale(kube, "nothing", 3);
-    let reason = impossible(missing.observe().await)?;
+    let reason = expect_impossible(missing.observe().await)?;
     ensure!(reason.contains("404"), "{reason}");
-    refused(missing.apply().await, false)?;
+    expect_refused(missing.apply().await, false)?;
 
     let reader = scale_as(kube, RESTRICTED_CONTEXT, "web", 3);
-    let stood = before(reader.observe().await)?;
-    let reason = refused(reader.apply().await, false)?;
+    let prior_state = expect_not_done(reader.observe().await)?;
+    let reason = expect_refused(reader.apply().await, false)?;
     ensure!(reason.contains("403") && reason.contains("`patch` on deployments"), "{reason}");
 
-    let nowhere = scale_as(kube, "no-such-context", "web", 3);
-    impossible(nowhere.observe().await)?;
+    let bad_context = scale_as(kube, "no-such-context", "web", 3);
+    expect_impossible(bad_context.observe().await)?;
 
     let overtaken = scale(kube, "web", 3).overtaken();
     overtaken.apply().await.expect_err("overtaken");
-    assert_eq!(kube.replicas(SPACE, "web").await?, 1);
+    assert_eq!(kube.replicas(NAMESPACE, "web").await?, 1);
 
     scale(kube, "web", 3).at_epoch(7).run().await?;
     let old = scale(kube, "web", 5).at_epoch(6);
     ensure!(matches!(old.verify_once().await, Verified::Failed { .. }), "an overtaken run goes on");
-    let reason = refused(old.apply().await, false)?;
+    let reason = expect_refused(old.apply().await, false)?;
     ensure!(reason.contains("fenced by epoch 7"), "{reason}");
-    refused(old.compensate(&stood).await, false)?;
-    impossible(old.observe().await)?;
-    let mut dry = scale(kube, "web", 5).at_epoch(0);
-    dry.context.run = None;
-    before(dry.observe().await)?;
-    assert_eq!((kube.replicas(SPACE, "web").await?, old.permits.asked()), (3, 0));
+    expect_refused(old.compensate(&prior_state).await, false)?;
+    expect_impossible(old.observe().await)?;
+    let mut dry_run = scale(kube, "web", 5).at_epoch(0);
+    dry_run.context.run = None;
+    expect_not_done(dry_run.observe().await)?;
+    assert_eq!((kube.replicas(NAMESPACE, "web").await?, old.permits.request_count()), (3, 0));
 
-    // Somebody else has scaled it since.
+    // Compensation is refused after an external change to the replica count.
     scale(kube, "web", 4).at_epoch(7).run().await?;
-    let reason = refused(scale(kube, "web", 3).at_epoch(7).compensate(&stood).await, false)?;
+    let reason = expect_refused(scale(kube, "web", 3).at_epoch(7).compensate(&prior_state).await, false)?;
     ensure!(reason.contains("somebody else"), "{reason}");
     Ok(())
 }
 
 #[tokio::test]
-async fn against_the_real_api_server() -> Result<()> {
+async fn scales_on_real_api_server() -> Result<()> {
     let kube = Kube::real().await?;
-    scales(&kube).await?;
-    refuses(&kube).await?;
-    renewed_credentials_are_used(&kube).await
+    check_scale_up(&kube).await?;
+    check_refusals(&kube).await?;
+    check_credential_renewal(&kube).await
 }
 
-/// The token is in the kubeconfig, and then in a file that it names.
-async fn renewed_credentials_are_used(kube: &Kube) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (kubeconfig, token) = (folder.path().join("kubeconfig"), folder.path().join("token"));
+/// Covers a token in the kubeconfig, then a token in a file that the kubeconfig refers to.
+async fn check_credential_renewal(kube: &Kube) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (kubeconfig, token) = (dir.path().join("kubeconfig"), dir.path().join("token"));
     let valid = std::fs::read_to_string(kube.kubeconfig())?;
     let params = json!({ "kubeconfig": kubeconfig, "deployment": "shop/api", "replicas": 9 });
-    let subject = Subject::new(KIND, params, &Arc::new(clients()));
+    let action = ActionUnderTest::new(KIND, params, &Arc::new(clients()));
     let rejected = async || {
-        let reason = impossible(subject.observe().await)?;
+        let reason = expect_impossible(action.observe().await)?;
         ensure!(reason.contains("renew its token") && !reason.contains("is needed"), "{reason}");
         Ok(())
     };
     std::fs::write(&kubeconfig, valid.replace(ADMIN.1, "expired"))?;
     rejected().await?;
     std::fs::write(&kubeconfig, &valid)?;
-    before(subject.observe().await)?;
+    expect_not_done(action.observe().await)?;
 
     std::fs::write(&token, "expired")?;
     std::fs::write(&kubeconfig, valid.replace(&format!("token: \"{}\"", ADMIN.1), "tokenFile: token"))?;
     rejected().await?;
     std::fs::write(&token, ADMIN.1)?;
-    before(subject.observe().await)?;
+    expect_not_done(action.observe().await)?;
 
-    // What is half written, or what anybody may have written, does not replace a client that works.
+    // A partially written or world-writable kubeconfig does not replace a working client.
     std::fs::write(&kubeconfig, "clusters: [")?;
-    before(subject.observe().await)?;
+    expect_not_done(action.observe().await)?;
     std::fs::write(&kubeconfig, valid.replace(ADMIN.1, "planted"))?;
     std::fs::set_permissions(&kubeconfig, std::os::unix::fs::PermissionsExt::from_mode(0o666))?;
-    before(subject.observe().await).map(drop)
+    expect_not_done(action.observe().await).map(drop)
 }
 
 #[tokio::test]
-async fn against_the_stand_in() -> Result<()> {
-    let kube = Kube::stand_in().await?;
-    scales(&kube).await?;
-    refuses(&kube).await
+async fn scales_on_fake_api_server() -> Result<()> {
+    let kube = Kube::fake().await?;
+    check_scale_up(&kube).await?;
+    check_refusals(&kube).await
 }
 
-async fn stand_in() -> Result<Kube> {
-    let kube = Kube::stand_in().await?;
-    kube.create_deployment(SPACE, "api", 1).await?;
+async fn start_fake() -> Result<Kube> {
+    let kube = Kube::fake().await?;
+    kube.create_deployment(NAMESPACE, "api", 1).await?;
     Ok(kube)
 }
 
-fn faults(kube: &Kube) -> &KubeStandIn {
+fn fake_server(kube: &Kube) -> &FakeApiServer {
     match kube {
-        Kube::StandIn(stand_in) => stand_in,
+        Kube::Fake(fake) => fake,
         Kube::Real(_) => unreachable!("only the stand-in has faults"),
     }
 }
 
-fn patches(kube: &Kube) -> usize {
-    faults(kube).seen().iter().filter(|seen| seen.verb == "patch").count()
+fn patch_count(kube: &Kube) -> usize {
+    fake_server(kube).recorded_requests().iter().filter(|request| request.verb == "patch").count()
 }
 
 #[tokio::test]
-async fn what_is_refused_is_known_not_to_be_done() -> Result<()> {
-    let kube = stand_in().await?;
-    let subject = scale(&kube, "api", 3);
-    for (fault, again) in
+async fn rejected_patch_is_a_refusal() -> Result<()> {
+    let kube = start_fake().await?;
+    let action = scale(&kube, "api", 3);
+    for (fault, retryable) in
         [(Fault::Throttled { retry_after: 60 }, true), (Fault::Error(401), false), (Fault::Error(422), false)]
     {
-        faults(&kube).inject(fault.on("patch", "/api").times(1));
-        refused(subject.apply().await, again)?;
+        fake_server(&kube).inject(fault.on("patch", "/api").times(1));
+        expect_refused(action.apply().await, retryable)?;
     }
-    assert_eq!((patches(&kube), kube.replicas(SPACE, "api").await?), (3, 1));
+    assert_eq!((patch_count(&kube), kube.replicas(NAMESPACE, "api").await?), (3, 1));
     Ok(())
 }
 
 #[tokio::test]
-async fn failed_discovery_does_not_hold_a_scale_back() -> Result<()> {
-    let kube = stand_in().await?;
-    faults(&kube).inject(Fault::Error(503).on("get", "/apis"));
-    let subject = scale(&kube, "api", 3);
-    before(subject.observe().await)?;
-    ensure!(accepted(subject.apply().await)?.contains("KEDA may undo it"));
-    assert_eq!(kube.replicas(SPACE, "api").await?, 3);
+async fn failed_discovery_does_not_block_scaling() -> Result<()> {
+    let kube = start_fake().await?;
+    fake_server(&kube).inject(Fault::Error(503).on("get", "/apis"));
+    let action = scale(&kube, "api", 3);
+    expect_not_done(action.observe().await)?;
+    ensure!(expect_accepted(action.apply().await)?.contains("KEDA may undo it"));
+    assert_eq!(kube.replicas(NAMESPACE, "api").await?, 3);
     Ok(())
 }
 
 #[tokio::test]
 async fn throttled_request_is_sent_again_after_retry_after() -> Result<()> {
-    let kube = stand_in().await?;
-    let subject = scale(&kube, "api", 3);
-    faults(&kube).inject(Fault::Overloaded { retry_after: 2 }.on("patch", "/api").times(2));
+    let kube = start_fake().await?;
+    let action = scale(&kube, "api", 3);
+    fake_server(&kube).inject(Fault::Overloaded { retry_after: 2 }.on("patch", "/api").times(2));
     let started = Instant::now();
-    accepted(subject.apply().await)?;
+    expect_accepted(action.apply().await)?;
     ensure!(started.elapsed() >= Duration::from_secs(4), "{:?}", started.elapsed());
-    assert_eq!(kube.replicas(SPACE, "api").await?, 3);
-    assert_eq!(patches(&kube), usize::try_from(subject.permits.asked())?, "each attempt has a permit of its own");
+    assert_eq!(kube.replicas(NAMESPACE, "api").await?, 3);
+    assert_eq!(
+        patch_count(&kube),
+        usize::try_from(action.permits.request_count())?,
+        "each attempt has a permit of its own"
+    );
 
-    // Longer than a read may take, but not than the step.
-    faults(&kube).inject(Fault::Overloaded { retry_after: 10 }.on("get", "/api").times(1));
+    // The delay exceeds the read timeout, but not the step's timeout.
+    fake_server(&kube).inject(Fault::Overloaded { retry_after: 10 }.on("get", "/api").times(1));
     let started = Instant::now();
-    before(scale(&kube, "api", 4).observe().await)?;
+    expect_not_done(scale(&kube, "api", 4).observe().await)?;
     ensure!(started.elapsed() >= Duration::from_secs(10), "{:?}", started.elapsed());
     Ok(())
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_is_resolved_by_observing() -> Result<()> {
-    let kube = stand_in().await?;
-    let subject = scale(&kube, "api", 3).within(Duration::from_secs(5));
+async fn unknown_outcome_is_resolved_by_observation() -> Result<()> {
+    let kube = start_fake().await?;
+    let action = scale(&kube, "api", 3).with_timeout(Duration::from_secs(5));
     for fault in [Fault::Error(500), Fault::Error(503), Fault::Error(504), Fault::Html(502), Fault::Hang] {
-        faults(&kube).inject(fault.on("patch", "/api").times(1));
-        unknown(subject.apply().await)?;
-        before(subject.observe().await)?;
+        fake_server(&kube).inject(fault.on("patch", "/api").times(1));
+        expect_unknown(action.apply().await)?;
+        expect_not_done(action.observe().await)?;
     }
-    assert_eq!(patches(&kube), 5, "each was sent once");
-    for (n, fault) in [Fault::HangAfterwards, Fault::ErrorAfterwards(504)].into_iter().enumerate() {
-        let more = 3 + u32::try_from(n)?;
-        let subject = scale(&kube, "api", more).within(Duration::from_secs(5));
-        faults(&kube).inject(fault.on("patch", "/api").times(1));
-        unknown(subject.apply().await)?;
-        subject.verify().await?;
-        done(subject.observe().await)?;
+    assert_eq!(patch_count(&kube), 5, "each was sent once");
+    for (n, fault) in [Fault::ApplyThenHang, Fault::ApplyThenError(504)].into_iter().enumerate() {
+        let replicas = 3 + u32::try_from(n)?;
+        let action = scale(&kube, "api", replicas).with_timeout(Duration::from_secs(5));
+        fake_server(&kube).inject(fault.on("patch", "/api").times(1));
+        expect_unknown(action.apply().await)?;
+        action.verify().await?;
+        expect_done(action.observe().await)?;
     }
-    assert_eq!(patches(&kube), 7, "each was sent once");
+    assert_eq!(patch_count(&kube), 7, "each was sent once");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_look_that_fails_is_not_a_finding() -> Result<()> {
-    let kube = stand_in().await?;
-    let subject = scale(&kube, "api", 3).within(Duration::from_secs(5));
+async fn failed_read_is_unknown() -> Result<()> {
+    let kube = start_fake().await?;
+    let action = scale(&kube, "api", 3).with_timeout(Duration::from_secs(5));
     for fault in [Fault::Error(500), Fault::Html(404), Fault::Hang, Fault::Throttled { retry_after: 60 }] {
-        faults(&kube).inject(fault.clone().on("get", "/api").times(1));
-        unseen(subject.observe().await)?;
-        faults(&kube).inject(fault.on("get", "/api").times(1));
-        refused(subject.apply().await, true)?;
+        fake_server(&kube).inject(fault.clone().on("get", "/api").times(1));
+        expect_unobservable(action.observe().await)?;
+        fake_server(&kube).inject(fault.on("get", "/api").times(1));
+        expect_refused(action.apply().await, true)?;
     }
-    faults(&kube).inject(Fault::Slow(Duration::from_millis(500)).on("get", "/api").times(1));
-    before(subject.observe().await)?;
-    assert_eq!((patches(&kube), subject.permits.asked()), (0, 0));
+    fake_server(&kube).inject(Fault::Slow(Duration::from_millis(500)).on("get", "/api").times(1));
+    expect_not_done(action.observe().await)?;
+    assert_eq!((patch_count(&kube), action.permits.request_count()), (0, 0));
     Ok(())
 }
 
-/// A rollout that is busy writes the object every few moments: that uses up no attempt of the step.
+/// A busy rollout updates the object constantly. The resulting conflicts must not use up the step's attempts.
 #[tokio::test]
-async fn who_meets_a_conflict_looks_again_within_the_call() -> Result<()> {
-    let kube = stand_in().await?;
-    let subject = scale(&kube, "api", 3);
-    faults(&kube).inject(Fault::Error(409).on("patch", "/api").times(2));
-    accepted(subject.apply().await)?;
-    assert_eq!((patches(&kube), kube.replicas(SPACE, "api").await?), (3, 3));
-    assert_eq!(subject.permits.asked(), 3, "each call has a permit of its own");
-    let looks = faults(&kube).seen().iter().filter(|seen| seen.verb == "get" && seen.path.ends_with("/api")).count();
-    ensure!(looks >= 3, "it looks before each of them: {looks}");
+async fn conflict_is_retried_within_the_call() -> Result<()> {
+    let kube = start_fake().await?;
+    let action = scale(&kube, "api", 3);
+    fake_server(&kube).inject(Fault::Error(409).on("patch", "/api").times(2));
+    expect_accepted(action.apply().await)?;
+    assert_eq!((patch_count(&kube), kube.replicas(NAMESPACE, "api").await?), (3, 3));
+    assert_eq!(action.permits.request_count(), 3, "each call has a permit of its own");
+    let reads = fake_server(&kube)
+        .recorded_requests()
+        .iter()
+        .filter(|request| request.verb == "get" && request.path.ends_with("/api"))
+        .count();
+    ensure!(reads >= 3, "it looks before each of them: {reads}");
 
-    // Not for ever: then it is the step's next attempt.
+    // Conflict retries are bounded. After that, the step's next attempt takes over.
     let endless = scale(&kube, "api", 4);
-    faults(&kube).inject(Fault::Error(409).on("patch", "/api"));
-    refused(endless.apply().await, true)?;
-    assert_eq!((patches(&kube), endless.permits.asked()), (3 + 4, 4));
+    fake_server(&kube).inject(Fault::Error(409).on("patch", "/api"));
+    expect_refused(endless.apply().await, true)?;
+    assert_eq!((patch_count(&kube), endless.permits.request_count()), (3 + 4, 4));
     Ok(())
 }
 
-/// Of several objects, those that were changed already are not changed again.
+/// Objects that were already changed are not changed again.
 #[tokio::test]
-async fn a_conflict_in_the_middle_of_several_changes_goes_on_with_the_others() -> Result<()> {
-    let kube = stand_in().await?;
-    kube.create_deployment(SPACE, "jobs", 1).await?;
+async fn conflict_retries_only_unchanged_objects() -> Result<()> {
+    let kube = start_fake().await?;
+    kube.create_deployment(NAMESPACE, "jobs", 1).await?;
     let params = json!({
         "kubeconfig": kube.kubeconfig(), "context": BACKUP_CONTEXT,
-        "deployments": [format!("{SPACE}/api"), format!("{SPACE}/jobs")],
+        "deployments": [format!("{NAMESPACE}/api"), format!("{NAMESPACE}/jobs")],
     });
-    let restart = Subject::new("kubernetes.rollout_restart", params, &Arc::new(clients()));
-    faults(&kube).inject(Fault::Error(409).on("patch", "/jobs").times(1));
-    accepted(restart.apply().await)?;
-    let patched: Vec<String> =
-        faults(&kube).seen().into_iter().filter(|seen| seen.verb == "patch").map(|seen| seen.path).collect();
+    let restart = ActionUnderTest::new("kubernetes.rollout_restart", params, &Arc::new(clients()));
+    fake_server(&kube).inject(Fault::Error(409).on("patch", "/jobs").times(1));
+    expect_accepted(restart.apply().await)?;
+    let patched: Vec<String> = fake_server(&kube)
+        .recorded_requests()
+        .into_iter()
+        .filter(|request| request.verb == "patch")
+        .map(|request| request.path)
+        .collect();
     assert_eq!(patched.iter().filter(|path| path.ends_with("/api")).count(), 1, "{patched:?}");
     assert_eq!(patched.iter().filter(|path| path.ends_with("/jobs")).count(), 2, "{patched:?}");
     Ok(())
 }
 
-/// Whoever lost looks again, and sees whose the object is by then.
+/// The writer that loses the conflict rereads the object and sees its current epoch.
 #[tokio::test]
-async fn of_two_that_write_at_once_the_newer_epoch_prevails() -> Result<()> {
-    for slow in [1, 2] {
-        let kube = stand_in().await?;
-        faults(&kube).inject(Fault::Slow(Duration::from_millis(500)).on("patch", "/api").times(slow));
+async fn newer_epoch_wins_concurrent_writes() -> Result<()> {
+    for slow_patches in [1, 2] {
+        let kube = start_fake().await?;
+        fake_server(&kube).inject(Fault::Slow(Duration::from_millis(500)).on("patch", "/api").times(slow_patches));
         let (older, newer) = (scale(&kube, "api", 3), scale(&kube, "api", 4).at_epoch(6));
         let (older, newer) = tokio::join!(older.apply(), newer.apply());
-        accepted(newer)?;
-        let overtaken = accepted(older.clone()).is_err();
+        expect_accepted(newer)?;
+        let overtaken = expect_accepted(older.clone()).is_err();
         if overtaken {
-            ensure!(refused(older, false)?.contains("fenced by epoch 6"), "not because of the conflict");
+            ensure!(expect_refused(older, false)?.contains("fenced by epoch 6"), "not because of the conflict");
         }
-        assert_eq!((kube.replicas(SPACE, "api").await?, epoch(&kube, "api").await?.as_deref()), (4, Some("6")));
+        assert_eq!(
+            (kube.replicas(NAMESPACE, "api").await?, epoch_annotation(&kube, "api").await?.as_deref()),
+            (4, Some("6"))
+        );
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_was_sent_nothing() -> Result<()> {
-    let kube = stand_in().await?;
-    let gone = scale(&kube, "api", 3);
-    // Keep the kubeconfig, and let the server go.
-    let folder = tempfile::tempdir()?;
-    let copy = folder.path().join("kubeconfig");
+async fn unreachable_server_is_a_retryable_refusal() -> Result<()> {
+    let kube = start_fake().await?;
+    let unused = scale(&kube, "api", 3);
+    // Keep the kubeconfig and stop the server.
+    let dir = tempfile::tempdir()?;
+    let copy = dir.path().join("kubeconfig");
     std::fs::copy(kube.kubeconfig(), &copy)?;
     drop(kube);
-    drop(gone);
+    drop(unused);
     let params = json!({ "kubeconfig": copy, "deployment": "shop/api", "replicas": 3 });
-    let subject = Subject::new(KIND, params, &Arc::new(clients()));
-    let reason = unseen(subject.observe().await)?;
+    let action = ActionUnderTest::new(KIND, params, &Arc::new(clients()));
+    let reason = expect_unobservable(action.observe().await)?;
     ensure!(reason.contains("cannot connect"), "{reason}");
-    refused(subject.apply().await, true)?;
+    expect_refused(action.apply().await, true)?;
     Ok(())
 }

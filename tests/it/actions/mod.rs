@@ -1,5 +1,5 @@
-//! The actions against real counterparts: what they do, and above all what they say when something
-//! goes wrong. No outcome may hold a secret (S14): every one of them is looked through.
+//! Tests the actions against real servers: their effects, and especially their outcomes on failure. Every outcome is
+//! scanned for secrets (S14).
 
 mod address;
 mod arc;
@@ -51,43 +51,43 @@ use serde_json::{Value, json};
 use crate::fleet::{moto, postgres as pg};
 use kernel::model::{ActionSpec, Applied, EffectKind, Epoch, Observed, Outputs, Repeat, Verified};
 
-/// A secret that the tests of this room put wherever one can be.
+/// The secret that these tests use wherever a secret can appear.
 pub const CANARY: &str = "canary-9fQx27";
 
-/// Long enough for anything on a loaded machine.
-pub const SOON: Duration = Duration::from_secs(30);
+/// Timeout for every wait, long enough for a loaded machine.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Says yes or no, and counts how often it was asked.
-pub struct Permits {
+/// An authority that always grants or always denies permits, and counts the requests.
+pub struct FakeAuthority {
     denied: Option<Denied>,
-    asked: AtomicU32,
+    requests: AtomicU32,
 }
 
-impl Permits {
-    /// How often a permit was asked for.
-    pub fn asked(&self) -> u32 {
-        self.asked.load(Ordering::SeqCst)
+impl FakeAuthority {
+    /// Returns the number of permits requested.
+    pub fn request_count(&self) -> u32 {
+        self.requests.load(Ordering::SeqCst)
     }
 }
 
-impl Authority for Permits {
+impl Authority for FakeAuthority {
     fn permit(&self, _epoch: Epoch) -> Result<(), Denied> {
-        self.asked.fetch_add(1, Ordering::SeqCst);
+        self.requests.fetch_add(1, Ordering::SeqCst);
         self.denied.clone().map_or(Ok(()), Err)
     }
 }
 
 /// An action under test, with the context that it is called in.
-pub struct Subject {
+pub struct ActionUnderTest {
     action: Box<dyn AnyAction>,
     pub context: ActionContext,
-    pub permits: Arc<Permits>,
-    /// For each call.
-    pub time: Duration,
+    pub permits: Arc<FakeAuthority>,
+    /// The timeout of each call.
+    pub call_timeout: Duration,
 }
 
-impl Subject {
-    /// The action of `kind` as it is built for epoch 5.
+impl ActionUnderTest {
+    /// Builds the action of this `kind` for epoch 5.
     pub fn new(kind: &str, params: Value, clients: &Arc<Clients>) -> Self {
         let (family, verb) = kind.split_once('.').expect("family.verb");
         let spec = ActionSpec {
@@ -107,7 +107,7 @@ impl Subject {
             params: json!({ family: { verb: params } }),
         };
         let action = failoverd::services::registry::build(&spec, clients).unwrap_or_else(|error| panic!("{error}"));
-        let permits = Arc::new(Permits { denied: None, asked: AtomicU32::new(0) });
+        let permits = Arc::new(FakeAuthority { denied: None, requests: AtomicU32::new(0) });
         let context = ActionContext {
             run: Some("RUN-20261101-001".into()),
             step: "step".into(),
@@ -116,47 +116,48 @@ impl Subject {
             deadline: Instant::now(),
             authority: permits.clone(),
         };
-        Self { action, context, permits, time: SOON }
+        Self { action, context, permits, call_timeout: WAIT_TIMEOUT }
     }
 
-    /// The same under another epoch.
+    /// Sets the epoch.
     pub fn at_epoch(mut self, epoch: u64) -> Self {
         self.context.epoch = Epoch(epoch);
         self
     }
 
-    /// The same without a permit.
+    /// Denies all permits, as if a higher epoch had taken over.
     pub fn overtaken(mut self) -> Self {
         let denied = Denied::Overtaken { ours: self.context.epoch, highest: Epoch(99) };
-        self.permits = Arc::new(Permits { denied: Some(denied), asked: AtomicU32::new(0) });
+        self.permits = Arc::new(FakeAuthority { denied: Some(denied), requests: AtomicU32::new(0) });
         self.context.authority = self.permits.clone();
         self
     }
 
-    /// The same with less time for each call.
-    pub fn within(mut self, time: Duration) -> Self {
-        self.time = time;
+    /// Sets the timeout of each call.
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.call_timeout = timeout;
         self
     }
 
-    fn now(&self) -> ActionContext {
-        ActionContext { deadline: Instant::now() + self.time, ..self.context.clone() }
+    fn fresh_context(&self) -> ActionContext {
+        ActionContext { deadline: Instant::now() + self.call_timeout, ..self.context.clone() }
     }
 
-    /// It must answer before its deadline: else the executor would drop it and learn nothing.
+    /// Awaits a call and scans its outcome for secrets. It must return before its deadline, or the executor would drop
+    /// it and get no outcome.
     async fn call<T: std::fmt::Debug>(&self, phase: &str, call: impl Future<Output = T>) -> T {
-        let outcome = tokio::time::timeout(self.time, call).await;
+        let outcome = tokio::time::timeout(self.call_timeout, call).await;
         let outcome = outcome.unwrap_or_else(|_| panic!("{phase} did not answer within its deadline"));
         assert_no_secret(&format!("{outcome:?}"));
         outcome
     }
 
     pub async fn observe(&self) -> Observed {
-        self.call("observe", self.action.observe(&self.now())).await
+        self.call("observe", self.action.observe(&self.fresh_context())).await
     }
 
     pub async fn apply(&self) -> Result<Applied, Denied> {
-        self.call("apply", self.action.apply(&self.now(), &Value::Null)).await
+        self.call("apply", self.action.apply(&self.fresh_context(), &Value::Null)).await
     }
 
     /// Applies with exactly this context, for example after its deadline.
@@ -165,18 +166,22 @@ impl Subject {
     }
 
     pub async fn compensate(&self, before: &Value) -> Result<Applied, Denied> {
-        self.call("compensate", self.action.compensate(&self.now(), before)).await
+        self.call("compensate", self.action.compensate(&self.fresh_context(), before)).await
     }
 
-    /// The reasons of the readiness findings that are not ready, on one line.
-    pub async fn not_ready(&self) -> String {
+    /// Returns the concatenated reasons of the `not_ready` readiness findings.
+    pub async fn not_ready_reasons(&self) -> String {
         let limits = ReadyLimits {
             certificate_left: Duration::ZERO,
             backup_age: Duration::from_secs(86_400),
             ports: Vec::new(),
         };
-        let look = ReadyContext { context: ActionContext { run: None, ..self.now() }, subject: String::new(), limits };
-        let findings = self.call("ready", self.action.ready(&look)).await;
+        let ready_context = ReadyContext {
+            context: ActionContext { run: None, ..self.fresh_context() },
+            subject: String::new(),
+            limits,
+        };
+        let findings = self.call("ready", self.action.ready(&ready_context)).await;
         findings
             .iter()
             .filter(|finding| finding.verdict.name() == "not_ready")
@@ -189,113 +194,119 @@ impl Subject {
     }
 
     pub async fn verify_once(&self) -> Verified {
-        self.call("verify", self.action.verify(&self.now())).await
+        self.call("verify", self.action.verify(&self.fresh_context())).await
     }
 
-    /// Verifies as the executor does, until it is there.
+    /// Polls verification, as the executor does, until it succeeds. Returns the evidence.
     pub async fn verify(&self) -> Result<String> {
-        self.yields().await.map(|(evidence, _)| evidence)
+        self.verify_with_outputs().await.map(|(evidence, _)| evidence)
     }
 
-    /// The same, with what later steps are handed.
-    pub async fn yields(&self) -> Result<(String, Outputs)> {
-        let until = Instant::now() + SOON;
+    /// Like `verify`, but also returns the outputs for later steps.
+    pub async fn verify_with_outputs(&self) -> Result<(String, Outputs)> {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             match self.verify_once().await {
                 Verified::Yes { evidence, outputs } => return Ok((evidence, outputs)),
                 Verified::Failed { reason } | Verified::Lost { reason } => bail!("failed: {reason}"),
-                Verified::NotYet { evidence } if Instant::now() > until => bail!("not yet: {evidence}"),
+                Verified::NotYet { evidence } if Instant::now() > deadline => bail!("not yet: {evidence}"),
                 Verified::NotYet { .. } => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         }
     }
 
-    /// A step as the executor walks it: observe, apply, verify. Returns what stood before.
+    /// Runs the step as the executor does: observe, apply, verify. Returns the prior state.
     pub async fn run(&self) -> Result<Value> {
-        let before = before(self.observe().await)?;
-        accepted(self.apply().await)?;
+        let before = expect_not_done(self.observe().await)?;
+        expect_accepted(self.apply().await)?;
         self.verify().await?;
         Ok(before)
     }
 }
 
-/// What stood before, where it can be done.
-pub fn before(observed: Observed) -> Result<Value> {
+/// Expects `NotDone` and returns the prior state.
+pub fn expect_not_done(observed: Observed) -> Result<Value> {
     match observed {
         Observed::NotDone { before, .. } => Ok(before),
         other => bail!("not `NotDone`: {other:?}"),
     }
 }
 
-/// The evidence of what is done.
-pub fn done(observed: Observed) -> Result<String> {
+/// Expects `Done` and returns the evidence.
+pub fn expect_done(observed: Observed) -> Result<String> {
     match observed {
         Observed::Done { evidence } => Ok(evidence),
         other => bail!("not `Done`: {other:?}"),
     }
 }
 
-/// Why it cannot be done.
-pub fn impossible(observed: Observed) -> Result<String> {
+/// Expects `Impossible` and returns the reason.
+pub fn expect_impossible(observed: Observed) -> Result<String> {
     match observed {
         Observed::Impossible { reason } => Ok(reason),
         other => bail!("not `Impossible`: {other:?}"),
     }
 }
 
-/// Why we could not look.
-pub fn unseen(observed: Observed) -> Result<String> {
+/// Expects an `Unknown` observation and returns the reason.
+pub fn expect_unobservable(observed: Observed) -> Result<String> {
     match observed {
         Observed::Unknown { reason } => Ok(reason),
         other => bail!("not `Unknown`: {other:?}"),
     }
 }
 
-/// The evidence of what was taken.
-pub fn accepted(applied: Result<Applied, Denied>) -> Result<String> {
+/// Expects `Accepted` and returns the evidence.
+pub fn expect_accepted(applied: Result<Applied, Denied>) -> Result<String> {
     match applied? {
         Applied::Accepted { evidence } => Ok(evidence),
         other => bail!("not `Accepted`: {other:?}"),
     }
 }
 
-/// Why it was refused; `again`: may it be accepted later?
-pub fn refused(applied: Result<Applied, Denied>, again: bool) -> Result<String> {
+/// Expects `Refused` and returns the reason. `retryable` is true if a later attempt may be accepted.
+pub fn expect_refused(applied: Result<Applied, Denied>, retryable: bool) -> Result<String> {
     match applied? {
-        Applied::Refused { reason, again: said } if said == again => Ok(reason),
-        other => bail!("not `Refused` with again = {again}: {other:?}"),
+        Applied::Refused { reason, again: actual } if actual == retryable => Ok(reason),
+        other => bail!("not `Refused` with again = {retryable}: {other:?}"),
     }
 }
 
-/// Why nobody knows.
-pub fn unknown(applied: Result<Applied, Denied>) -> Result<String> {
+/// Expects an `Unknown` outcome and returns the reason.
+pub fn expect_unknown(applied: Result<Applied, Denied>) -> Result<String> {
     match applied? {
         Applied::Unknown { reason } => Ok(reason),
         other => bail!("not `Unknown`: {other:?}"),
     }
 }
 
-/// Fails where a text holds a secret of the fleet or of this room.
+/// Panics if `text` contains a secret of the fixtures or of these tests.
 pub fn assert_no_secret(text: &str) {
     for secret in [CANARY, moto::SECRET_KEY, pg::PASSWORD] {
         assert!(!text.contains(secret), "a secret is in {text}");
     }
 }
 
-/// Clients without limits that would slow a test down.
+/// Returns clients with rate limits too high to slow a test down.
 pub fn clients() -> Clients {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    let fast = Some(1000);
-    Clients::new(&Limits { route53: fast, rds: fast, sns: fast, kubernetes: fast, aws: fast })
+    let high_limit = Some(1000);
+    Clients::new(&Limits {
+        route53: high_limit,
+        rds: high_limit,
+        sns: high_limit,
+        kubernetes: high_limit,
+        aws: high_limit,
+    })
 }
 
-/// Clients that reach the AWS API on this port of loopback, and nothing else.
-pub fn aws(port: u16) -> Arc<Clients> {
-    aws_of(clients(), port)
+/// Returns clients that reach only the AWS API on this loopback port.
+pub fn aws_clients(port: u16) -> Arc<Clients> {
+    with_aws_endpoint(clients(), port)
 }
 
-/// The same, with the limits of these clients.
-fn aws_of(clients: Clients, port: u16) -> Arc<Clients> {
+/// Like `aws_clients`, with the rate limits of `clients`.
+fn with_aws_endpoint(clients: Clients, port: u16) -> Arc<Clients> {
     let adjust = move |loader: aws_config::ConfigLoader| {
         let credentials = Credentials::new("testing", moto::SECRET_KEY, Some(CANARY.to_owned()), None, "test");
         loader
@@ -308,25 +319,26 @@ fn aws_of(clients: Clients, port: u16) -> Arc<Clients> {
 
 /// Writes the configuration of a daemon that keeps its files in `dir`, with `tables` added.
 fn write_config(dir: &std::path::Path, tables: &str) -> Result<()> {
-    let at = dir.display();
-    let daemon =
-        format!("name = 'test'\nmode = 'auto'\nstate = 'sqlite:{at}/state.db'\nsocket = '{at}/failoverd.sock'");
+    let dir_path = dir.display();
+    let daemon = format!(
+        "name = 'test'\nmode = 'auto'\nstate = 'sqlite:{dir_path}/state.db'\nsocket = '{dir_path}/failoverd.sock'"
+    );
     let text = format!(
         "[daemon]\n{daemon}\n[metrics]\nlisten = ''\n[readiness]\nevery = '0s'\n[policy]\nstartup_grace = '0s'\n{tables}"
     );
     Ok(std::fs::write(dir.join("failoverd.toml"), text)?)
 }
 
-/// A text by reference, as a secret is given: in a file that lives as long as the value.
-pub fn secret(text: &str) -> Result<(tempfile::NamedTempFile, Value)> {
+/// Writes `text` to a temporary file, and returns the file and a secret reference to it.
+pub fn secret_file(text: &str) -> Result<(tempfile::NamedTempFile, Value)> {
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), format!("{text}\n"))?;
     let reference = json!({ "file": file.path() });
     Ok((file, reference))
 }
 
-/// It is under way: the evidence.
-pub fn going(observed: Observed) -> Result<String> {
+/// Expects `InProgress` and returns the evidence.
+pub fn expect_in_progress(observed: Observed) -> Result<String> {
     match observed {
         Observed::InProgress { evidence } => Ok(evidence),
         other => bail!("not `InProgress`: {other:?}"),

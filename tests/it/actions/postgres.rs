@@ -7,109 +7,112 @@ use anyhow::{Result, ensure};
 use kernel::model::{Observed, Verified};
 use serde_json::{Value, json};
 
-use super::{CANARY, SOON, Subject, accepted, before, clients, done, impossible, refused, secret, unknown, unseen};
+use super::{
+    ActionUnderTest, CANARY, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
+    expect_refused, expect_unknown, expect_unobservable, secret_file,
+};
 use crate::fleet::eventually;
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::fleet::proxy::{Mode, Proxy};
 
 const KIND: &str = "postgres.promote";
 
-/// The action, and the file that its address is in.
-fn promote(url: &str, more: Value) -> Result<(tempfile::NamedTempFile, Subject)> {
-    let (file, url) = secret(url)?;
+/// Returns the file that holds the URL, and the action.
+fn promote_action(url: &str, extra: Value) -> Result<(tempfile::NamedTempFile, ActionUnderTest)> {
+    let (file, url) = secret_file(url)?;
     let mut params = json!({ "url": url });
-    params.as_object_mut().expect("a table").extend(more.as_object().cloned().unwrap_or_default());
-    Ok((file, Subject::new(KIND, params, &Arc::new(clients()))))
+    params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
+    Ok((file, ActionUnderTest::new(KIND, params, &Arc::new(clients()))))
 }
 
-async fn pair(options: StandbyOptions) -> Result<(Postgres, Postgres)> {
+async fn start_pair(options: StandbyOptions) -> Result<(Postgres, Postgres)> {
     let primary = Postgres::primary(PgOptions::default()).await?;
     let standby = primary.standby(options).await?;
     Ok((primary, standby))
 }
 
 #[tokio::test]
-async fn a_standby_is_promoted_once_and_takes_writes() -> Result<()> {
-    let (mut primary, standby) = pair(StandbyOptions::default()).await?;
+async fn standby_is_promoted_once_and_accepts_writes() -> Result<()> {
+    let (mut primary, standby) = start_pair(StandbyOptions::default()).await?;
     let id = standby.system_identifier().await?;
-    let (_file, subject) = promote(&standby.url(), json!({ "system_identifier": id }))?;
-    let denied = promote(&standby.url(), json!({}))?;
+    let (_file, action) = promote_action(&standby.url(), json!({ "system_identifier": id }))?;
+    let denied = promote_action(&standby.url(), json!({}))?;
     primary.kill9();
-    let stood = before(subject.observe().await)?;
-    assert_eq!(stood, Value::Null, "a promotion cannot be undone");
+    let prior_state = expect_not_done(action.observe().await)?;
+    assert_eq!(prior_state, Value::Null, "a promotion cannot be undone");
     let overtaken = denied.1.overtaken();
     overtaken.apply().await.expect_err("overtaken");
     ensure!(standby.is_in_recovery().await?, "promoted without a permit");
-    accepted(subject.apply().await)?;
-    let evidence = subject.verify().await?;
+    expect_accepted(action.apply().await)?;
+    let evidence = action.verify().await?;
     ensure!(evidence.contains("a write was committed at "), "{evidence}");
     assert_eq!(standby.timeline().await?, 2, "promoted once");
-    done(subject.observe().await)?;
-    refused(subject.apply().await, true)?;
-    assert_eq!((standby.timeline().await?, subject.permits.asked()), (2, 2));
-    // The proof of a write leaves nothing behind.
+    expect_done(action.observe().await)?;
+    expect_refused(action.apply().await, true)?;
+    assert_eq!((standby.timeline().await?, action.permits.request_count()), (2, 2));
+    // The test write leaves nothing behind.
     let tables = standby.value("SELECT count(*) FROM pg_class WHERE oid >= 16384").await?;
     assert_eq!(tables, "0");
-    refused(subject.compensate(&stood).await, false)?;
+    expect_refused(action.compensate(&prior_state).await, false)?;
     Ok(())
 }
 
 #[tokio::test]
-async fn another_cluster_is_refused_also_when_it_is_writable() -> Result<()> {
-    let (primary, standby) = pair(StandbyOptions::default()).await?;
+async fn wrong_cluster_is_refused_even_if_writable() -> Result<()> {
+    let (primary, standby) = start_pair(StandbyOptions::default()).await?;
     for url in [standby.url(), primary.url()] {
-        let (_file, subject) = promote(&url, json!({ "system_identifier": "7000000000000000001" }))?;
-        let reason = impossible(subject.observe().await)?;
+        let (_file, action) = promote_action(&url, json!({ "system_identifier": "7000000000000000001" }))?;
+        let reason = expect_impossible(action.observe().await)?;
         ensure!(reason.contains("another cluster"), "{reason}");
-        refused(subject.apply().await, false)?;
-        assert_eq!(subject.permits.asked(), 0);
+        expect_refused(action.apply().await, false)?;
+        assert_eq!(action.permits.request_count(), 0);
     }
     ensure!(standby.is_in_recovery().await?, "promoted");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_server_that_does_not_answer_is_not_a_finding() -> Result<()> {
-    let (_primary, standby) = pair(StandbyOptions::default()).await?;
+async fn unreachable_server_is_unknown() -> Result<()> {
+    let (_primary, standby) = start_pair(StandbyOptions::default()).await?;
     let proxy = Proxy::to_port(standby.port()).await?;
-    let (_file, subject) = promote(&standby.url_through(proxy.port()), json!({}))?;
-    let subject = subject.within(Duration::from_secs(5));
+    let (_file, action) = promote_action(&standby.url_through(proxy.port()), json!({}))?;
+    let action = action.with_timeout(Duration::from_secs(5));
     for mode in [Mode::Refuse, Mode::Reset, Mode::Blackhole] {
         proxy.set(mode).await?;
-        unseen(subject.observe().await)?;
-        refused(subject.apply().await, true)?;
+        expect_unobservable(action.observe().await)?;
+        expect_refused(action.apply().await, true)?;
     }
-    assert_eq!(subject.permits.asked(), 0);
-    let wrong = standby.url().replace(crate::fleet::postgres::PASSWORD, CANARY);
-    let (_file, subject) = promote(&wrong, json!({}))?;
-    let reason = impossible(subject.observe().await)?;
+    assert_eq!(action.permits.request_count(), 0);
+    let wrong_password_url = standby.url().replace(crate::fleet::postgres::PASSWORD, CANARY);
+    let (_file, action) = promote_action(&wrong_password_url, json!({}))?;
+    let reason = expect_impossible(action.observe().await)?;
     ensure!(reason.contains("password authentication failed"), "{reason}");
     ensure!(standby.is_in_recovery().await?, "promoted");
     Ok(())
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_is_resolved_by_observing() -> Result<()> {
-    let (_primary, mut standby) = pair(StandbyOptions::default()).await?;
+async fn unknown_outcome_is_resolved_by_observation() -> Result<()> {
+    let (_primary, mut standby) = start_pair(StandbyOptions::default()).await?;
     let proxy = Proxy::to_port(standby.port()).await?;
-    let (_file, subject) = promote(&standby.url_through(proxy.port()), json!({}))?;
-    let subject = subject.within(Duration::from_secs(5));
-    // The server stands still between our look and our call; what we sent is done later.
-    let sigstop = async {
-        eventually(SOON, "the permit to be asked for", async || {
-            ensure!(subject.permits.asked() == 2, "not yet");
+    let (_file, action) = promote_action(&standby.url_through(proxy.port()), json!({}))?;
+    let action = action.with_timeout(Duration::from_secs(5));
+    // Responses are lost between the observation and the call, but the server still executes the call.
+    let drop_responses = async {
+        eventually(WAIT_TIMEOUT, "the permit to be asked for", async || {
+            ensure!(action.permits.request_count() == 2, "not yet");
             Ok(())
         })
         .await?;
-        proxy.set(Mode::LoseAnswers).await
+        proxy.set(Mode::DropResponses).await
     };
     proxy.set(Mode::Latency(Duration::from_millis(60))).await?;
-    let (applied, lost) = tokio::join!(subject.apply(), sigstop);
+    let (applied, lost) = tokio::join!(action.apply(), drop_responses);
     lost?;
-    unknown(applied)?;
+    expect_unknown(applied)?;
     proxy.set(Mode::Pass).await?;
-    eventually(SOON, "the promotion to be through", async || {
-        done(subject.observe().await)?;
+    eventually(WAIT_TIMEOUT, "the promotion to be through", async || {
+        expect_done(action.observe().await)?;
         Ok(())
     })
     .await?;
@@ -118,76 +121,77 @@ async fn an_unknown_outcome_is_resolved_by_observing() -> Result<()> {
     Ok(())
 }
 
-/// It would make it a standby again. A person who looks (`patronictl`) is nobody who looks after it.
+/// Patroni would demote the server again. A `patronictl` session does not mean that Patroni manages it.
 #[tokio::test]
-async fn a_server_that_patroni_looks_after_is_left_to_it() -> Result<()> {
-    let (_primary, standby) = pair(StandbyOptions::default()).await?;
-    let (_file, subject) = promote(&standby.url(), json!({}))?;
-    let named = async |name: &str| {
+async fn patroni_managed_server_is_refused() -> Result<()> {
+    let (_primary, standby) = start_pair(StandbyOptions::default()).await?;
+    let (_file, action) = promote_action(&standby.url(), json!({}))?;
+    let connect_as = async |name: &str| {
         let url = format!("{}&application_name={name}", standby.url());
         let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await?;
         tokio::spawn(connection);
         anyhow::Ok(client)
     };
-    let _person = named("Patroni%20ctl").await?;
-    before(subject.observe().await)?;
-    let _keeper = named("Patroni%20heartbeat").await?;
-    let reason = impossible(subject.observe().await)?;
+    let _cli_session = connect_as("Patroni%20ctl").await?;
+    expect_not_done(action.observe().await)?;
+    let _patroni_session = connect_as("Patroni%20heartbeat").await?;
+    let reason = expect_impossible(action.observe().await)?;
     ensure!(reason.contains("/failover"), "{reason}");
-    refused(subject.apply().await, false)?;
+    expect_refused(action.apply().await, false)?;
     ensure!(standby.is_in_recovery().await?);
     Ok(())
 }
 
-/// A report on the standby may hold up its replay for ever; the writes of everybody wait for it.
+/// A reporting query on the standby can block replay indefinitely, and with it the promotion that all writers wait for.
 #[tokio::test]
-async fn a_query_that_holds_up_the_replay_is_ended() -> Result<()> {
-    let patient = vec![("max_standby_streaming_delay".to_owned(), "-1".to_owned())];
-    let (primary, standby) = pair(StandbyOptions { settings: patient, ..StandbyOptions::default() }).await?;
+async fn query_blocking_replay_is_terminated() -> Result<()> {
+    let unlimited_delay = vec![("max_standby_streaming_delay".to_owned(), "-1".to_owned())];
+    let (primary, standby) =
+        start_pair(StandbyOptions { settings: unlimited_delay, ..StandbyOptions::default() }).await?;
     primary.sql("CREATE TABLE gone AS SELECT 1 AS a").await?;
-    eventually(SOON, "the table", async || standby.sql("SELECT * FROM gone").await.map(drop)).await?;
+    eventually(WAIT_TIMEOUT, "the table", async || standby.sql("SELECT * FROM gone").await.map(drop)).await?;
     let url = standby.url();
     let report = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM gone; SELECT pg_sleep(300)";
     let report = tokio::spawn(async move { crate::fleet::postgres::query(&url, report).await.map(drop) });
-    eventually(SOON, "the report to run", async || {
+    eventually(WAIT_TIMEOUT, "the report to run", async || {
         let sql = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
         ensure!(standby.value(sql).await? == "1");
         Ok(())
     })
     .await?;
     primary.sql("DROP TABLE gone").await?;
-    let (_file, subject) = promote(&standby.url(), json!({}))?;
-    eventually(SOON, "the replay to be held up", async || match subject.observe().await {
+    let (_file, action) = promote_action(&standby.url(), json!({}))?;
+    eventually(WAIT_TIMEOUT, "the replay to be held up", async || match action.observe().await {
         Observed::NotDone { evidence, .. } if evidence.contains("pg_terminate_backend(") => Ok(()),
         other => anyhow::bail!("{other:?}"),
     })
     .await?;
-    subject.run().await?;
+    action.run().await?;
     ensure!(report.await?.is_err(), "it was ended");
     Ok(())
 }
 
 #[tokio::test]
-async fn commits_wait_for_nobody_where_the_promotion_says_so() -> Result<()> {
+async fn promotion_clears_synchronous_standby_names_if_configured() -> Result<()> {
     let names = vec![("synchronous_standby_names".to_owned(), "nobody".to_owned())];
-    let (_primary, standby) = pair(StandbyOptions { settings: names, ..StandbyOptions::default() }).await?;
-    let (_file, subject) = promote(&standby.url(), json!({ "synchronous_standby_names": "" }))?;
-    subject.run().await?;
+    let (_primary, standby) = start_pair(StandbyOptions { settings: names, ..StandbyOptions::default() }).await?;
+    let (_file, action) = promote_action(&standby.url(), json!({ "synchronous_standby_names": "" }))?;
+    action.run().await?;
     assert_eq!(standby.value("SELECT current_setting('synchronous_standby_names') || '-'").await?, "-");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_promotion_without_a_write_is_not_verified() -> Result<()> {
-    // A standby that, once promoted, waits for a standby of its own at each commit.
+async fn verification_requires_a_committed_write() -> Result<()> {
+    // Once promoted, this standby waits for a synchronous standby of its own at every commit.
     let waiting = StandbyOptions {
         settings: vec![("synchronous_standby_names".into(), "nobody".into())],
         ..StandbyOptions::default()
     };
-    let (_primary, standby) = pair(waiting).await?;
-    let (_file, subject) = promote(&standby.url(), json!({}))?;
-    accepted(subject.apply().await)?;
-    eventually(SOON, "the verification to say why", async || match subject.verify_once().await {
+    let (_primary, standby) = start_pair(waiting).await?;
+    let (_file, action) = promote_action(&standby.url(), json!({}))?;
+    expect_accepted(action.apply().await)?;
+    eventually(WAIT_TIMEOUT, "the verification to say why", async || match action.verify_once().await {
         Verified::NotYet { evidence } => {
             ensure!(evidence.contains("synchronous_standby_names = 'nobody'"), "{evidence}");
             Ok(())
@@ -195,8 +199,8 @@ async fn a_promotion_without_a_write_is_not_verified() -> Result<()> {
         other => panic!("{other:?}"),
     })
     .await?;
-    // The look has not left a backend behind that waits for ever.
-    eventually(SOON, "no backend to wait", async || {
+    // Verification left no backend waiting for synchronous replication.
+    eventually(WAIT_TIMEOUT, "no backend to wait", async || {
         let sql = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
         let waiting = standby.value(sql).await?;
         ensure!(waiting == "0", "{waiting} wait");
@@ -205,11 +209,11 @@ async fn a_promotion_without_a_write_is_not_verified() -> Result<()> {
     .await?;
     standby.sql("ALTER SYSTEM SET synchronous_standby_names = ''").await?;
     standby.sql("SELECT pg_reload_conf()").await?;
-    subject.verify().await?;
+    action.verify().await?;
 
     standby.sql("ALTER SYSTEM SET default_transaction_read_only = on").await?;
     standby.sql("SELECT pg_reload_conf()").await?;
-    eventually(SOON, "read-only to be seen", async || match subject.verify_once().await {
+    eventually(WAIT_TIMEOUT, "read-only to be seen", async || match action.verify_once().await {
         Verified::NotYet { evidence } if evidence.contains("read-only") => Ok(()),
         other => anyhow::bail!("{other:?}"),
     })

@@ -1,5 +1,4 @@
-//! The program as somebody runs it: exit codes, words, and a whole conversation with a daemon that
-//! only remembers what it was told.
+//! End-to-end CLI tests: exit codes, output, and exchanges with a fake daemon that records the commands it receives.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -7,12 +6,12 @@ use std::time::Duration;
 
 use assert_cmd::Command;
 use async_trait::async_trait;
-use failoverd::control::serve::{Bounds, UnixSource, serve};
+use failoverd::control::serve::{ConnectionLimits, UnixSource, serve};
 use failoverd::control::socket::{self, SocketPath};
-use failoverd::control::{Gate, Handle, Lists, Metrics, api};
+use failoverd::control::{AccessLists, Gate, Handle, Metrics, api};
 use kernel::model::{IncidentId, RunId, RunResult};
 use kernel::report::matrix::EvidenceView;
-use kernel::report::view::{IncidentView, Page, ReadinessAsked, ReadinessView, RunView, StatusView};
+use kernel::report::view::{IncidentView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
 use kernel::{Answer, Command as Wanted, Refusal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -26,19 +25,19 @@ fn program() -> Command {
     command
 }
 
-/// Runs it; exit code, output, errors.
+/// Runs the binary and returns its exit code, stdout and stderr.
 fn run(args: &[&str]) -> (i32, String, String) {
     let output = program().args(args).output().expect("started");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("UTF-8");
     (output.status.code().unwrap_or(-1), text(output.stdout), text(output.stderr))
 }
 
-fn example() -> PathBuf {
+fn example_config() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/minimal.toml")
 }
 
 #[test]
-fn help_names_every_verb_and_the_exit_codes() {
+fn help_lists_subcommands_and_exit_codes() {
     let (code, help, _) = run(&["--help"]);
     assert_eq!(code, 0);
     for word in ["status", "approve", "failover", "explain", "completions", "Exit codes:", "4  the daemon cannot"] {
@@ -50,8 +49,8 @@ fn help_names_every_verb_and_the_exit_codes() {
 }
 
 #[test]
-fn check_tells_good_from_bad_by_its_exit_code() {
-    let good = example();
+fn check_exit_code_reflects_validity() {
+    let good = example_config();
     let good = good.to_str().expect("UTF-8");
     let (code, out, err) = run(&["check", "--no-inspect", "--config", good]);
     assert_eq!(code, 0, "{out}{err}");
@@ -71,7 +70,7 @@ fn check_tells_good_from_bad_by_its_exit_code() {
     assert_eq!(report["faults"][0]["code"], "rto_out_of_reach");
 
     assert_eq!(run(&["check", "-c", "/nonexistent/failoverd.toml"]).0, 2);
-    // What a new user reads beside the terminal.
+    // The getting-started page must show the same table.
     let (_, first, _) = run(&["check", "--no-inspect", "-c", "config/examples/first.toml"]);
     let page = std::fs::read_to_string("docs/getting-started.md").expect("the page");
     let table = first.split_once("\n\n").expect("a table").1.trim_end();
@@ -80,7 +79,7 @@ fn check_tells_good_from_bad_by_its_exit_code() {
     assert_eq!(run(&["plan", "-c", bad]).0, 2);
 }
 
-/// What cannot be built is found now, and not in the night in which it is needed.
+/// `check` finds probes and steps that cannot be built, before an outage needs them.
 #[test]
 fn check_builds_what_a_run_builds() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -91,19 +90,19 @@ fn check_builds_what_a_run_builds() {
     let (code, out, err) = run(&["check", "--json", "-c", file.to_str().expect("UTF-8")]);
     assert_eq!(code, 2, "{out}{err}");
     let report: serde_json::Value = serde_json::from_str(&out).expect("JSON");
-    let found: Vec<String> = report["faults"]
+    let errors: Vec<String> = report["faults"]
         .as_array()
         .expect("faults")
         .iter()
-        .filter(|fault| fault["level"] == "error")
-        .map(|fault| format!("{} {}", fault["code"].as_str().unwrap_or_default(), fault["line"]))
+        .filter(|diagnostic| diagnostic["level"] == "error")
+        .map(|diagnostic| format!("{} {}", diagnostic["code"].as_str().unwrap_or_default(), diagnostic["line"]))
         .collect();
-    assert_eq!(found, ["cannot_be_built 1", "cannot_be_built 3"], "{out}");
+    assert_eq!(errors, ["cannot_be_built 1", "cannot_be_built 3"], "{out}");
 }
 
 #[test]
-fn check_prints_its_sums_as_json() {
-    let good = example();
+fn check_prints_budgets_as_json() {
+    let good = example_config();
     let (code, out, _) = run(&["check", "--no-inspect", "--json", "-c", good.to_str().expect("UTF-8")]);
     let report: serde_json::Value = serde_json::from_str(&out).expect("JSON");
     assert_eq!((code, &report["ok"]), (0, &serde_json::json!(true)));
@@ -113,7 +112,7 @@ fn check_prints_its_sums_as_json() {
 }
 
 #[test]
-fn the_kinds_of_probes_are_told_with_what_they_take_and_see() {
+fn probes_lists_kinds_parameters_and_causes() {
     let (code, out, err) = run(&["probes"]);
     assert_eq!(code, 0, "{out}{err}");
     for kind in ["http ", "postgres ", "tls ", "grpc ", "icmp ", "exec ", "http_sequence "] {
@@ -121,8 +120,8 @@ fn the_kinds_of_probes_are_told_with_what_they_take_and_see() {
     }
     let (code, out, err) = run(&["probes", "tls"]);
     assert_eq!(code, 0, "{out}{err}");
-    for words in ["days_left", "required", "certificate_expiring", "degraded", "stalled", "never means down"] {
-        assert!(out.contains(words), "{words} is not in\n{out}");
+    for word in ["days_left", "required", "certificate_expiring", "degraded", "stalled", "never means down"] {
+        assert!(out.contains(word), "{word} is not in\n{out}");
     }
     let (code, out, _) = run(&["probes", "--json", "exec"]);
     let page: serde_json::Value = serde_json::from_str(&out).expect("JSON");
@@ -142,7 +141,7 @@ fn the_kinds_of_probes_are_told_with_what_they_take_and_see() {
 }
 
 #[test]
-fn the_schema_is_one() {
+fn schema_prints_json_schema() {
     let (code, out, _) = run(&["schema"]);
     let schema: serde_json::Value = serde_json::from_str(&out).expect("JSON");
     assert_eq!(code, 0);
@@ -150,27 +149,27 @@ fn the_schema_is_one() {
 }
 
 #[test]
-fn without_a_daemon_it_says_what_to_do() {
+fn missing_daemon_error_suggests_remedy() {
     let dir = tempfile::tempdir().expect("a directory");
     let socket = dir.path().join("none.sock");
     let socket = socket.to_str().expect("UTF-8");
-    for verb in [&["status"][..], &["abort"], &["watch"], &["approve"], &["explain"], &["failover", "x", "--yes"]] {
-        let (code, out, err) = run(&[verb, &["--socket", socket]].concat());
-        assert_eq!(code, 4, "{verb:?}: {out}{err}");
+    for args in [&["status"][..], &["abort"], &["watch"], &["approve"], &["explain"], &["failover", "x", "--yes"]] {
+        let (code, out, err) = run(&[args, &["--socket", socket]].concat());
+        assert_eq!(code, 4, "{args:?}: {out}{err}");
         assert!(err.contains("Is it running?") && err.contains(socket), "{err}");
         assert!(out.is_empty(), "{out}");
     }
     let (code, _, err) = run(&["status", "--json", "--socket", socket]);
     let error: serde_json::Value = serde_json::from_str(&err).expect("JSON");
     assert_eq!((code, &error["code"]), (4, &serde_json::json!("not_running")));
-    // The socket of a process that was killed.
+    // A stale socket left by a killed process.
     drop(std::os::unix::net::UnixListener::bind(socket).expect("free"));
     let (code, _, err) = run(&["status", "--socket", socket]);
     assert!(code == 4 && err.contains("is gone"), "{err}");
 }
 
 #[test]
-fn a_reader_that_has_had_enough_is_no_failure() {
+fn broken_pipe_is_not_an_error() {
     let program = assert_cmd::cargo::cargo_bin("failoverd");
     let line = format!("{} schema | head -n 1; exit ${{PIPESTATUS[0]}}", program.display());
     let output = std::process::Command::new("bash").args(["-c", &line]).output().expect("bash");
@@ -178,31 +177,31 @@ fn a_reader_that_has_had_enough_is_no_failure() {
     assert!(output.status.success() && errors.is_empty(), "{:?} {errors}", output.status);
 }
 
-struct Fake {
+struct FakeHandle {
     views: watch::Sender<Arc<StatusView>>,
     incident: Mutex<IncidentView>,
     run: Mutex<RunView>,
-    told: Mutex<Vec<String>>,
+    commands: Mutex<Vec<String>>,
 }
 
 fn fixture<T: serde::de::DeserializeOwned>(text: &str) -> T {
     serde_json::from_str(text).expect("cargo test --lib write_fixtures -- --ignored")
 }
 
-fn quiet() -> StatusView {
+fn quiet_status() -> StatusView {
     fixture(include_str!("quiet.json"))
 }
 
-fn outage() -> StatusView {
+fn outage_status() -> StatusView {
     fixture(include_str!("outage.json"))
 }
 
-fn failing_over() -> StatusView {
+fn failover_status() -> StatusView {
     fixture(include_str!("failing_over.json"))
 }
 
 #[async_trait]
-impl Handle for Fake {
+impl Handle for FakeHandle {
     async fn status(&self) -> StatusView {
         self.views.borrow().as_ref().clone()
     }
@@ -228,7 +227,7 @@ impl Handle for Fake {
     }
     async fn command(&self, by: String, _: failoverd::control::Role, command: Wanted) -> Result<Answer, Refusal> {
         let json = serde_json::to_string(&command).expect("JSON");
-        self.told.lock().expect("whole").push(json);
+        self.commands.lock().expect("whole").push(json);
         match command {
             Wanted::Resume => Err(Refusal { code: "not_now".into(), message: "it is not paused".into() }),
             _ => Ok(Answer { text: format!("yes, {}", by.split(' ').next().unwrap_or_default()), run: None }),
@@ -237,8 +236,8 @@ impl Handle for Fake {
     async fn readiness(&self) -> ReadinessView {
         ReadinessView::default()
     }
-    async fn look_at_readiness(&self) -> ReadinessAsked {
-        ReadinessAsked { round: 1 }
+    async fn look_at_readiness(&self) -> ReadinessRequested {
+        ReadinessRequested { round: 1 }
     }
     fn watch(&self) -> watch::Receiver<Arc<StatusView>> {
         self.views.subscribe()
@@ -246,33 +245,33 @@ impl Handle for Fake {
     fn audit_refused(&self, _: String, _: String) {}
 }
 
-struct Daemon {
-    fake: Arc<Fake>,
+struct FakeDaemon {
+    fake: Arc<FakeHandle>,
     socket: String,
     _path: SocketPath,
     _stop: tokio_util::sync::DropGuard,
     _dir: tempfile::TempDir,
 }
 
-fn daemon(view: StatusView) -> Daemon {
+fn start_daemon(view: StatusView) -> FakeDaemon {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("control.sock");
     let (listener, _path) = socket::bind(&path).expect("free");
     let run = fixture(include_str!("run.json"));
-    let fake = Arc::new(Fake {
+    let fake = Arc::new(FakeHandle {
         views: watch::Sender::new(Arc::new(view)),
         incident: Mutex::new(fixture(include_str!("incident.json"))),
         run: Mutex::new(run),
-        told: Mutex::default(),
+        commands: Mutex::default(),
     });
-    let gate = Arc::new(Gate::for_this_process(Lists::default()).0);
+    let gate = Arc::new(Gate::for_this_process(AccessLists::default()).0);
     let router = api::router(fake.clone(), Arc::clone(&gate), Metrics::new().expect("metrics"));
     let stop = CancellationToken::new();
-    tokio::spawn(serve(UnixSource { listener, gate }, router, Bounds::default(), stop.clone()));
-    Daemon { fake, socket: path.to_string_lossy().into_owned(), _path, _stop: stop.drop_guard(), _dir: dir }
+    tokio::spawn(serve(UnixSource { listener, gate }, router, ConnectionLimits::default(), stop.clone()));
+    FakeDaemon { fake, socket: path.to_string_lossy().into_owned(), _path, _stop: stop.drop_guard(), _dir: dir }
 }
 
-impl Daemon {
+impl FakeDaemon {
     async fn run(&self, args: &[&str]) -> (i32, String, String) {
         let args: Vec<String> =
             args.iter().chain(&["--socket", self.socket.as_str()]).map(|&arg| arg.to_owned()).collect();
@@ -280,14 +279,14 @@ impl Daemon {
         tokio::task::spawn_blocking(running).await.expect("ended")
     }
 
-    fn told(&self) -> Vec<String> {
-        std::mem::take(&mut self.fake.told.lock().expect("whole"))
+    fn take_commands(&self) -> Vec<String> {
+        std::mem::take(&mut self.fake.commands.lock().expect("whole"))
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_verb_that_looks_shows_the_same_to_people_and_to_programs() {
-    let daemon = daemon(failing_over());
+async fn read_subcommands_support_text_and_json() {
+    let daemon = start_daemon(failover_status());
     for (args, word) in [
         (&["status"][..], "RUN-20260730-001"),
         (&["explain", "regional-outage"], "✗ approval"),
@@ -304,15 +303,15 @@ async fn every_verb_that_looks_shows_the_same_to_people_and_to_programs() {
         assert!(serde_json::from_str::<serde_json::Value>(&out).is_ok(), "{args:?}: {out}");
     }
     let (_, out, _) = daemon.run(&["status", "--json"]).await;
-    assert_eq!(serde_json::from_str::<StatusView>(&out).expect("a view"), failing_over());
+    assert_eq!(serde_json::from_str::<StatusView>(&out).expect("a view"), failover_status());
     let (code, _, err) = daemon.run(&["incidents", "INC-20260730-002"]).await;
     assert!(code == 1 && err.contains("did you mean `INC-20260730-001`?"), "{err}");
     assert_eq!(daemon.run(&["runs", "RUN-9"]).await.0, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_arrive_as_they_were_meant() {
-    let daemon = daemon(outage());
+async fn subcommands_send_expected_commands() {
+    let daemon = start_daemon(outage_status());
     for (args, command) in [
         (&["pause"][..], r#"{"command":"pause"}"#),
         (&["mode", "alert-only"], r#"{"command":"mode","mode":"alert-only"}"#),
@@ -330,74 +329,74 @@ async fn commands_arrive_as_they_were_meant() {
         let (code, out, err) = daemon.run(args).await;
         assert_eq!(code, 0, "{args:?}: {err}");
         assert!(out.starts_with("yes, "), "{out}");
-        assert_eq!(daemon.told(), [command]);
+        assert_eq!(daemon.take_commands(), [command]);
     }
     let (code, _, err) = daemon.run(&["resume"]).await;
     assert!(code == 3 && err.contains("it is not paused"), "{err}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_shows_what_is_at_stake_and_binds_to_the_plan() {
-    let daemon = daemon(outage());
-    // Whoever reads it through a pipe is not asked, and has said nothing yet.
+async fn approve_shows_stakes_and_binds_to_plan() {
+    let daemon = start_daemon(outage_status());
+    // Without a terminal there is no prompt, and nothing is approved without `--yes`.
     let (code, _, err) = daemon.run(&["approve"]).await;
     assert!(code == 2 && err.contains("say --yes"), "{err}");
-    assert!(daemon.told().is_empty(), "it was approved");
+    assert!(daemon.take_commands().is_empty(), "it was approved");
     let (code, out, err) = daemon.run(&["approve", "--yes"]).await;
     assert_eq!(code, 0, "{err}");
     assert!(out.starts_with("yes, "), "{out}");
     for word in ["plan 0123456789ab", "1.2 s (48 kB, 12 transactions) predicted", "RTO", "cool-down"] {
         assert!(err.contains(word), "{word} is not in\n{err}");
     }
-    let told = daemon.told();
-    assert!(told[0].contains(r#""plan_hash":"0123456789abcdef0123""#), "{told:?}");
+    let commands = daemon.take_commands();
+    assert!(commands[0].contains(r#""plan_hash":"0123456789abcdef0123""#), "{commands:?}");
 }
 
-/// Nothing was asked, since the loss is too high or somebody denied it: the plan that is shown binds.
+/// Without a pending request (the loss is too high, or it was denied), the approval is bound to the plan that is shown.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_that_nobody_asked_for_binds_to_the_plan_too() {
-    let mut view = outage();
+async fn unrequested_approval_binds_to_plan() {
+    let mut view = outage_status();
     view.scenarios[0].plan_hash = Some("feedfeedfeed0123".into());
-    let daemon = daemon(view);
+    let daemon = start_daemon(view);
     daemon.fake.incident.lock().expect("whole").approval = None;
     let name = daemon.fake.incident.lock().expect("whole").id.to_string();
     let (code, _, err) = daemon.run(&["approve", &name]).await;
     assert_eq!(code, 0, "{err}");
-    let told = daemon.told();
-    assert!(told[0].contains(r#""plan_hash":"feedfeedfeed0123""#), "{told:?}");
+    let commands = daemon.take_commands();
+    assert!(commands[0].contains(r#""plan_hash":"feedfeedfeed0123""#), "{commands:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failover_without_a_terminal_wants_yes() {
-    let daemon = daemon(quiet());
+async fn failover_without_terminal_requires_yes() {
+    let daemon = start_daemon(quiet_status());
     let (code, _, err) = daemon.run(&["failover", "regional-outage"]).await;
     assert!(code == 2 && err.contains("--yes"), "{err}");
     assert!(err.contains("condition does not hold now"), "{err}");
     let (code, _, err) = daemon.run(&["failover", "regional-outge", "--yes"]).await;
     assert!(code == 1 && err.contains("did you mean `regional-outage`?"), "{err}");
-    assert!(daemon.told().is_empty(), "nothing was asked for");
+    assert!(daemon.take_commands().is_empty(), "nothing was asked for");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_follows_a_run_to_its_end() {
-    let daemon = daemon(failing_over());
+    let daemon = start_daemon(failover_status());
     let fake = daemon.fake.clone();
     let ending = async move {
         while fake.views.receiver_count() == 0 {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        // Until the first view has been shown; the watcher must see the run before it ends.
+        // Wait until the first view is shown, because the watcher must see the run before it ends.
         tokio::time::sleep(Duration::from_millis(500)).await;
         let mut run = fake.run.lock().expect("whole").clone();
         run.result = Some(RunResult::Aborted);
         run.ended = Some(run.started + Duration::from_secs(60));
         *fake.run.lock().expect("whole") = run;
-        fake.views.send_replace(Arc::new(quiet()));
+        fake.views.send_replace(Arc::new(quiet_status()));
     };
     let ((code, out, err), ()) = tokio::join!(daemon.run(&["watch", "--until-run-ends"]), ending);
     assert_eq!(code, 1, "aborted: {out}{err}");
     for word in ["step promote PARKED", "run RUN-20260730-001 ended", "ABORTED", "time      detect"] {
         assert!(out.contains(word), "{word} is not in\n{out}");
     }
-    // Where no run is active it waits for the next one: `operations/watching.rs`, on a real daemon.
+    // Waiting for the next run when none is active is tested on a real daemon in `operations/watch.rs`.
 }

@@ -1,5 +1,5 @@
-//! Several lives: killed at any time, killed again and again, ended in order, and started again under
-//! another configuration.
+//! Restarts during a run: killed at random times, killed repeatedly, shut down cleanly, and restarted with another
+//! configuration.
 
 use std::time::{Duration, Instant};
 
@@ -8,15 +8,15 @@ use failoverd::state::read_records;
 use kernel::model::{Applied, Entry};
 use kernel::report::view::StepStateView;
 
-use super::traces::{Traces, at_the_end, undisturbed};
-use crate::fleet::moto::{Fault, HOLD, Kind};
-use crate::fleet::{eventually, until};
-use crate::rig::{Daemon, PATIENCE, Rig, step};
+use super::traces::{ObservedEffects, baseline_effects, finish_and_collect};
+use crate::fleet::moto::{Fault, FaultKind, HOLD};
+use crate::fleet::{eventually, wait_until};
+use crate::rig::{Daemon, DaemonFixture, WAIT_TIMEOUT, find_step};
 
-/// Numbers that differ from run to run of the test, and are printed with a failure.
-struct Dice(u64);
+/// A random number generator whose seed differs per test run and is printed on failure.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn new() -> Self {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         let seed = now.as_nanos() as u64 | 1;
@@ -24,7 +24,7 @@ impl Dice {
         Self(seed)
     }
 
-    /// Xorshift; below `end`.
+    /// Returns a xorshift number below `end`.
     fn below(&mut self, end: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -33,139 +33,153 @@ impl Dice {
     }
 }
 
-/// An outage in which RDS has taken the promotion and does not come to an end with it.
-async fn promoting(rig: &mut Rig) -> Daemon {
-    rig.reset().await.unwrap();
-    rig.world.moto.set_delay("rds_promote", HOLD).await.unwrap();
-    let mut daemon = rig.outage().await.unwrap();
-    daemon.run("RDS to promote", |run| step(run, "promote").state == StepStateView::Verifying).await.unwrap();
+/// Starts an outage in which RDS has accepted the promotion but does not complete it.
+async fn start_stuck_promotion(fixture: &mut DaemonFixture) -> Daemon {
+    fixture.reset().await.unwrap();
+    fixture.world.moto.set_delay("rds_promote", HOLD).await.unwrap();
+    let mut daemon = fixture.start_outage().await.unwrap();
+    daemon
+        .wait_for_run("RDS to promote", |run| find_step(run, "promote").state == StepStateView::Verifying)
+        .await
+        .unwrap();
     daemon
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killed_at_any_time_and_again_the_run_ends_as_if_undisturbed() {
-    let mut rig = Rig::start(&[]).await.unwrap();
-    rig.world.keep().await.unwrap();
-    let began = Instant::now();
-    let expected = undisturbed(&mut rig).await.unwrap();
-    // From the outage to the end of the run, about.
-    let long = began.elapsed().as_millis() as u64;
-    let mut dice = Dice::new();
+async fn random_crashes_do_not_change_the_result() {
+    let mut fixture = DaemonFixture::start(&[]).await.unwrap();
+    fixture.world.save_snapshot().await.unwrap();
+    let started = Instant::now();
+    let expected = baseline_effects(&mut fixture).await.unwrap();
+    // Roughly the time from the outage to the end of the run.
+    let run_millis = started.elapsed().as_millis() as u64;
+    let mut rng = Rng::new();
     for _ in 0..4 {
-        rig.reset().await.unwrap();
-        let mut daemon = rig.outage().await.unwrap();
-        // A life that ends before anything is written down leaves a hold for a person: see `boundaries`.
-        until(PATIENCE, "the outage to be written down", async || rig.goes_on_by_itself().is_ok_and(|knows| knows))
-            .await
-            .unwrap();
+        fixture.reset().await.unwrap();
+        let mut daemon = fixture.start_outage().await.unwrap();
+        // A crash before anything is journaled leaves a hold for an operator: see `boundaries`.
+        wait_until(WAIT_TIMEOUT, "the outage to be written down", async || {
+            fixture.resumes_automatically().is_ok_and(|is_recorded| is_recorded)
+        })
+        .await
+        .unwrap();
         let mut pauses = Vec::new();
-        for _ in 0..1 + dice.below(3) {
-            // The moment is what is tried here; there is no condition to wait for.
-            let pause = Duration::from_millis(dice.below(long));
+        for _ in 0..1 + rng.below(3) {
+            // The test varies the moment of the crash, so there is no condition to wait for.
+            let pause = Duration::from_millis(rng.below(run_millis));
             tokio::time::sleep(pause).await;
-            daemon.running.kill9();
+            daemon.process.kill9();
             pauses.push(pause);
-            daemon = rig.life().unwrap();
+            daemon = fixture.start_daemon().unwrap();
         }
-        let seen = at_the_end(&rig, &mut daemon).await.with_context(|| format!("killed after {pauses:?}")).unwrap();
-        assert_eq!(seen, expected, "killed after {pauses:?}");
+        let actual = finish_and_collect(&fixture, &mut daemon)
+            .await
+            .with_context(|| format!("killed after {pauses:?}"))
+            .unwrap();
+        assert_eq!(actual, expected, "killed after {pauses:?}");
     }
 }
 
-/// No life goes further than a few appends. What was intended again and again and never sent must
-/// not look like so many attempts that failed.
+/// Each process survives only a few appends. Repeated intents that were never sent must not count as failed attempts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killed_again_and_again_the_run_still_gets_on() {
-    let mut rig = Rig::start(&[]).await.unwrap();
-    rig.world.keep().await.unwrap();
-    let expected = undisturbed(&mut rig).await.unwrap();
-    rig.reset().await.unwrap();
-    let mut dice = Dice::new();
-    let mut daemon = rig.outage().await.unwrap();
-    daemon.run("a run", |_| true).await.unwrap();
-    daemon.running.kill9();
-    let mut lives = 1;
-    let seen: Traces = loop {
-        // The first append of a life says that it began; each goes a little further than that.
-        let boundary = format!("append:{}:{}", 2 + dice.below(3), ["before", "after"][dice.below(2) as usize]);
-        let mut daemon = rig.life_until(Some(&boundary)).unwrap();
-        lives += 1;
-        assert!(lives < 60, "the run does not get on");
-        if !dies_or_ends(&mut daemon).await.unwrap() {
-            break at_the_end(&rig, &mut daemon).await.unwrap();
+async fn run_progresses_despite_crash_loop() {
+    let mut fixture = DaemonFixture::start(&[]).await.unwrap();
+    fixture.world.save_snapshot().await.unwrap();
+    let expected = baseline_effects(&mut fixture).await.unwrap();
+    fixture.reset().await.unwrap();
+    let mut rng = Rng::new();
+    let mut daemon = fixture.start_outage().await.unwrap();
+    daemon.wait_for_run("a run", |_| true).await.unwrap();
+    daemon.process.kill9();
+    let mut starts = 1;
+    let actual: ObservedEffects = loop {
+        // A process's first append records its start, so let each get a little further.
+        let boundary = format!("append:{}:{}", 2 + rng.below(3), ["before", "after"][rng.below(2) as usize]);
+        let mut daemon = fixture.start_daemon_crashing_at(Some(&boundary)).unwrap();
+        starts += 1;
+        assert!(starts < 60, "the run does not get on");
+        if !wait_for_crash_or_end(&mut daemon).await.unwrap() {
+            break finish_and_collect(&fixture, &mut daemon).await.unwrap();
         }
     };
-    println!("{lives} lives");
-    assert!(lives > 6, "only {lives} lives");
-    assert_eq!(seen, expected);
+    println!("{starts} lives");
+    assert!(starts > 6, "only {starts} lives");
+    assert_eq!(actual, expected);
 }
 
-/// `true` where it was killed by its crash point.
-async fn dies_or_ends(daemon: &mut Daemon) -> Result<bool> {
-    eventually(PATIENCE, "the daemon to be killed, or the run to end", async || {
-        if !daemon.running.is_running() {
+/// Waits until the daemon is killed by its crash point (true) or the run ends (false).
+async fn wait_for_crash_or_end(daemon: &mut Daemon) -> Result<bool> {
+    eventually(WAIT_TIMEOUT, "the daemon to be killed, or the run to end", async || {
+        if !daemon.process.is_running() {
             return Ok(true);
         }
         let run = daemon.client.runs().await?.into_iter().next().context("there is no run")?;
-        ensure!(run.ended.is_some(), "{}", crate::rig::describe(&run));
+        ensure!(run.ended.is_some(), "{}", crate::rig::describe_run(&run));
         Ok(false)
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ended_in_the_middle_of_a_run_it_goes_on_after_the_next_start() {
-    let mut rig = Rig::start(&[]).await.unwrap();
-    rig.world.keep().await.unwrap();
-    let expected = undisturbed(&mut rig).await.unwrap();
+async fn run_resumes_after_clean_shutdown() {
+    let mut fixture = DaemonFixture::start(&[]).await.unwrap();
+    fixture.world.save_snapshot().await.unwrap();
+    let expected = baseline_effects(&mut fixture).await.unwrap();
 
-    // RDS works on the promotion: nothing is out, and it ends at once.
-    let mut daemon = promoting(&mut rig).await;
-    daemon.ends().await.unwrap();
-    rig.world.moto.set_delay("rds_promote", Duration::ZERO).await.unwrap();
-    let mut daemon = rig.life().unwrap();
-    assert_eq!(at_the_end(&rig, &mut daemon).await.unwrap(), expected);
+    // While RDS works on the promotion no call is in flight, so the daemon exits immediately.
+    let mut daemon = start_stuck_promotion(&mut fixture).await;
+    daemon.shut_down().await.unwrap();
+    fixture.world.moto.set_delay("rds_promote", Duration::ZERO).await.unwrap();
+    let mut daemon = fixture.start_daemon().unwrap();
+    assert_eq!(finish_and_collect(&fixture, &mut daemon).await.unwrap(), expected);
 
-    // The call that promotes is out: it is waited for, and what came of it is written down.
-    rig.reset().await.unwrap();
-    let slow = Fault::new(Kind::Slow).action("PromoteReadReplica").lasting(Duration::from_secs(2));
-    rig.world.moto.fault(slow).await.unwrap();
-    let mut daemon = rig.outage().await.unwrap();
-    daemon.run("the call to be out", |run| step(run, "promote").state == StepStateView::Applying).await.unwrap();
-    daemon.ends().await.unwrap();
-    let records = read_records(&rig.state()).unwrap();
-    let taken = records.iter().any(|record| {
+    // With the promotion call in flight, the daemon waits for it and journals its outcome.
+    fixture.reset().await.unwrap();
+    let slow = Fault::new(FaultKind::Slow).action("PromoteReadReplica").duration(Duration::from_secs(2));
+    fixture.world.moto.inject_fault(slow).await.unwrap();
+    let mut daemon = fixture.start_outage().await.unwrap();
+    daemon
+        .wait_for_run("the call to be out", |run| find_step(run, "promote").state == StepStateView::Applying)
+        .await
+        .unwrap();
+    daemon.shut_down().await.unwrap();
+    let records = read_records(&fixture.state_path()).unwrap();
+    let is_journaled = records.iter().any(|record| {
         matches!(&record.entry, Entry::StepApplied { step, outcome: Applied::Accepted { .. }, .. } if step.as_str() == "promote")
     });
-    assert!(taken, "the outcome is not in the journal");
-    rig.world.moto.clear_faults().await.unwrap();
-    let mut daemon = rig.life().unwrap();
-    assert_eq!(at_the_end(&rig, &mut daemon).await.unwrap(), expected);
+    assert!(is_journaled, "the outcome is not in the journal");
+    fixture.world.moto.clear_faults().await.unwrap();
+    let mut daemon = fixture.start_daemon().unwrap();
+    assert_eq!(finish_and_collect(&fixture, &mut daemon).await.unwrap(), expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_keeps_its_plan_whatever_the_configuration_says_meanwhile() {
-    let mut rig = Rig::start(&[]).await.unwrap();
-    rig.world.keep().await.unwrap();
-    let expected = undisturbed(&mut rig).await.unwrap();
-    let mut daemon = promoting(&mut rig).await;
-    // Other steps, other targets, another instance.
-    rig.configure(&[
-        ("replicas = 6", "replicas = 9"),
-        (
-            "target = \"dualstack.backup-lb.us-west-2.elb.amazonaws.com\"",
-            "target = \"dualstack.other.us-west-2.elb.amazonaws.com\"",
-        ),
-        ("instance = \"shop-replica\", replica_of", "instance = \"other-replica\", replica_of"),
-        ("subject = \"shop: failed over to us-west-2\"", "subject = \"another message\""),
-    ])
-    .unwrap();
-    daemon.running.signal(rustix::process::Signal::HUP).unwrap();
-    daemon.running.wait_log(PATIENCE, "configuration reloaded").await.unwrap();
-    daemon.running.kill9();
-    let mut daemon = rig.life().unwrap();
-    // It looks again and again until RDS is done with whatever it is that it changes.
-    daemon.run("the run to go on", |run| step(run, "promote").state == StepStateView::Waiting).await.unwrap();
-    rig.world.moto.set_delay("rds_promote", Duration::ZERO).await.unwrap();
-    assert_eq!(at_the_end(&rig, &mut daemon).await.unwrap(), expected);
+async fn run_keeps_its_plan_across_config_changes() {
+    let mut fixture = DaemonFixture::start(&[]).await.unwrap();
+    fixture.world.save_snapshot().await.unwrap();
+    let expected = baseline_effects(&mut fixture).await.unwrap();
+    let mut daemon = start_stuck_promotion(&mut fixture).await;
+    // Change the steps, the targets and the instance.
+    fixture
+        .configure(&[
+            ("replicas = 6", "replicas = 9"),
+            (
+                "target = \"dualstack.backup-lb.us-west-2.elb.amazonaws.com\"",
+                "target = \"dualstack.other.us-west-2.elb.amazonaws.com\"",
+            ),
+            ("instance = \"shop-replica\", replica_of", "instance = \"other-replica\", replica_of"),
+            ("subject = \"shop: failed over to us-west-2\"", "subject = \"another message\""),
+        ])
+        .unwrap();
+    daemon.process.signal(rustix::process::Signal::HUP).unwrap();
+    daemon.process.wait_log(WAIT_TIMEOUT, "configuration reloaded").await.unwrap();
+    daemon.process.kill9();
+    let mut daemon = fixture.start_daemon().unwrap();
+    // The step keeps polling until RDS has finished its pending change.
+    daemon
+        .wait_for_run("the run to go on", |run| find_step(run, "promote").state == StepStateView::Waiting)
+        .await
+        .unwrap();
+    fixture.world.moto.set_delay("rds_promote", Duration::ZERO).await.unwrap();
+    assert_eq!(finish_and_collect(&fixture, &mut daemon).await.unwrap(), expected);
 }

@@ -1,13 +1,13 @@
-//! The daemon in several accounts of AWS.
+//! The daemon working across several AWS accounts.
 
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::shop::{SOON, Shop, Sketch, has};
+use super::shop::{SOON, Shop, ShopOptions, assert_contains};
 use crate::fleet::eventually;
 use crate::fleet::moto::Moto;
 
-const MORE: &str = r#"
+const EXTRA_CONFIG: &str = r#"
 [probes.table]
 dynamodb = { region = "us-east-1", table = "t", role_arn = "arn:aws:iam::222222222222:role/look" }
 interval = "10s"
@@ -22,10 +22,11 @@ ecs.update_service = { region = "us-west-2", cluster = "c", service = "s", desir
 "#;
 
 #[tokio::test]
-async fn probes_and_routes_have_identities_and_reports_are_filed() -> Result<()> {
+async fn probes_and_receivers_assume_roles_and_reports_are_uploaded() -> Result<()> {
     let moto = Moto::start().await?;
     moto.cli("us-east-1", &["s3api", "create-bucket", "--bucket", "reports"]).await?;
-    let mut shop = Shop::open(Sketch { mode: "alert-only", more: MORE, ..Sketch::default() }).await?;
+    let mut shop =
+        Shop::open(ShopOptions { mode: "alert-only", extra_config: EXTRA_CONFIG, ..ShopOptions::default() }).await?;
     let profiles = shop.dir().join("aws");
     std::fs::write(
         &profiles,
@@ -33,38 +34,38 @@ async fn probes_and_routes_have_identities_and_reports_are_filed() -> Result<()>
     )?;
     moto.env().into_iter().for_each(|(name, value)| shop.set_env(&name, value));
     shop.set_env("AWS_CONFIG_FILE", profiles.display().to_string());
-    has(
-        &shop.json(&["iam"]).await?.to_string(),
+    assert_contains(
+        &shop.run_json(&["iam"]).await?.to_string(),
         &["failoverd-as-222222222222-look", "failoverd-as-profile-events", "kms:GenerateDataKey"],
     );
-    let _daemon = shop.up_again().await?;
-    let called = async |action: &str, with: &str| {
-        eventually(SOON, &format!("{action} with {with}"), async || {
+    let _daemon = shop.start_unchecked().await?;
+    let wait_for_call = async |action: &str, needle: &str| {
+        eventually(SOON, &format!("{action} with {needle}"), async || {
             let calls = moto.calls_of(action).await?;
             ensure!(
                 calls
                     .iter()
-                    .any(|call| json!([call.status, call.region, call.path, call.params]).to_string().contains(with)),
+                    .any(|call| json!([call.status, call.region, call.path, call.params]).to_string().contains(needle)),
                 "{calls:?}"
             );
             Ok(())
         })
         .await
     };
-    called("AssumeRole", "role/look").await?;
-    called("DescribeServices", "us-east-1").await?;
+    wait_for_call("AssumeRole", "role/look").await?;
+    wait_for_call("DescribeServices", "us-east-1").await?;
     shop.break_api();
-    called("AssumeRole", "role/bus").await?;
-    called("PutEvents", "[200,").await?;
+    wait_for_call("AssumeRole", "role/bus").await?;
+    wait_for_call("PutEvents", "[200,").await?;
     shop.heal_api();
     eventually(SOON, "the report", async || {
         let calls = moto.calls().await?;
-        let kept: Vec<_> = calls
+        let uploaded: Vec<_> = calls
             .iter()
-            .filter(|call| call.carried_out && call.path.starts_with("/reports/dr/"))
+            .filter(|call| call.executed && call.path.starts_with("/reports/dr/"))
             .filter_map(|call| call.path.rsplit('-').next())
             .collect();
-        ensure!(kept == ["001.md", "001.html", "001.json"], "{kept:?}");
+        ensure!(uploaded == ["001.md", "001.html", "001.json"], "{uploaded:?}");
         Ok(())
     })
     .await

@@ -1,105 +1,111 @@
-//! After an incident: the report and the replay of a failover that really was.
+//! The report and the replay of a real failover.
 
 use anyhow::{Context, Result, ensure};
 use failoverd::state::{inputs_path, read_segments};
 use kernel::report::incident::Report;
 use serde_json::Value;
 
-use super::shop::{SOON, Shop, Sketch, has, stop};
+use super::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
 use crate::fleet::eventually;
 
-/// A failover that is approved and carried out, and the primary's return.
+/// Runs an approved failover, then lets the primary return.
 async fn failover(shop: &Shop) -> Result<String> {
     shop.break_api();
-    let incident = shop.asks().await?;
-    shop.ok(&["approve", incident.id.as_str(), "--yes"]).await?;
-    shop.ended().await?;
+    let incident = shop.wait_for_approval_request().await?;
+    shop.run_ok(&["approve", incident.id.as_str(), "--yes"]).await?;
+    shop.wait_for_run_end().await?;
     shop.heal_api();
-    shop.incident("the end of the incident", |incident| incident.closed.is_some()).await?;
+    shop.wait_for_incident("the end of the incident", |incident| incident.closed.is_some()).await?;
     Ok(incident.id.to_string())
 }
 
 #[tokio::test]
 async fn a_failover_is_reported_and_replayed_byte_for_byte() -> Result<()> {
     let token = "a-secret-that-nobody-writes-down";
-    let more = "[plans.failover.steps.tell]\nafter = [\"verify\"]\nhttp.request = { url = \"HOOKS/tell\", headers = { x-token = { env = \"TOKEN\" } }, idempotent = true }\nestimate = \"100ms\"\n";
-    let mut shop = Shop::open(Sketch { mode: "approve", more, ..Sketch::default() }).await?;
+    let extra_config = "[plans.failover.steps.tell]\nafter = [\"verify\"]\nhttp.request = { url = \"HOOKS/tell\", headers = { x-token = { env = \"TOKEN\" } }, idempotent = true }\nestimate = \"100ms\"\n";
+    let mut shop = Shop::open(ShopOptions { mode: "approve", extra_config, ..ShopOptions::default() }).await?;
     shop.set_env("TOKEN", token);
     let mut daemon = shop.start().await?;
     let id = failover(&shop).await?;
 
-    // The running daemon's report, and that of its journal after its end.
-    let asked: Report = serde_json::from_value(shop.json(&["report", &id]).await?)?;
-    has(&shop.ok(&["report", &id]).await?, &["## Action items", "approved", "| switch |", "## Votes and steps", "RTO"]);
+    // Compare the running daemon's report with the one built from its journal after it stops.
+    let live_report: Report = serde_json::from_value(shop.run_json(&["report", &id]).await?)?;
+    assert_contains(
+        &shop.run_ok(&["report", &id]).await?,
+        &["## Action items", "approved", "| switch |", "## Votes and steps", "RTO"],
+    );
     let page = shop.dir().join("report.html");
-    shop.ok(&["report", &id, "--html", "--out", &page.display().to_string()]).await?;
+    shop.run_ok(&["report", &id, "--html", "--out", &page.display().to_string()]).await?;
     let page = std::fs::read_to_string(page)?;
-    has(&page, &["<svg", "Five whys", "http.request", "met</em>"]);
-    has(&shop.fails(1, &["report", "INC-20200101-001"]).await?, &["there is no incident INC-20200101-001"]);
-    ensure!(shop.verb(&["replay", &id]).run(SOON).await?.status.success(), "while it runs");
+    assert_contains(&page, &["<svg", "Five whys", "http.request", "met</em>"]);
+    assert_contains(
+        &shop.run_failing(1, &["report", "INC-20200101-001"]).await?,
+        &["there is no incident INC-20200101-001"],
+    );
+    ensure!(shop.command(&["replay", &id]).run(SOON).await?.status.success(), "while it runs");
     stop(&mut daemon).await?;
-    let kept: Report = serde_json::from_value(shop.json(&["report", &id, "--state"]).await?)?;
-    assert_eq!(asked, kept, "the same journal");
-    has(&shop.fails(4, &["report", &id]).await?, &["--state"]);
+    let stored_report: Report = serde_json::from_value(shop.run_json(&["report", &id, "--state"]).await?)?;
+    assert_eq!(live_report, stored_report, "the same journal");
+    assert_contains(&shop.run_failing(4, &["report", &id]).await?, &["--state"]);
 
-    let played = shop.json(&["replay", &id]).await?;
-    assert_eq!(played["same"], Value::Bool(true), "{played}");
-    ensure!(played["segments"][0]["played"]["decisions"].as_u64() >= Some(3), "{played}");
-    has(&shop.ok(&["replay", &id]).await?, &["come out the same, byte for byte"]);
+    let replay = shop.run_json(&["replay", &id]).await?;
+    assert_eq!(replay["same"], Value::Bool(true), "{replay}");
+    ensure!(replay["segments"][0]["played"]["decisions"].as_u64() >= Some(3), "{replay}");
+    assert_contains(&shop.run_ok(&["replay", &id]).await?, &["come out the same, byte for byte"]);
 
-    // No secret is in it.
+    // The recording contains no secret.
     let segments = read_segments(&inputs_path(&shop.state()))?;
     let segment = segments.last().context("a segment")?;
     let bytes = std::fs::read(&segment.path)?;
     ensure!(!bytes.windows(token.len()).any(|part| part == token.as_bytes()), "the secret is in the recording");
 
-    // Somebody changes one byte.
+    // Tamper with one byte.
     let mut changed = bytes.clone();
-    let place = bytes.len() / 2;
-    changed[place] ^= 1;
+    let index = bytes.len() / 2;
+    changed[index] ^= 1;
     std::fs::write(&segment.path, &changed)?;
-    has(&shop.fails(1, &["replay", &id]).await?, &["was changed"]);
+    assert_contains(&shop.run_failing(1, &["replay", &id]).await?, &["was changed"]);
     std::fs::write(&segment.path, &bytes)?;
 
-    // Another brain: other settings in the checkpoint, with checksums that fit.
+    // Simulate a different engine: other settings in the checkpoint, with valid checksums.
     std::fs::write(&segment.path, with_other_settings(segment)?)?;
-    let other = shop.verb(&["replay", &id, "--json"]).run(SOON).await?;
+    let other = shop.command(&["replay", &id, "--json"]).run(SOON).await?;
     assert_eq!(other.status.code(), Some(1), "{}", other.stdout);
     let other: Value = serde_json::from_str(&other.stdout)?;
     let difference = &other["segments"][0]["played"]["difference"];
     ensure!(difference["record"].is_u64(), "it is not located: {other}");
-    has(&difference.to_string(), &["P0", "P9"]);
+    assert_contains(&difference.to_string(), &["P0", "P9"]);
     Ok(())
 }
 
-/// The segment as a brain with another severity would have written it.
+/// Returns the segment as an engine with a different severity would have written it.
 fn with_other_settings(segment: &failoverd::state::Segment) -> Result<Vec<u8>> {
     let blocks = segment.read()?.context("whole")?;
     let checkpoint = String::from_utf8(blocks.checkpoint)?;
     ensure!(checkpoint.contains("\"severity\":\"P0\""), "{checkpoint}");
     let dir = tempfile::tempdir()?;
     let mut writer = failoverd::state::InputsWriter::open(dir.path(), std::time::Duration::from_secs(60), u64::MAX)?;
-    writer.begin(checkpoint.replace("\"severity\":\"P0\"", "\"severity\":\"P9\"").as_bytes())?;
+    writer.start_segment(checkpoint.replace("\"severity\":\"P0\"", "\"severity\":\"P9\"").as_bytes())?;
     writer.write(&blocks.rest)?;
     Ok(std::fs::read(&read_segments(dir.path())?[0].path)?)
 }
 
 #[tokio::test]
-async fn a_killed_daemon_leaves_a_recording_that_is_played_with_the_next_lifes() -> Result<()> {
-    let shop = Shop::open(Sketch { mode: "approve", ..Sketch::default() }).await?;
+async fn replay_spans_a_crash_and_restart() -> Result<()> {
+    let shop = Shop::open(ShopOptions { mode: "approve", ..ShopOptions::default() }).await?;
     let mut daemon = shop.start().await?;
     shop.break_api();
-    let incident = shop.asks().await?;
+    let incident = shop.wait_for_approval_request().await?;
     daemon.kill9();
     daemon.wait_exit(SOON).await?;
-    let mut daemon = shop.up_again().await?;
-    shop.ok(&["approve", incident.id.as_str(), "--yes"]).await?;
-    shop.ended().await?;
+    let mut daemon = shop.start_unchecked().await?;
+    shop.run_ok(&["approve", incident.id.as_str(), "--yes"]).await?;
+    shop.wait_for_run_end().await?;
     shop.heal_api();
-    shop.incident("the end of the incident", |incident| incident.closed.is_some()).await?;
+    shop.wait_for_incident("the end of the incident", |incident| incident.closed.is_some()).await?;
     eventually(SOON, "both lives to be played", async || {
-        let played = shop.json(&["replay", incident.id.as_str()]).await?;
-        ensure!(played["segments"].as_array().is_some_and(|segments| segments.len() == 2), "{played}");
+        let replay = shop.run_json(&["replay", incident.id.as_str()]).await?;
+        ensure!(replay["segments"].as_array().is_some_and(|segments| segments.len() == 2), "{replay}");
         Ok(())
     })
     .await?;
@@ -108,25 +114,27 @@ async fn a_killed_daemon_leaves_a_recording_that_is_played_with_the_next_lifes()
 }
 
 #[tokio::test]
-async fn a_reload_in_the_middle_is_played_too_and_nothing_is_recorded_where_nobody_wants_it() -> Result<()> {
-    let shop = Shop::open(Sketch { mode: "approve", ..Sketch::default() }).await?;
+async fn replay_spans_a_reload_and_recording_can_be_disabled() -> Result<()> {
+    let shop = Shop::open(ShopOptions { mode: "approve", ..ShopOptions::default() }).await?;
     let mut daemon = shop.start().await?;
     shop.break_api();
-    let incident = shop.asks().await?;
-    let more = "[probes.aaa]\nhttp = { url = \"HOOKS/aaa\" }\n";
-    shop.configure(Sketch { mode: "approve", more, ..Sketch::default() })?;
+    let incident = shop.wait_for_approval_request().await?;
+    let extra_config = "[probes.aaa]\nhttp = { url = \"HOOKS/aaa\" }\n";
+    shop.configure(ShopOptions { mode: "approve", extra_config, ..ShopOptions::default() })?;
     daemon.signal(rustix::process::Signal::HUP)?;
-    shop.sees("the new probe", |status| status.probes.iter().any(|probe| probe.name.as_str() == "aaa")).await?;
-    shop.ok(&["deny", incident.id.as_str()]).await?;
+    shop.wait_for_status("the new probe", |status| status.probes.iter().any(|probe| probe.name.as_str() == "aaa"))
+        .await?;
+    shop.run_ok(&["deny", incident.id.as_str()]).await?;
     shop.heal_api();
-    shop.incident("the end of the incident", |incident| incident.closed.is_some()).await?;
+    shop.wait_for_incident("the end of the incident", |incident| incident.closed.is_some()).await?;
     stop(&mut daemon).await?;
-    let played = shop.json(&["replay", incident.id.as_str()]).await?;
-    ensure!(played["segments"].as_array().is_some_and(|segments| segments.len() == 2), "{played}");
+    let replay = shop.run_json(&["replay", incident.id.as_str()]).await?;
+    ensure!(replay["segments"].as_array().is_some_and(|segments| segments.len() == 2), "{replay}");
 
-    let quiet = Shop::open(Sketch { more: "[recording]\nkeep = \"0s\"\n", ..Sketch::default() }).await?;
-    let mut daemon = quiet.start().await?;
+    let unrecorded =
+        Shop::open(ShopOptions { extra_config: "[recording]\nkeep = \"0s\"\n", ..ShopOptions::default() }).await?;
+    let mut daemon = unrecorded.start().await?;
     stop(&mut daemon).await?;
-    ensure!(!inputs_path(&quiet.state()).exists(), "something was recorded");
+    ensure!(!inputs_path(&unrecorded.state()).exists(), "something was recorded");
     Ok(())
 }

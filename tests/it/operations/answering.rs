@@ -1,40 +1,45 @@
-//! Two persons answer by signed links, as from their phones; and what is worth nothing is refused.
+//! Approvals through signed links, and the rejection of invalid links.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::shop::{SOON, Shop, Sketch, stop};
-use crate::fleet::{eventually, http, port};
+use super::shop::{SOON, Shop, ShopOptions, stop};
+use crate::fleet::{eventually, http_client, port};
 
-/// A key that nothing may ever show.
+/// A key that must never appear in any output.
 const KEY: &str = "canary-5c1b0f8e7d6a49382716ffeeddccbbaa";
 
-async fn open() -> Result<Shop> {
+async fn setup() -> Result<Shop> {
     let listen = port()?;
     let dir = crate::fleet::scratch_dir("links")?;
     let key = dir.path().join("link.key");
     std::fs::write(&key, KEY)?;
     let key = key.display().to_string();
-    let shop = Shop::open(Sketch::default()).await?;
-    let kept = shop.dir().join("link.key");
-    std::fs::rename(&key, &kept)?;
-    let more = format!(
+    let shop = Shop::open(ShopOptions::default()).await?;
+    let key_path = shop.dir().join("link.key");
+    std::fs::rename(&key, &key_path)?;
+    let extra_config = format!(
         "[links]\nurl = \"http://127.0.0.1:{listen}\"\nlisten = \"127.0.0.1:{listen}\"\nkey = {{ file = \"{}\" }}\n\
          [notify.alice]\napprover = \"alice\"\nwebhook = {{ url = \"HOOKS/alice\" }}\n\
          [notify.bob]\napprover = \"bob\"\nwebhook = {{ url = \"HOOKS/bob\" }}\n",
-        kept.display()
+        key_path.display()
     );
-    shop.configure(Sketch { mode: "approve", scenario: "approvals = 2", more: &more, ..Sketch::default() })?;
+    shop.configure(ShopOptions {
+        mode: "approve",
+        scenario: "approvals = 2",
+        extra_config: &extra_config,
+        ..ShopOptions::default()
+    })?;
     Ok(shop)
 }
 
-/// The link that a person was sent.
-async fn link(shop: &Shop, person: &str) -> Result<String> {
-    eventually(SOON, &format!("the link of {person}"), async || {
-        let seen = shop.hooks.seen();
-        let of_person = seen.iter().filter(|seen| seen.path == format!("/{person}"));
-        let body = of_person
-            .filter_map(|seen| serde_json::from_str::<Value>(&seen.body).ok())
+/// Returns the link that was sent to an approver.
+async fn wait_for_link(shop: &Shop, approver: &str) -> Result<String> {
+    eventually(SOON, &format!("the link of {approver}"), async || {
+        let requests = shop.hooks.recorded_requests();
+        let to_approver = requests.iter().filter(|requests| requests.path == format!("/{approver}"));
+        let body = to_approver
+            .filter_map(|requests| serde_json::from_str::<Value>(&requests.body).ok())
             .find_map(|notice| notice["body"].as_str().filter(|body| body.starts_with("Answer as")).map(str::to_owned))
             .context("no link yet")?;
         let link = body.lines().next().and_then(|line| line.split_once(": ")).context("no link in it")?.1.to_owned();
@@ -43,23 +48,23 @@ async fn link(shop: &Shop, person: &str) -> Result<String> {
     .await
 }
 
-async fn press(link: &str, form: &str) -> Result<(u16, String)> {
-    let request = http().post(link).header("content-type", "application/x-www-form-urlencoded");
-    let answer = request.body(form.to_owned()).send().await?;
-    Ok((answer.status().as_u16(), answer.text().await?))
+async fn submit_form(link: &str, form: &str) -> Result<(u16, String)> {
+    let request = http_client().post(link).header("content-type", "application/x-www-form-urlencoded");
+    let response = request.body(form.to_owned()).send().await?;
+    Ok((response.status().as_u16(), response.text().await?))
 }
 
 #[tokio::test]
-async fn two_persons_approve_from_their_phones() -> Result<()> {
-    let shop = open().await?;
+async fn two_approvers_approve_by_link() -> Result<()> {
+    let shop = setup().await?;
     let daemon = shop.start().await?;
     shop.break_api();
-    let incident = shop.asks().await?;
-    let (alice, bob) = (link(&shop, "alice").await?, link(&shop, "bob").await?);
+    let incident = shop.wait_for_approval_request().await?;
+    let (alice, bob) = (wait_for_link(&shop, "alice").await?, wait_for_link(&shop, "bob").await?);
 
-    // Programs look at links before people do.
+    // Link scanners fetch links before people do.
     for _ in 0..2 {
-        let page = http().get(&alice).send().await?;
+        let page = http_client().get(&alice).send().await?;
         ensure!(page.status() == 200, "{}", page.status());
         let policy = page.headers()["content-security-policy"].to_str()?.to_owned();
         ensure!(policy.contains("default-src 'none'") && policy.contains("frame-ancestors 'none'"), "{policy}");
@@ -70,31 +75,31 @@ async fn two_persons_approve_from_their_phones() -> Result<()> {
     }
     ensure!(shop.commands()?.is_empty(), "to look is not to answer");
 
-    let (status, said) = press(&alice, "answer=approve").await?;
-    ensure!(status == 200 && said.contains("1 of 2 approvals"), "{status} {said}");
-    let (status, said) = press(&alice, "answer=approve").await?;
-    ensure!(status == 200 && said.contains("1 of 2 approvals"), "alice is one person: {status} {said}");
-    for rubbish in ["", "answer=maybe", "answer=approve&allow_loss_ms=-1", "x=y"] {
-        ensure!(press(&bob, rubbish).await?.0 == 400, "{rubbish:?}");
+    let (status, body) = submit_form(&alice, "answer=approve").await?;
+    ensure!(status == 200 && body.contains("1 of 2 approvals"), "{status} {body}");
+    let (status, body) = submit_form(&alice, "answer=approve").await?;
+    ensure!(status == 200 && body.contains("1 of 2 approvals"), "alice is one person: {status} {body}");
+    for invalid_form in ["", "answer=maybe", "answer=approve&allow_loss_ms=-1", "x=y"] {
+        ensure!(submit_form(&bob, invalid_form).await?.0 == 400, "{invalid_form:?}");
     }
-    let (status, said) = press(&bob, "answer=approve").await?;
-    ensure!(status == 200 && said.contains("approved: run"), "{status} {said}");
-    let run = shop.ended().await?;
+    let (status, body) = submit_form(&bob, "answer=approve").await?;
+    ensure!(status == 200 && body.contains("approved: run"), "{status} {body}");
+    let run = shop.wait_for_run_end().await?;
     ensure!(run.trigger.contains("alice (signed link) and bob (signed link)"), "{}", run.trigger);
 
-    // The same links afterwards answer nothing.
-    let (status, said) = press(&bob, "answer=deny").await?;
-    ensure!(status == 410 && said.contains("was started for it"), "{status} {said}");
+    // The links stop working once the run has started.
+    let (status, body) = submit_form(&bob, "answer=deny").await?;
+    ensure!(status == 410 && body.contains("was started for it"), "{status} {body}");
 
-    // Neither the key nor a link lies anywhere.
+    // Neither the key nor a link is stored or logged.
     let token = alice.rsplit('/').next().context("a token")?;
     let log = daemon.stderr();
-    let mut folders = vec![shop.dir().join("state")];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder)? {
+    let mut dirs = vec![shop.dir().join("state")];
+    while let Some(dir) = dirs.pop() {
+        for entry in std::fs::read_dir(dir)? {
             let path = entry?.path();
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
                 continue;
             }
             let bytes = std::fs::read(&path)?;
@@ -109,35 +114,35 @@ async fn two_persons_approve_from_their_phones() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_is_no_link_is_refused_and_written_down_and_a_no_holds() -> Result<()> {
-    let shop = open().await?;
+async fn forged_link_is_rejected_and_denial_holds() -> Result<()> {
+    let shop = setup().await?;
     let mut daemon = shop.start().await?;
     shop.break_api();
-    shop.asks().await?;
-    let alice = link(&shop, "alice").await?;
+    shop.wait_for_approval_request().await?;
+    let alice = wait_for_link(&shop, "alice").await?;
     let (base, token) = alice.rsplit_once('/').context("a token")?;
     let forged = format!("{base}/{}", token.replace('.', "x."));
-    ensure!(press(&forged, "answer=approve").await?.0 == 404);
-    ensure!(http().get(format!("{base}/")).send().await?.status() == 404);
+    ensure!(submit_form(&forged, "answer=approve").await?.0 == 404);
+    ensure!(http_client().get(format!("{base}/")).send().await?.status() == 404);
     eventually(SOON, "the audit of a forged link", async || {
         let commands = shop.commands()?;
-        let audited = |(by, what, _): &(String, String, String)| {
-            by == "somebody at 127.0.0.1" && what.contains("no link of this daemon")
+        let audited = |(by, command, _): &(String, String, String)| {
+            by == "somebody at 127.0.0.1" && command.contains("no link of this daemon")
         };
         ensure!(commands.iter().any(audited), "{commands:?}");
         Ok(())
     })
     .await?;
-    let (status, said) = press(&alice, "answer=deny").await?;
-    ensure!(status == 200 && said.contains("denied"), "{status} {said}");
-    let incident = shop.incident("the no", |incident| incident.decision.is_some()).await?;
+    let (status, body) = submit_form(&alice, "answer=deny").await?;
+    ensure!(status == 200 && body.contains("denied"), "{status} {body}");
+    let incident = shop.wait_for_incident("the no", |incident| incident.decision.is_some()).await?;
     ensure!(incident.run.is_none());
 
-    // Another key, and every link that was sent is worth nothing.
+    // Rotating the key invalidates all links that were sent.
     std::fs::write(shop.dir().join("link.key"), format!("{KEY}-another"))?;
     daemon.signal(rustix::process::Signal::HUP)?;
     eventually(SOON, "the new key", async || {
-        let status = http().get(&alice).send().await?.status();
+        let status = http_client().get(&alice).send().await?.status();
         ensure!(status == 404, "{status}");
         Ok(())
     })
@@ -145,40 +150,40 @@ async fn what_is_no_link_is_refused_and_written_down_and_a_no_holds() -> Result<
     Ok(())
 }
 
-/// A certificate of its own for the pages, in the place of the one before.
-fn certificate(shop: &Shop) -> Result<reqwest::Certificate> {
-    let made = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()])?;
-    std::fs::write(shop.dir().join("links-key.pem"), made.signing_key.serialize_pem())?;
-    std::fs::write(shop.dir().join("links.pem"), made.cert.pem())?;
-    Ok(reqwest::Certificate::from_pem(made.cert.pem().as_bytes())?)
+/// Writes a new self-signed certificate for the link pages, replacing the previous one.
+fn rotate_certificate(shop: &Shop) -> Result<reqwest::Certificate> {
+    let generated = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()])?;
+    std::fs::write(shop.dir().join("links-key.pem"), generated.signing_key.serialize_pem())?;
+    std::fs::write(shop.dir().join("links.pem"), generated.cert.pem())?;
+    Ok(reqwest::Certificate::from_pem(generated.cert.pem().as_bytes())?)
 }
 
-/// One that trusts this certificate only; a connection of its own.
-async fn opens(listen: u16, trusted: &reqwest::Certificate) -> Result<u16> {
+/// Fetches a page over a new connection that trusts only this certificate.
+async fn fetch_status(listen: u16, trusted: &reqwest::Certificate) -> Result<u16> {
     let client = reqwest::Client::builder().tls_certs_only([trusted.clone()]).no_proxy().build()?;
     Ok(client.get(format!("https://127.0.0.1:{listen}/a/x")).timeout(SOON).send().await?.status().as_u16())
 }
 
 #[tokio::test]
-async fn the_pages_show_a_certificate_that_was_renewed_without_being_told() -> Result<()> {
+async fn renewed_certificate_is_served_without_reload() -> Result<()> {
     let listen = port()?;
-    let shop = Shop::open(Sketch::default()).await?;
+    let shop = Shop::open(ShopOptions::default()).await?;
     let file = |name: &str| shop.dir().join(name).display().to_string();
     std::fs::write(file("link.key"), KEY)?;
-    let first = certificate(&shop)?;
-    let more = format!(
+    let first = rotate_certificate(&shop)?;
+    let extra_config = format!(
         "[links]\nurl = \"https://127.0.0.1:{listen}\"\nlisten = \"127.0.0.1:{listen}\"\nkey = {{ file = {:?} }}\n\
          tls = {{ certificate_file = {:?}, key_file = {:?} }}\n",
         file("link.key"),
         file("links.pem"),
         file("links-key.pem")
     );
-    shop.configure(Sketch { more: &more, ..Sketch::default() })?;
+    shop.configure(ShopOptions { extra_config: &extra_config, ..ShopOptions::default() })?;
     let mut daemon = shop.start().await?;
-    opens(listen, &first).await?;
-    let second = certificate(&shop)?;
+    fetch_status(listen, &first).await?;
+    let second = rotate_certificate(&shop)?;
     daemon.wait_log(SOON, "the certificates were renewed").await?;
-    opens(listen, &second).await?;
-    ensure!(opens(listen, &first).await.is_err(), "it is shown no more");
+    fetch_status(listen, &second).await?;
+    ensure!(fetch_status(listen, &first).await.is_err(), "it is shown no more");
     stop(&mut daemon).await
 }

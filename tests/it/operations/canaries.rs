@@ -1,6 +1,6 @@
-//! S14, at one place for all: a secret of every kind that a configuration can name, and then everything that the
-//! daemon and its verbs say, write and send. Each process, state and receiver is looked through when it ends
-//! (`fleet::canary`); here it is seen to that there is something to be looked through.
+//! S14: configures a secret of every kind, then exercises everything that the daemon and the CLI print, store and send.
+//! `fleet::canary` scans each process, state directory and receiver when it ends; these tests make sure that there is
+//! output to scan.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -9,18 +9,18 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use reqwest::Method;
 
-use super::shop::{SOON, Shop, Sketch, has, stop};
-use crate::fleet::http_app::Answer;
+use super::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
+use crate::fleet::http_app::MockResponse;
 use crate::fleet::{canary, eventually, port};
 
-/// A canary of its own, so that one that is found says where it came from.
-fn secret(of: &str) -> String {
-    format!("canary-{of}-0123456789abcdef0123456789")
+/// Returns a canary unique to `source`, so that a leak reveals its origin.
+fn secret(source: &str) -> String {
+    format!("canary-{source}-0123456789abcdef0123456789")
 }
 
-/// Everything that takes a secret: by environment, by file, in an address. `NOWHERE` refuses connections, so that
-/// each of them also comes to be told about in an error.
-const EVERYTHING: &str = r#"
+/// Every setting that takes a secret: from the environment, from a file, or in a URL. `NOWHERE` refuses connections, so
+/// that error messages are exercised too.
+const ALL_SECRETS_CONFIG: &str = r#"
 [links]
 url = "http://127.0.0.1:LINKS"
 listen = "127.0.0.1:LINKS"
@@ -67,8 +67,8 @@ on_error = "continue"
 estimate = "100ms"
 "#;
 
-async fn open() -> Result<Shop> {
-    let mut shop = Shop::open(Sketch::default()).await?;
+async fn setup() -> Result<Shop> {
+    let mut shop = Shop::open(ShopOptions::default()).await?;
     let secrets = shop.dir().join("secrets");
     std::fs::create_dir(&secrets)?;
     std::fs::write(secrets.join("link-key"), secret("link"))?;
@@ -76,11 +76,11 @@ async fn open() -> Result<Shop> {
     for name in ["link-key", "bearer"] {
         std::fs::set_permissions(secrets.join(name), std::fs::Permissions::from_mode(0o600))?;
     }
-    // Each repeats what it was given, as programs do.
+    // Both scripts echo their secret, as real programs do.
     std::fs::write(shop.dir().join("plugin"), "echo \"WARNING: $TOKEN | $TOKEN=1\"; echo $TOKEN >&2; exit 1\n")?;
     std::fs::write(shop.dir().join("program"), "echo \"token is $TOKEN\"; echo password=$TOKEN >&2; exit 7\n")?;
     let nowhere = "127.0.0.1:1";
-    let host = shop.hooks.at("").trim_start_matches("http://").to_owned();
+    let host = shop.hooks.url_for("").trim_start_matches("http://").to_owned();
     for (name, value) in [
         ("C_PG_URL", format!("postgresql://u:{}@{nowhere}/db", secret("postgres"))),
         ("C_REDIS_URL", format!("redis://u:{}@{nowhere}", secret("redis"))),
@@ -98,30 +98,32 @@ async fn open() -> Result<Shop> {
     }
     shop.set_env("AWS_SECRET_ACCESS_KEY", secret("aws"));
     shop.set_env("AWS_SESSION_TOKEN", secret("session"));
-    let more = EVERYTHING
+    let extra_config = ALL_SECRETS_CONFIG
         .replace("DIR", &shop.dir().display().to_string())
         .replace("LINKS", &port()?.to_string())
         .replace("NOWHERE", &format!("http://{nowhere}"));
-    // What a server sends back of ours is not repeated either.
-    let echo = |of: &str| Some(Answer { body: format!("{{\"error\":\"{}\"}}", secret(of)), ..Answer::status(403) });
-    for (path, of) in [("/refuse", "step"), ("/genie/v2/alerts", "genie"), ("/slack/chat.postMessage", "slack")] {
-        shop.hooks.set_path(path, echo(of));
+    // Secrets that a server echoes back must not leak either.
+    let echo = |source: &str| {
+        Some(MockResponse { body: format!("{{\"error\":\"{}\"}}", secret(source)), ..MockResponse::status(403) })
+    };
+    for (path, source) in [("/refuse", "step"), ("/genie/v2/alerts", "genie"), ("/slack/chat.postMessage", "slack")] {
+        shop.hooks.set_path(path, echo(source));
     }
-    shop.configure(Sketch { mode: "approve", more: &more, ..Sketch::default() })?;
+    shop.configure(ShopOptions { mode: "approve", extra_config: &extra_config, ..ShopOptions::default() })?;
     Ok(shop)
 }
 
 #[tokio::test]
-async fn a_secret_of_every_kind_is_in_nothing_that_is_said_written_or_sent() -> Result<()> {
-    let mut shop = open().await?;
-    // Everything that the log can say.
+async fn no_secret_is_printed_stored_or_sent() -> Result<()> {
+    let mut shop = setup().await?;
+    // Enable the most verbose logging.
     shop.set_env("FAILOVERD_LOG", "failoverd=trace,info");
-    let mut daemon = shop.up_again().await?;
-    shop.sees("every probe", |status| status.probes.iter().all(|probe| probe.last_seen.is_some())).await?;
+    let mut daemon = shop.start_unchecked().await?;
+    shop.wait_for_status("every probe", |status| status.probes.iter().all(|probe| probe.last_seen.is_some())).await?;
     shop.break_api();
-    let incident = shop.asks().await?;
+    let incident = shop.wait_for_approval_request().await?;
     let id = incident.id.as_str();
-    for verb in [
+    for args in [
         vec!["check"],
         vec!["plan", "failover"],
         vec!["status"],
@@ -131,14 +133,14 @@ async fn a_secret_of_every_kind_is_in_nothing_that_is_said_written_or_sent() -> 
         vec!["readiness"],
         vec!["approve", id, "--yes"],
     ] {
-        let _any_exit = shop.run(&verb).await?;
-        let _any_exit = shop.run(&[verb.as_slice(), &["--json"]].concat()).await?;
+        let _any_exit = shop.run(&args).await?;
+        let _any_exit = shop.run(&[args.as_slice(), &["--json"]].concat()).await?;
     }
-    let run = shop.ended().await?;
-    let told = serde_json::to_string(&run)?;
-    has(&told, &["status 403", "exit code 7"]);
+    let run = shop.wait_for_run_end().await?;
+    let run_json = serde_json::to_string(&run)?;
+    assert_contains(&run_json, &["status 403", "exit code 7"]);
     eventually(SOON, "what was not delivered", async || {
-        let text = shop.ok(&["notices"]).await?;
+        let text = shop.run_ok(&["notices"]).await?;
         for route in ["lost", "pager", "genie", "slack", "mail"] {
             ensure!(text.contains(route), "{route} is not in\n{text}");
         }
@@ -146,9 +148,9 @@ async fn a_secret_of_every_kind_is_in_nothing_that_is_said_written_or_sent() -> 
     })
     .await?;
     shop.heal_api();
-    shop.incident("the end of the incident", |incident| incident.closed.is_some()).await?;
+    shop.wait_for_incident("the end of the incident", |incident| incident.closed.is_some()).await?;
     let run_id = run.id.to_string();
-    for verb in [
+    for args in [
         vec!["runs"],
         vec!["runs", &run_id],
         vec!["report", id],
@@ -166,21 +168,24 @@ async fn a_secret_of_every_kind_is_in_nothing_that_is_said_written_or_sent() -> 
         vec!["backtest", "--history", "--probe-interval", "1s"],
         vec!["abort"],
     ] {
-        let _any_exit = shop.run(&verb).await?;
+        let _any_exit = shop.run(&args).await?;
     }
-    routes(&shop, id, &run_id).await?;
+    scan_api_responses(&shop, id, &run_id).await?;
     ensure!(!shop.get("/metrics").await?.1.is_empty());
     daemon.signal(rustix::process::Signal::HUP)?;
     daemon.wait_log(SOON, "configuration reloaded").await?;
-    ensure!(shop.hooks.seen().iter().any(|seen| seen.path.contains("canary-hook")), "the hook was told");
-    // There is something to be looked through.
+    ensure!(
+        shop.hooks.recorded_requests().iter().any(|request| request.path.contains("canary-hook")),
+        "the hook was told"
+    );
+    // Make sure that the scan has something to inspect.
     ensure!(daemon.stderr().lines().count() > 50, "{}", daemon.stderr());
     ensure!(shop.state().exists() && !shop.journal()?.is_empty());
     stop(&mut daemon).await
 }
 
-/// What the socket answers, as it is.
-async fn routes(shop: &Shop, incident: &str, run: &str) -> Result<()> {
+/// Scans the raw responses of the control socket.
+async fn scan_api_responses(shop: &Shop, incident: &str, run: &str) -> Result<()> {
     let paths = [
         "status",
         "explain",
@@ -197,19 +202,19 @@ async fn routes(shop: &Shop, incident: &str, run: &str) -> Result<()> {
     .map(str::to_owned);
     let client = reqwest::Client::builder().unix_socket(shop.socket()).build()?;
     for path in paths {
-        let answer = client.request(Method::GET, format!("http://failoverd/v1/{path}")).send().await?;
-        let text = answer.text().await.with_context(|| path.clone())?;
+        let response = client.request(Method::GET, format!("http://failoverd/v1/{path}")).send().await?;
+        let text = response.text().await.with_context(|| path.clone())?;
         ensure!(!text.is_empty(), "{path}");
-        canary::look(&path, text.as_bytes());
+        canary::assert_no_secret(&path, text.as_bytes());
     }
     Ok(())
 }
 
-/// Mistakes are told with the lines that they are in; a secret that stands there is hidden.
+/// Diagnostics quote the offending lines, and must redact any secret in them.
 #[tokio::test]
-async fn a_secret_that_is_written_into_the_file_is_in_no_fault() -> Result<()> {
-    let shop = Shop::open(Sketch::default()).await?;
-    for wrong in [
+async fn inline_secret_is_redacted_in_diagnostics() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
+    for invalid_config in [
         "[probes.x]\npostgres = { url = \"postgresql://u:SECRET@db.example/x\" }\n",
         "[probes.x]\nhttp = { url = \"https://x.example/\", headers = { authorization = \"Bearer SECRET\" } }\n",
         "[probes.x]\nhttp = { url = \"https://x.example/?token=SECRET\", metod = \"GET\" }\n",
@@ -220,17 +225,20 @@ async fn a_secret_that_is_written_into_the_file_is_in_no_fault() -> Result<()> {
         "[plans.failover.steps.x]\nhttp.request = { url = \"https://u:SECRET@x.example/\" }\n",
         "[plans.failover.steps.x]\nexec.run = { argv = [\"/bin/true\"], env = { API_TOKEN = \"SECRET\" } }\n",
     ] {
-        shop.configure(Sketch { more: &wrong.replace("SECRET", &secret("written")), ..Sketch::default() })?;
-        for verb in [["check"].as_slice(), &["check", "--json"], &["run"], &["status"]] {
-            let done = shop.run(verb).await?;
-            ensure!(!done.status.success(), "{verb:?} takes {wrong}");
+        shop.configure(ShopOptions {
+            extra_config: &invalid_config.replace("SECRET", &secret("written")),
+            ..ShopOptions::default()
+        })?;
+        for args in [["check"].as_slice(), &["check", "--json"], &["run"], &["status"]] {
+            let output = shop.run(args).await?;
+            ensure!(!output.status.success(), "{args:?} takes {invalid_config}");
         }
     }
     Ok(())
 }
 
 #[test]
-fn a_canary_is_found_as_it_is_and_in_base64() -> Result<()> {
+fn canary_is_detected_in_plain_text_and_base64() -> Result<()> {
     let encoded = |text: &str| base64::engine::general_purpose::STANDARD.encode(text);
     let secret = secret("x");
     for text in [
@@ -240,13 +248,13 @@ fn a_canary_is_found_as_it_is_and_in_base64() -> Result<()> {
         encoded(&format!("us:{secret}")),
         encoded(&format!("use:{secret}")),
     ] {
-        ensure!(canary::found(text.as_bytes()).is_some(), "{text}");
+        ensure!(canary::find_secret(text.as_bytes()).is_some(), "{text}");
     }
-    ensure!(canary::found(b"nothing").is_none());
-    let folder = tempfile::tempdir()?;
-    std::fs::create_dir(folder.path().join("below"))?;
-    std::fs::write(folder.path().join("below/state.db"), secret)?;
-    let looked = std::panic::catch_unwind(|| canary::look_below(Path::new(folder.path())));
-    ensure!(looked.is_err(), "a file was passed over");
+    ensure!(canary::find_secret(b"nothing").is_none());
+    let dir = tempfile::tempdir()?;
+    std::fs::create_dir(dir.path().join("below"))?;
+    std::fs::write(dir.path().join("below/state.db"), secret)?;
+    let scan = std::panic::catch_unwind(|| canary::assert_no_secret_in_dir(Path::new(dir.path())));
+    ensure!(scan.is_err(), "a file was passed over");
     Ok(())
 }

@@ -1,15 +1,14 @@
-//! What no probe sees: an incident that a person declares, a plan for it that is looked at first, and rows that are
-//! counted while all is well.
+//! Failures that no probe detects: a declared incident, the precheck of its plan, and periodic row counts.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::shop::{SOON, Shop, Sketch, has};
+use super::shop::{SOON, Shop, ShopOptions, assert_contains};
 use crate::actions::postgres_sql::psql;
 use crate::fleet::eventually;
 use crate::fleet::postgres::{PgOptions, Postgres};
 
-const MORE: &str = r#"
+const EXTRA_CONFIG: &str = r#"
 [severities.P0]
 follow_ups = [{ name = "post-mortem", after = "48h", from = "closed", message = "Write the post-mortem." }]
 [notify.clients]
@@ -25,27 +24,33 @@ address.set = { file = "/nowhere/db.url", host = "new.example" }
 "#;
 
 #[tokio::test]
-async fn a_declared_incident_has_its_plan_its_page_and_its_report() -> Result<()> {
-    let shop = Shop::open(Sketch { more: MORE, ..Sketch::default() }).await?;
+async fn declared_incident_has_plan_status_page_and_report() -> Result<()> {
+    let shop = Shop::open(ShopOptions { extra_config: EXTRA_CONFIG, ..ShopOptions::default() }).await?;
     let _daemon = shop.start().await?;
-    let opened = shop.ok(&["declare", "P0", "A Stripe key is on GitHub", "--since", "20m", "--public"]).await?;
+    let opened = shop.run_ok(&["declare", "P0", "A Stripe key is on GitHub", "--since", "20m", "--public"]).await?;
     let id = opened.split_whitespace().next().context("an incident")?.to_owned();
-    has(&shop.ok(&["status"]).await?, &[&id, "A Stripe key is on GitHub", "declared by", "failoverd close"]);
-    has(&shop.fails(1, &["declare", "P9", "something else"]).await?, &["there is no severity P9"]);
+    assert_contains(
+        &shop.run_ok(&["status"]).await?,
+        &[&id, "A Stripe key is on GitHub", "declared by", "failoverd close"],
+    );
+    assert_contains(&shop.run_failing(1, &["declare", "P9", "something else"]).await?, &["there is no severity P9"]);
 
-    // A step that cannot be done is found before the first change.
+    // A step that would fail is detected before the first change.
     let broken = ["execute", "broken", "--yes", "--incident", &id];
-    has(&shop.fails(3, &broken).await?, &["nothing was done", "address: /nowhere/db.url cannot be read", "--anyway"]);
-    assert_eq!(shop.hooks.seen_at("/revoke"), 0);
-    shop.ok(&["execute", "rotate", "--yes", "--incident", &id]).await?;
-    shop.ended().await?;
-    assert_eq!(shop.hooks.seen_at("/revoke"), 1);
-    has(&shop.ok(&["close", "--note", "rotated"]).await?, &[&format!("{id} is closed")]);
-    has(&shop.ok(&["report", &id]).await?, &["A Stripe key is on GitHub", "rotate", "rotated"]);
-    has(&shop.ok(&["follow-up", "list"]).await?, &["post-mortem"]);
+    assert_contains(
+        &shop.run_failing(3, &broken).await?,
+        &["nothing was done", "address: /nowhere/db.url cannot be read", "--anyway"],
+    );
+    assert_eq!(shop.hooks.request_count_for("/revoke"), 0);
+    shop.run_ok(&["execute", "rotate", "--yes", "--incident", &id]).await?;
+    shop.wait_for_run_end().await?;
+    assert_eq!(shop.hooks.request_count_for("/revoke"), 1);
+    assert_contains(&shop.run_ok(&["close", "--note", "rotated"]).await?, &[&format!("{id} is closed")]);
+    assert_contains(&shop.run_ok(&["report", &id]).await?, &["A Stripe key is on GitHub", "rotate", "rotated"]);
+    assert_contains(&shop.run_ok(&["follow-up", "list"]).await?, &["post-mortem"]);
     let pages = || {
-        let seen = shop.hooks.seen().into_iter().filter(|seen| seen.path == "/page");
-        seen.filter_map(|seen| serde_json::from_str::<Value>(&seen.body).ok()).collect::<Vec<_>>()
+        let request = shop.hooks.recorded_requests().into_iter().filter(|request| request.path == "/page");
+        request.filter_map(|request| serde_json::from_str::<Value>(&request.body).ok()).collect::<Vec<_>>()
     };
     eventually(SOON, "the status page", async || {
         let status: Vec<String> =
@@ -60,19 +65,19 @@ async fn a_declared_incident_has_its_plan_its_page_and_its_report() -> Result<()
 }
 
 #[tokio::test]
-async fn rows_are_counted_while_all_is_well() -> Result<()> {
+async fn rows_are_counted_periodically() -> Result<()> {
     let server = Postgres::primary(PgOptions::default()).await?;
     let url = server.url();
     psql(&url, "CREATE TABLE companies AS SELECT generate_series(1, 7) AS id")?;
-    let folder = tempfile::tempdir()?;
-    let (file, secret) = (folder.path().join("counts.json"), folder.path().join("db.url"));
+    let dir = tempfile::tempdir()?;
+    let (file, secret) = (dir.path().join("counts.json"), dir.path().join("db.url"));
     std::fs::write(&secret, &url)?;
-    let more = format!(
+    let extra_config = format!(
         "[counts.shop]\nurl = {{ file = {secret:?} }}\ntables = [\"companies\"]\nfile = {file:?}\nevery = \"1s\"\n\
          keep = \"1h\"\n[plans.compare.steps.rows]\n\
          postgres.compare_counts = {{ url = {{ file = {secret:?} }}, file = {file:?}, max_age = \"1m\" }}\n"
     );
-    let shop = Shop::open(Sketch { more: &more, ..Sketch::default() }).await?;
+    let shop = Shop::open(ShopOptions { extra_config: &extra_config, ..ShopOptions::default() }).await?;
     let _daemon = shop.start().await?;
     eventually(SOON, "two counts", async || {
         let text = std::fs::read_to_string(&file)?;
@@ -80,8 +85,8 @@ async fn rows_are_counted_while_all_is_well() -> Result<()> {
         Ok(())
     })
     .await?;
-    shop.ok(&["execute", "compare", "--yes"]).await?;
-    let run = shop.ended().await?;
-    has(&run.steps[0].detail, &["companies: 7", "as of 2"]);
+    shop.run_ok(&["execute", "compare", "--yes"]).await?;
+    let run = shop.wait_for_run_end().await?;
+    assert_contains(&run.steps[0].detail, &["companies: 7", "as of 2"]);
     Ok(())
 }

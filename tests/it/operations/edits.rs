@@ -1,23 +1,27 @@
-//! The configuration is edited under a daemon that runs.
+//! Editing the configuration while the daemon runs.
 
 use anyhow::Result;
 
-use super::shop::{SOON, Shop, Sketch};
+use super::shop::{SOON, Shop, ShopOptions};
 
 #[tokio::test]
-async fn an_edit_is_taken_and_named_and_a_file_that_was_cut_off_in_an_outage_is_refused_and_paged() -> Result<()> {
-    let sketch = Sketch { mode: "approve", daemon: "reload_on_change = true", ..Sketch::default() };
-    let shop = Shop::open(sketch).await?;
+async fn edit_is_applied_and_truncated_file_is_rejected() -> Result<()> {
+    let options = ShopOptions { mode: "approve", daemon: "reload_on_change = true", ..ShopOptions::default() };
+    let shop = Shop::open(options).await?;
     let mut daemon = shop.start().await?;
-    shop.configure(Sketch { more: "[probes.more]\nhttp.url = \"HOOKS/\"", scenario: "approvals = 2", ..sketch })?;
+    shop.configure(ShopOptions {
+        extra_config: "[probes.more]\nhttp.url = \"HOOKS/\"",
+        scenario: "approvals = 2",
+        ..options
+    })?;
     daemon.wait_log(SOON, ": probes.more added, scenarios.outage changed").await?;
     shop.break_api();
-    shop.asks().await?;
+    shop.wait_for_approval_request().await?;
     let text = std::fs::read_to_string(shop.config())?;
-    let beginning = text.split("[plans.failover.steps.verify]").next().unwrap_or_default();
-    std::fs::write(shop.config(), beginning)?;
+    let truncated = text.split("[plans.failover.steps.verify]").next().unwrap_or_default();
+    std::fs::write(shop.config(), truncated)?;
     daemon.wait_log(SOON, "looks cut off").await?;
-    shop.told("refused its new configuration").await?;
-    std::fs::write(shop.config(), format!("{beginning}# meant\n"))?;
+    shop.wait_for_notice("refused its new configuration").await?;
+    std::fs::write(shop.config(), format!("{truncated}# meant\n"))?;
     daemon.wait_log(SOON, ": probes.more removed, plans.failover changed").await
 }

@@ -1,10 +1,10 @@
-//! Plans that a person carries out: parameters, dry run, tasks, and a crash in between.
+//! Manually executed plans: parameters, dry run, tasks and crash recovery.
 
 use anyhow::Result;
 use kernel::model::RunResult;
 use kernel::report::view::StepStateView;
 
-use super::shop::{SOON, Shop, Sketch, has};
+use super::shop::{SOON, Shop, ShopOptions, assert_contains};
 use crate::fleet::eventually;
 
 const PLANS: &str = r#"
@@ -45,73 +45,94 @@ task = { message = "call the officer about {{ run.id }}" }
 timeout = "72h"
 "#;
 
-async fn open() -> Result<Shop> {
-    Shop::open(Sketch { more: PLANS, ..Sketch::default() }).await
+async fn setup() -> Result<Shop> {
+    Shop::open(ShopOptions { extra_config: PLANS, ..ShopOptions::default() }).await
 }
 
 #[tokio::test]
-async fn a_plan_is_looked_at_and_carried_out_with_its_parameters() -> Result<()> {
-    let shop = open().await?;
-    has(&shop.ok(&["plan", "restore"]).await?, &["stop.api", "tell.say", "known only later", "officer"]);
-    has(&shop.fails(2, &["plan", "restore", "--set", "at=noon"]).await?, &["`noon` is not a moment"]);
-    has(&shop.ok(&["plan", "restore", "--set", "at=2026-01-15T03:30:00Z"]).await?, &["nothing to look at"]);
+async fn plan_is_previewed_and_executed_with_parameters() -> Result<()> {
+    let shop = setup().await?;
+    assert_contains(
+        &shop.run_ok(&["plan", "restore"]).await?,
+        &["stop.api", "tell.say", "known only later", "officer"],
+    );
+    assert_contains(&shop.run_failing(2, &["plan", "restore", "--set", "at=noon"]).await?, &["`noon` is not a moment"]);
+    assert_contains(
+        &shop.run_ok(&["plan", "restore", "--set", "at=2026-01-15T03:30:00Z"]).await?,
+        &["nothing to look at"],
+    );
     let _daemon = shop.start().await?;
     let execute = ["execute", "restore", "--yes"];
-    has(&shop.fails(2, &execute).await?, &["the parameter `at` (the moment) is missing"]);
-    has(&shop.fails(1, &["execute", "restor", "--yes"]).await?, &["there is no plan restor", "restore"]);
-    has(&shop.fails(2, &["execute", "restore", "--set", "at"]).await?, &["NAME=VALUE"]);
-    let given = ["--set", "at=2026-01-15T03:30:00Z", "--set", "replicas=5"];
-    has(&shop.ok(&[&execute[..], &given].concat()).await?, &["run RUN-", "started"]);
-    let run = shop.ended().await?;
+    assert_contains(&shop.run_failing(2, &execute).await?, &["the parameter `at` (the moment) is missing"]);
+    assert_contains(
+        &shop.run_failing(1, &["execute", "restor", "--yes"]).await?,
+        &["there is no plan restor", "restore"],
+    );
+    assert_contains(&shop.run_failing(2, &["execute", "restore", "--set", "at"]).await?, &["NAME=VALUE"]);
+    let arguments = ["--set", "at=2026-01-15T03:30:00Z", "--set", "replicas=5"];
+    assert_contains(&shop.run_ok(&[&execute[..], &arguments].concat()).await?, &["run RUN-", "started"]);
+    let run = shop.wait_for_run_end().await?;
     assert_eq!(run.result, Some(RunResult::Done));
-    assert_eq!(shop.hooks.seen_at("/drain"), 0, "a step of graceful runs");
-    let seen = shop.hooks.seen();
-    let body = |path: &str| seen.iter().find(|seen| seen.path == path).map(|seen| seen.body.clone());
+    assert_eq!(shop.hooks.request_count_for("/drain"), 0, "a step of graceful runs");
+    let request = shop.hooks.recorded_requests();
+    let body = |path: &str| request.iter().find(|request| request.path == path).map(|request| request.body.clone());
     assert_eq!(body("/stop/jobs").as_deref(), Some(r#"{"at":"2026-01-15T03:30:00Z","n":5}"#));
     assert_eq!(body("/say"), Some(format!("{}: it is over", run.id)));
-    // The task is open although the run has ended, and a restart does not forget it.
-    has(&shop.ok(&["status"]).await?, &[&format!("call the officer about {}", run.id), "step done officer"]);
-    shop.ok(&[&execute[..], &given, &["--graceful"]].concat()).await?;
+    // The task stays open after the run has ended, and survives a restart.
+    assert_contains(
+        &shop.run_ok(&["status"]).await?,
+        &[&format!("call the officer about {}", run.id), "step done officer"],
+    );
+    shop.run_ok(&[&execute[..], &arguments, &["--graceful"]].concat()).await?;
     eventually(SOON, "the graceful run to drain", async || {
-        anyhow::ensure!(shop.hooks.seen_at("/drain") == 1);
+        anyhow::ensure!(shop.hooks.request_count_for("/drain") == 1);
         Ok(())
     })
     .await?;
-    shop.ended().await?;
-    has(&shop.fails(1, &["step", "done", "officer"]).await?, &["several runs left a task officer open"]);
-    has(&shop.ok(&["step", "done", "officer", "--run", run.id.as_str(), "--note", "told"]).await?, &["is done"]);
-    has(&shop.ok(&["runs", run.id.as_str()]).await?, &["done by", "told"]);
+    shop.wait_for_run_end().await?;
+    assert_contains(
+        &shop.run_failing(1, &["step", "done", "officer"]).await?,
+        &["several runs left a task officer open"],
+    );
+    assert_contains(
+        &shop.run_ok(&["step", "done", "officer", "--run", run.id.as_str(), "--note", "told"]).await?,
+        &["is done"],
+    );
+    assert_contains(&shop.run_ok(&["runs", run.id.as_str()]).await?, &["done by", "told"]);
     Ok(())
 }
 
-/// Before the first step, and not at the step that cannot be made.
+/// The value is rejected before the first step, not at the step that uses it.
 #[tokio::test]
-async fn a_value_that_a_step_cannot_take_is_refused_before_the_run() -> Result<()> {
-    let shop = open().await?;
-    let says = ["step more", "parameter `deployment` = `Bad_Name`", "does not name a Deployment", "namespace/name"];
-    has(&shop.fails(2, &["plan", "scale", "--set", "deployment=Bad_Name"]).await?, &says);
+async fn invalid_parameter_is_rejected_before_the_run() -> Result<()> {
+    let shop = setup().await?;
+    let expected = ["step more", "parameter `deployment` = `Bad_Name`", "does not name a Deployment", "namespace/name"];
+    assert_contains(&shop.run_failing(2, &["plan", "scale", "--set", "deployment=Bad_Name"]).await?, &expected);
     let _daemon = shop.start().await?;
-    has(&shop.fails(2, &["execute", "scale", "--yes", "--set", "deployment=Bad_Name"]).await?, &says);
+    assert_contains(
+        &shop.run_failing(2, &["execute", "scale", "--yes", "--set", "deployment=Bad_Name"]).await?,
+        &expected,
+    );
     assert!(shop.client()?.runs().await?.is_empty());
-    assert_eq!(shop.hooks.seen_at("/first"), 0);
+    assert_eq!(shop.hooks.request_count_for("/first"), 0);
     let commands = shop.commands()?;
-    has(&commands[0].2, &["refused", "parameter `deployment`"]);
+    assert_contains(&commands[0].2, &["refused", "parameter `deployment`"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_run_by_hand_goes_on_after_a_crash_with_what_it_was_given() -> Result<()> {
-    let shop = open().await?;
+async fn manual_run_keeps_parameters_after_crash() -> Result<()> {
+    let shop = setup().await?;
     shop.hooks.hold("/stop/api");
     let mut daemon = shop.start().await?;
-    shop.ok(&["execute", "restore", "--yes", "--set", "at=2026-01-15T03:30:00Z"]).await?;
-    shop.step("stop.api", StepStateView::Applying).await?;
+    shop.run_ok(&["execute", "restore", "--yes", "--set", "at=2026-01-15T03:30:00Z"]).await?;
+    shop.wait_for_step("stop.api", StepStateView::Applying).await?;
     daemon.kill9();
     shop.hooks.release("/stop/api");
-    let _daemon = shop.up(shop.verb(&["run"]).start()?).await?;
-    let run = shop.ended().await?;
+    let _daemon = shop.wait_until_up(shop.command(&["run"]).start()?).await?;
+    let run = shop.wait_for_run_end().await?;
     assert_eq!(run.result, Some(RunResult::Done));
-    let bodies = shop.hooks.seen().into_iter().filter(|seen| seen.path.starts_with("/stop/"));
-    assert!(bodies.into_iter().all(|seen| seen.body == r#"{"at":"2026-01-15T03:30:00Z","n":2}"#));
+    let bodies = shop.hooks.recorded_requests().into_iter().filter(|request| request.path.starts_with("/stop/"));
+    assert!(bodies.into_iter().all(|request| request.body == r#"{"at":"2026-01-15T03:30:00Z","n":2}"#));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Files that others may write: refused at the start and at a reload, with the command that mends them.
+//! Files that other users can write are rejected at startup and on reload, with the command that fixes them.
 
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
@@ -7,29 +7,29 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 
-use super::shop::{SOON, Shop, Sketch, has, stop};
+use super::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
 
-fn mode(path: &Path, mode: u32) -> Result<()> {
+fn set_mode(path: &Path, mode: u32) -> Result<()> {
     Ok(std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?)
 }
 
-async fn open() -> Result<Shop> {
-    let shop = Shop::open(Sketch::default()).await?;
+async fn setup() -> Result<Shop> {
+    let shop = Shop::open(ShopOptions::default()).await?;
     let secret = shop.dir().join("secrets/token");
     std::fs::create_dir(shop.dir().join("secrets"))?;
     std::fs::write(&secret, "hook-token\n")?;
-    mode(&secret, 0o600)?;
-    let more = format!(
+    set_mode(&secret, 0o600)?;
+    let extra_config = format!(
         "[notify.second]\nwebhook = {{ url = \"HOOKS/second\", headers = {{ authorization = {{ file = \"{}\" }} }} }}\n",
         secret.display()
     );
-    shop.configure(Sketch { more: &more, ..Sketch::default() })?;
+    shop.configure(ShopOptions { extra_config: &extra_config, ..ShopOptions::default() })?;
     Ok(shop)
 }
 
 #[tokio::test]
-async fn the_daemon_neither_starts_nor_reloads_with_what_others_may_write() -> Result<()> {
-    let shop = open().await?;
+async fn world_writable_files_block_start_and_reload() -> Result<()> {
+    let shop = setup().await?;
     let secret = shop.dir().join("secrets/token");
     let state = shop.dir().join("state");
     for (path, good, bad) in [
@@ -38,62 +38,63 @@ async fn the_daemon_neither_starts_nor_reloads_with_what_others_may_write() -> R
         (state, 0o700, 0o777),
         (shop.dir().join("secrets"), 0o755, 0o777),
     ] {
-        mode(&path, bad)?;
-        let shown = path.display().to_string();
-        for verb in ["check", "run"] {
-            let done = shop.run(&[verb]).await?;
-            ensure!(done.status.code() == Some(2), "{verb} {shown}: {done:?}");
-            // Lines are broken to the width of a page.
-            let said = [done.stdout, done.stderr].concat();
-            let words = said.split_whitespace().filter(|word| *word != "│");
-            let said = words.collect::<Vec<_>>().join(" ");
-            has(&said, &["writable_by_all", &format!("(mode {bad:04o}, uid 0)"), "chmod "]);
+        set_mode(&path, bad)?;
+        let display_path = path.display().to_string();
+        for subcommand in ["check", "run"] {
+            let output = shop.run(&[subcommand]).await?;
+            ensure!(output.status.code() == Some(2), "{subcommand} {display_path}: {output:?}");
+            // Undo the line wrapping of the diagnostic.
+            let message = [output.stdout, output.stderr].concat();
+            let words = message.split_whitespace().filter(|word| *word != "│");
+            let message = words.collect::<Vec<_>>().join(" ");
+            assert_contains(&message, &["writable_by_all", &format!("(mode {bad:04o}, uid 0)"), "chmod "]);
         }
-        mode(&path, good)?;
+        set_mode(&path, good)?;
     }
     let mut daemon = shop.start().await?;
-    mode(&secret, 0o666)?;
+    set_mode(&secret, 0o666)?;
     daemon.signal(Signal::HUP)?;
     daemon.wait_log(SOON, "was not reloaded").await?;
-    has(&daemon.stderr(), &["everybody may write it", &format!("chmod 0600 {}", secret.display())]);
-    mode(&secret, 0o600)?;
+    assert_contains(&daemon.stderr(), &["everybody may write it", &format!("chmod 0600 {}", secret.display())]);
+    set_mode(&secret, 0o600)?;
     daemon.signal(Signal::HUP)?;
     daemon.wait_log(SOON, "configuration reloaded").await?;
-    // As a full disk leaves it: good by itself, and nothing would be watched for.
+    // A full disk can leave an empty file, which is valid but would monitor nothing.
     std::fs::write(shop.config(), "")?;
     daemon.signal(Signal::HUP)?;
     daemon.wait_log(SOON, "it has no scenario any more").await?;
     stop(&mut daemon).await
 }
 
-/// As a `ConfigMap` in a pod is: its folder has mode 2777, and nobody writes there.
+/// A `ConfigMap` in a pod is mounted like this: its directory has mode 2777 but is read-only.
 #[tokio::test]
-async fn what_is_mounted_read_only_is_not_refused_for_its_mode() -> Result<()> {
-    let shop = open().await?;
+async fn read_only_mount_is_accepted_despite_mode() -> Result<()> {
+    let shop = setup().await?;
     let secrets = shop.dir().join("secrets");
-    mode(&secrets, 0o2777)?;
+    set_mode(&secrets, 0o2777)?;
     let check = |mount: String| {
         let script = format!("set -e; {mount}exec \"$0\" check --config \"$1\"");
         let mut command = Command::new("unshare");
         command.args(["-m", "sh", "-c", &script]).arg(env!("CARGO_BIN_EXE_failoverd")).arg(shop.config()).output()
     };
-    let place = secrets.display();
+    let mount_point = secrets.display();
     let refused = check(String::new())?;
     ensure!(refused.status.code() == Some(2), "{refused:?}");
-    let taken = check(format!("mount --bind {place} {place}; mount -o remount,bind,ro {place}; "))?;
-    ensure!(taken.status.success(), "{taken:?}");
+    let accepted =
+        check(format!("mount --bind {mount_point} {mount_point}; mount -o remount,bind,ro {mount_point}; "))?;
+    ensure!(accepted.status.success(), "{accepted:?}");
     Ok(())
 }
 
-/// Whoever owns a file may write it. The one who checks need not be the one who runs it.
+/// A file's owner can write it. `check` only warns, because it may run as another user than the daemon.
 #[tokio::test]
-async fn a_file_of_another_user_is_refused_by_the_daemon_and_told_by_a_check() -> Result<()> {
-    let shop = open().await?;
+async fn foreign_owner_fails_run_and_warns_in_check() -> Result<()> {
+    let shop = setup().await?;
     chown(shop.config(), Some(4242), None)?;
-    let done = shop.run(&["run"]).await?;
-    ensure!(done.status.code() == Some(2), "{done:?}");
-    has(&done.stderr, &["foreign_owner", "belongs to uid 4242", "chown -h root"]);
-    let faults = shop.json(&["check"]).await?["faults"].clone();
-    ensure!(faults[0]["code"] == "foreign_owner" && faults[0]["level"] == "warning", "{faults:#}");
+    let output = shop.run(&["run"]).await?;
+    ensure!(output.status.code() == Some(2), "{output:?}");
+    assert_contains(&output.stderr, &["foreign_owner", "belongs to uid 4242", "chown -h root"]);
+    let diagnostics = shop.run_json(&["check"]).await?["faults"].clone();
+    ensure!(diagnostics[0]["code"] == "foreign_owner" && diagnostics[0]["level"] == "warning", "{diagnostics:#}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What Prometheus sees.
+//! The Prometheus metrics and the health endpoints.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -6,12 +6,12 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use kernel::report::view::StepStateView;
 
-use super::shop::{SOON, Shop, Sketch, has};
+use super::shop::{SOON, Shop, ShopOptions, assert_contains};
 use crate::fleet::eventually;
-use crate::fleet::http_app::Answer;
+use crate::fleet::http_app::MockResponse;
 use crate::fleet::prometheus::Prometheus;
 
-/// `promtool check metrics` has nothing to say.
+/// Asserts that `promtool check metrics` reports nothing.
 fn lint(metrics: &str) -> Result<()> {
     let mut promtool = Command::new("promtool")
         .args(["check", "metrics"])
@@ -22,23 +22,23 @@ fn lint(metrics: &str) -> Result<()> {
         .context("promtool: tests/fleet/install.sh installs it")?;
     promtool.stdin.take().context("its input")?.write_all(metrics.as_bytes())?;
     let output = promtool.wait_with_output()?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success() && said.trim().is_empty(), "promtool: {said}");
+    let findings = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success() && findings.trim().is_empty(), "promtool: {findings}");
     Ok(())
 }
 
-const PEACE: [&str; 4] = [
+const IDLE_METRICS: [&str; 4] = [
     "failoverd_run_active 0",
     "failoverd_incident_open{scenario=\"outage\"} 0",
     "failoverd_probe_health{health=\"up\",probe=\"api\",region=\"\"} 1",
     "failoverd_mode{mode=\"auto\"} 1",
 ];
 
-/// The metrics, once they have all that is wanted: what no decision hangs on is told a second late.
-async fn metrics(shop: &Shop, wanted: &[&str]) -> Result<String> {
+/// Waits until the metrics contain all expected lines. Values that no decision depends on lag by a second.
+async fn wait_for_metrics(shop: &Shop, expected: &[&str]) -> Result<String> {
     eventually(SOON, "the metrics", async || {
         let (_, metrics) = shop.get("/metrics").await?;
-        let missing: Vec<&&str> = wanted.iter().filter(|line| !metrics.contains(**line)).collect();
+        let missing: Vec<&&str> = expected.iter().filter(|line| !metrics.contains(**line)).collect();
         ensure!(missing.is_empty(), "{missing:#?} are not in:\n{metrics}");
         Ok(metrics)
     })
@@ -46,17 +46,17 @@ async fn metrics(shop: &Shop, wanted: &[&str]) -> Result<String> {
 }
 
 #[tokio::test]
-async fn the_metrics_of_a_parked_run_are_clean_and_true() -> Result<()> {
-    let shop = Shop::open(Sketch::default()).await?;
+async fn stopped_run_metrics_are_correct_and_pass_lint() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
     let _daemon = shop.start().await?;
-    let peace = metrics(&shop, &PEACE).await?;
-    lint(&peace)?;
-    shop.hooks.set_path("/switch", Some(Answer::status(400)));
+    let idle = wait_for_metrics(&shop, &IDLE_METRICS).await?;
+    lint(&idle)?;
+    shop.hooks.set_path("/switch", Some(MockResponse::status(400)));
     shop.break_api();
-    shop.step("switch", StepStateView::Parked).await?;
-    shop.ok(&["pause"]).await?;
-    shop.told("is parked at step switch").await?;
-    let wanted = [
+    shop.wait_for_step("switch", StepStateView::Parked).await?;
+    shop.run_ok(&["pause"]).await?;
+    shop.wait_for_notice("is parked at step switch").await?;
+    let expected = [
         "failoverd_probe_health{health=\"down\",probe=\"api\",region=\"\"} 1",
         "failoverd_probe_health{health=\"up\",probe=\"api\",region=\"\"} 0",
         "failoverd_probe_failures_total{cause=\"http_status\",probe=\"api\"}",
@@ -75,8 +75,8 @@ async fn the_metrics_of_a_parked_run_are_clean_and_true() -> Result<()> {
         "failoverd_journal_append_seconds_count ",
         "process_resident_memory_bytes ",
     ];
-    let parked = metrics(&shop, &wanted).await?;
-    lint(&parked)?;
+    let stopped = wait_for_metrics(&shop, &expected).await?;
+    lint(&stopped)?;
 
     let prometheus = Prometheus::start(&shop.metrics(), None).await?;
     let down = "failoverd_probe_health{probe=\"api\",health=\"down\"}";
@@ -87,21 +87,21 @@ async fn the_metrics_of_a_parked_run_are_clean_and_true() -> Result<()> {
     Ok(())
 }
 
-/// Ready means: every probe has been looked at once. Alive it is before.
+/// The daemon is ready once every probe has been observed. It is live before that.
 #[tokio::test]
-async fn it_is_ready_once_everything_was_seen() -> Result<()> {
-    let shop = Shop::open(Sketch::default()).await?;
+async fn ready_after_every_probe_is_observed() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
     shop.api.hold("/health");
-    let mut daemon = shop.verb(&["run"]).start()?;
+    let mut daemon = shop.command(&["run"]).start()?;
     let report = daemon
-        .ready(SOON, "the backup to be seen", async || {
+        .wait_ready(SOON, "the backup to be seen", async || {
             let (status, body) = shop.get("/readyz").await?;
             ensure!(!body.contains("backup") && !body.contains("journal"), "{status} {body}");
             Ok((status, body))
         })
         .await?;
     assert_eq!(report.0, 503, "{}", report.1);
-    has(&report.1, &["not observed yet: api"]);
+    assert_contains(&report.1, &["not observed yet: api"]);
     assert_eq!(shop.get("/healthz").await?.0, 200);
     shop.api.release("/health");
     eventually(SOON, "readiness", async || {

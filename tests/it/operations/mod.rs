@@ -1,4 +1,4 @@
-//! The daemon as people and machines operate it: real processes on small worlds.
+//! Operational tests that run real daemon processes against small environments.
 
 mod accounts;
 mod after;

@@ -1,49 +1,49 @@
-//! The first hour with it.
+//! Error messages that a new user meets first.
 
 use anyhow::Result;
 
-use super::shop::{BINARY, SOON, Shop, Sketch, has};
+use super::shop::{BINARY, SOON, Shop, ShopOptions, assert_contains};
 use crate::fleet::process::Failoverd;
 
 #[tokio::test]
-async fn a_typo_is_shown_where_it_is_and_what_was_meant() -> Result<()> {
-    let shop = Shop::open(Sketch { daemon: "shutdown_grase = \"5s\"", ..Sketch::default() }).await?;
-    for verb in ["run", "check"] {
-        let done = shop.run(&[verb]).await?;
-        assert_eq!(done.status.code(), Some(2), "{verb}: {done:?}");
-        // The daemon tells it where its log goes; what `check` finds is its output.
-        let told = if verb == "run" { done.stderr } else { done.stdout };
-        has(&told, &["failoverd.toml:6:1", "shutdown_grase", "`shutdown_grace`"]);
+async fn typo_is_located_with_suggestion() -> Result<()> {
+    let shop = Shop::open(ShopOptions { daemon: "shutdown_grase = \"5s\"", ..ShopOptions::default() }).await?;
+    for subcommand in ["run", "check"] {
+        let output = shop.run(&[subcommand]).await?;
+        assert_eq!(output.status.code(), Some(2), "{subcommand}: {output:?}");
+        // The daemon writes diagnostics to its log on stderr; `check` writes them to stdout.
+        let message = if subcommand == "run" { output.stderr } else { output.stdout };
+        assert_contains(&message, &["failoverd.toml:6:1", "shutdown_grase", "`shutdown_grace`"]);
     }
     assert!(!shop.state().exists() && !shop.socket().exists(), "nothing is begun on a wrong configuration");
     Ok(())
 }
 
 #[tokio::test]
-async fn without_a_configuration_it_says_where_it_looked() -> Result<()> {
-    let done = Failoverd::new(BINARY).args(["run", "--config", "/nowhere/failoverd.toml"]).run(SOON).await?;
-    assert_eq!(done.status.code(), Some(2), "{done:?}");
-    has(&done.stderr, &["/nowhere/failoverd.toml"]);
+async fn missing_config_error_names_the_path() -> Result<()> {
+    let output = Failoverd::new(BINARY).args(["run", "--config", "/nowhere/failoverd.toml"]).run(SOON).await?;
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert_contains(&output.stderr, &["/nowhere/failoverd.toml"]);
     if !std::path::Path::new("/etc/failoverd").exists() {
-        let done = Failoverd::new(BINARY).arg("run").run(SOON).await?;
-        assert_eq!(done.status.code(), Some(2), "{done:?}");
-        has(&done.stderr, &["/etc/failoverd/failoverd.toml"]);
+        let output = Failoverd::new(BINARY).arg("run").run(SOON).await?;
+        assert_eq!(output.status.code(), Some(2), "{output:?}");
+        assert_contains(&output.stderr, &["/etc/failoverd/failoverd.toml"]);
     }
-    let done = Failoverd::new(BINARY).run(SOON).await?;
-    assert_eq!(done.status.code(), Some(2));
-    has(&done.stderr, &["Usage: failoverd", "Exit codes:"]);
-    let done = Failoverd::new(BINARY).arg("statsu").run(SOON).await?;
-    assert_eq!(done.status.code(), Some(2));
-    has(&done.stderr, &["'status'"]);
+    let output = Failoverd::new(BINARY).run(SOON).await?;
+    assert_eq!(output.status.code(), Some(2));
+    assert_contains(&output.stderr, &["Usage: failoverd", "Exit codes:"]);
+    let output = Failoverd::new(BINARY).arg("statsu").run(SOON).await?;
+    assert_eq!(output.status.code(), Some(2));
+    assert_contains(&output.stderr, &["'status'"]);
     Ok(())
 }
 
-/// A state directory that is not there yet is named, with what to do.
+/// The error names the missing state directory and the remedy.
 #[tokio::test]
-async fn a_directory_that_is_missing_is_named() -> Result<()> {
-    let shop = Shop::open(Sketch::default()).await?;
+async fn missing_state_directory_is_reported() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
     std::fs::remove_dir(shop.dir().join("state"))?;
-    let told = shop.fails(1, &["run"]).await?;
-    has(&told, &[&shop.dir().join("state").display().to_string()]);
+    let message = shop.run_failing(1, &["run"]).await?;
+    assert_contains(&message, &[&shop.dir().join("state").display().to_string()]);
     Ok(())
 }

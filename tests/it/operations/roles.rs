@@ -1,4 +1,4 @@
-//! Who may do what, by the kernel's word, with real users.
+//! Role-based access control by peer credentials, with real OS users.
 
 use anyhow::{Context, Result, ensure};
 use kernel::Command;
@@ -6,17 +6,17 @@ use kernel::event::rights::RULES;
 use kernel::model::access::Role;
 use serde_json::{Value, json};
 
-use super::shop::{BINARY, SOON, Shop, Sketch, has};
+use super::shop::{BINARY, SOON, Shop, ShopOptions, assert_contains};
 use crate::fleet::eventually;
-use crate::fleet::process::{Failoverd, Finished};
+use crate::fleet::process::{Failoverd, ProcessOutput};
 
-/// The user that other people are played by.
-const OTHER: &str = "65534";
+/// The UID of the unprivileged test user.
+const OTHER_UID: &str = "65534";
 
-/// A verb as another user.
-async fn other(shop: &Shop, args: &[&str]) -> Result<Finished> {
+/// Runs a subcommand as the unprivileged user.
+async fn run_as_other_user(shop: &Shop, args: &[&str]) -> Result<ProcessOutput> {
     Failoverd::new("setpriv")
-        .args([&format!("--reuid={OTHER}"), &format!("--regid={OTHER}"), "--clear-groups", BINARY])
+        .args([&format!("--reuid={OTHER_UID}"), &format!("--regid={OTHER_UID}"), "--clear-groups", BINARY])
         .args(args)
         .arg("--socket")
         .arg(shop.socket())
@@ -24,12 +24,12 @@ async fn other(shop: &Shop, args: &[&str]) -> Result<Finished> {
         .await
 }
 
-/// A refusal is in the journal a moment after it was told.
-async fn written_down(shop: &Shop, what: &str) -> Result<()> {
-    eventually(SOON, &format!("the audit of {what}"), async || {
+/// Waits for the audit record of a denial, which is journaled shortly after the response.
+async fn wait_for_denial_audit(shop: &Shop, request: &str) -> Result<()> {
+    eventually(SOON, &format!("the audit of {request}"), async || {
         let commands = shop.commands()?;
         let refused = commands.iter().any(|(by, command, result)| {
-            by == "nobody (uid 65534)" && command.contains(what) && result.starts_with("refused")
+            by == "nobody (uid 65534)" && command.contains(request) && result.starts_with("refused")
         });
         ensure!(refused, "{commands:#?}");
         Ok(())
@@ -37,58 +37,61 @@ async fn written_down(shop: &Shop, what: &str) -> Result<()> {
     .await
 }
 
-async fn open(control: &str) -> Result<Shop> {
+async fn setup(control: &str) -> Result<Shop> {
     use std::os::unix::fs::PermissionsExt;
-    let shop = Shop::open(Sketch { more: control, ..Sketch::default() }).await?;
-    // Anybody may come as far as the socket.
+    let shop = Shop::open(ShopOptions { extra_config: control, ..ShopOptions::default() }).await?;
+    // Let every user reach the socket.
     std::fs::set_permissions(shop.dir(), std::fs::Permissions::from_mode(0o755))?;
     Ok(shop)
 }
 
 #[tokio::test]
-async fn a_stranger_is_refused_and_written_down() -> Result<()> {
+async fn unlisted_user_is_denied_and_audited() -> Result<()> {
     assert!(rustix::process::geteuid().is_root(), "the tests become another user, which only root can");
-    let shop = open("").await?;
+    let shop = setup("").await?;
     let _daemon = shop.start().await?;
-    for verb in [vec!["status"], vec!["failover", "outage", "--yes"], vec!["abort"], vec!["pause"]] {
-        let done = other(&shop, &verb).await?;
-        assert_eq!(done.status.code(), Some(3), "{verb:?}: {done:?}");
-        has(&done.stderr, &["nobody (uid 65534) is in no list of [control]"]);
+    for args in [vec!["status"], vec!["failover", "outage", "--yes"], vec!["abort"], vec!["pause"]] {
+        let output = run_as_other_user(&shop, &args).await?;
+        assert_eq!(output.status.code(), Some(3), "{args:?}: {output:?}");
+        assert_contains(&output.stderr, &["nobody (uid 65534) is in no list of [control]"]);
     }
-    for what in ["GET /v1/status", "POST /v1/command"] {
-        written_down(&shop, what).await?;
+    for request in ["GET /v1/status", "POST /v1/command"] {
+        wait_for_denial_audit(&shop, request).await?;
     }
-    assert_eq!((shop.client()?.runs().await?.len(), shop.hooks.requests()), (0, 0));
+    assert_eq!((shop.client()?.runs().await?.len(), shop.hooks.request_count()), (0, 0));
     Ok(())
 }
 
 #[tokio::test]
-async fn each_role_may_what_it_may() -> Result<()> {
+async fn each_role_has_its_permissions() -> Result<()> {
     assert!(rustix::process::geteuid().is_root(), "the tests become another user, which only root can");
-    let shop = open("[control]\nviewers = [\"65534\"]\n").await?;
+    let shop = setup("[control]\nviewers = [\"65534\"]\n").await?;
     let mut daemon = shop.start().await?;
-    let exit = async |args: &[&str]| -> Result<Option<i32>> { Ok(other(&shop, args).await?.status.code()) };
-    for look in [["status"].as_slice(), &["explain"], &["runs"], &["incidents"]] {
-        assert_eq!(exit(look).await?, Some(0), "{look:?}");
+    let exit = async |args: &[&str]| -> Result<Option<i32>> { Ok(run_as_other_user(&shop, args).await?.status.code()) };
+    for read_args in [["status"].as_slice(), &["explain"], &["runs"], &["incidents"]] {
+        assert_eq!(exit(read_args).await?, Some(0), "{read_args:?}");
     }
-    let done = other(&shop, &["pause"]).await?;
-    assert_eq!(done.status.code(), Some(3));
-    has(&done.stderr, &["nobody (uid 65534) is viewer; this needs operator", "`operators` under [control]"]);
-    written_down(&shop, "pause").await?;
+    let output = run_as_other_user(&shop, &["pause"]).await?;
+    assert_eq!(output.status.code(), Some(3));
+    assert_contains(
+        &output.stderr,
+        &["nobody (uid 65534) is viewer; this needs operator", "`operators` under [control]"],
+    );
+    wait_for_denial_audit(&shop, "pause").await?;
     let (_, metrics) = shop.get("/metrics").await?;
-    has(&metrics, &["failoverd_commands_total{command=\"pause\",result=\"forbidden\"} 1"]);
+    assert_contains(&metrics, &["failoverd_commands_total{command=\"pause\",result=\"forbidden\"} 1"]);
 
-    shop.configure(Sketch { more: "[control]\noperators = [\"nobody\"]\n", ..Sketch::default() })?;
+    shop.configure(ShopOptions { extra_config: "[control]\noperators = [\"nobody\"]\n", ..ShopOptions::default() })?;
     daemon.signal(rustix::process::Signal::HUP)?;
     daemon.wait_log(SOON, "configuration reloaded").await?;
     assert_eq!(exit(&["pause"]).await?, Some(0));
     assert_eq!(exit(&["resume"]).await?, Some(0));
     assert_eq!(exit(&["mode", "alert-only"]).await?, Some(0));
-    let done = other(&shop, &["mode", "auto"]).await?;
-    has(&done.stderr, &["is operator; this needs approver"]);
+    let output = run_as_other_user(&shop, &["mode", "auto"]).await?;
+    assert_contains(&output.stderr, &["is operator; this needs approver"]);
     assert_eq!(exit(&["failover", "outage", "--yes"]).await?, Some(3));
 
-    shop.configure(Sketch { more: "[control]\napprovers = [\"@nogroup\"]\n", ..Sketch::default() })?;
+    shop.configure(ShopOptions { extra_config: "[control]\napprovers = [\"@nogroup\"]\n", ..ShopOptions::default() })?;
     daemon.signal(rustix::process::Signal::HUP)?;
     eventually(SOON, "the new role", async || {
         ensure!(exit(&["mode", "auto"]).await? == Some(0), "not yet");
@@ -96,14 +99,14 @@ async fn each_role_may_what_it_may() -> Result<()> {
     })
     .await?;
     assert_eq!(exit(&["failover", "outage", "--yes"]).await?, Some(0));
-    assert_eq!(shop.ended().await?.trigger, "by hand: nobody (uid 65534)");
+    assert_eq!(shop.wait_for_run_end().await?.trigger, "by hand: nobody (uid 65534)");
     Ok(())
 }
 
-/// Each command of the table, as a program sends it. Of what it names nothing is there, so that whoever may give it is
-/// refused for another reason than their role, or nothing changes.
-fn example(command: &str) -> Result<Value> {
-    let mut wanted = match command {
+/// Returns a sample API request for a command in the table. It names objects that do not exist, so an authorized caller
+/// is rejected for another reason than the role, or nothing changes.
+fn sample_command(command: &str) -> Result<Value> {
+    let mut payload = match command {
         "pause" | "resume" | "abort" | "hand_over" | "lead_without_cluster" => json!({}),
         "pause_run" | "resume_run" => json!({ "run": "RUN-0" }),
         "mode" => json!({ "mode": "alert-only" }),
@@ -120,19 +123,19 @@ fn example(command: &str) -> Result<Value> {
         "token_revoke" => json!({ "name": "none" }),
         other => anyhow::bail!("{other} is in the table of who may, and not tried here"),
     };
-    wanted["command"] = json!(command);
-    let read: Command = serde_json::from_value(wanted.clone()).context("it is a command")?;
-    ensure!(read.name() == command, "{command}");
-    Ok(wanted)
+    payload["command"] = json!(command);
+    let parsed: Command = serde_json::from_value(payload.clone()).context("it is a command")?;
+    ensure!(parsed.name() == command, "{command}");
+    Ok(payload)
 }
 
-/// What the daemon answers another user: `role` where their role is not enough.
-async fn answered(shop: &Shop, wanted: &Value) -> Result<String> {
-    let body = wanted.to_string();
-    let asked = Failoverd::new("setpriv")
+/// Sends a command as the unprivileged user and returns the result code: `role` if the role is insufficient.
+async fn send_as_other_user(shop: &Shop, payload: &Value) -> Result<String> {
+    let body = payload.to_string();
+    let output = Failoverd::new("setpriv")
         .args([
-            &format!("--reuid={OTHER}"),
-            &format!("--regid={OTHER}"),
+            &format!("--reuid={OTHER_UID}"),
+            &format!("--regid={OTHER_UID}"),
             "--clear-groups",
             "curl",
             "-s",
@@ -142,14 +145,14 @@ async fn answered(shop: &Shop, wanted: &Value) -> Result<String> {
         .args(["-d", body.as_str(), "http://failoverd/v1/command"])
         .run(SOON)
         .await?;
-    let answer: Value = serde_json::from_str(&asked.stdout).with_context(|| format!("{wanted}: {asked:?}"))?;
-    Ok(answer["code"].as_str().unwrap_or("done").to_owned())
+    let response: Value = serde_json::from_str(&output.stdout).with_context(|| format!("{payload}: {output:?}"))?;
+    Ok(response["code"].as_str().unwrap_or("done").to_owned())
 }
 
 #[tokio::test]
-async fn every_command_asks_for_the_role_of_the_table() -> Result<()> {
+async fn every_command_requires_its_role() -> Result<()> {
     assert!(rustix::process::geteuid().is_root(), "the tests become another user, which only root can");
-    let shop = open("").await?;
+    let shop = setup("").await?;
     let mut daemon = shop.start().await?;
     for (list, role) in [
         ("", None),
@@ -158,26 +161,29 @@ async fn every_command_asks_for_the_role_of_the_table() -> Result<()> {
         ("approvers", Some(Role::Approver)),
     ] {
         if !list.is_empty() {
-            shop.configure(Sketch { more: &format!("[control]\n{list} = [\"{OTHER}\"]\n"), ..Sketch::default() })?;
+            shop.configure(ShopOptions {
+                extra_config: &format!("[control]\n{list} = [\"{OTHER_UID}\"]\n"),
+                ..ShopOptions::default()
+            })?;
             daemon.signal(rustix::process::Signal::HUP)?;
             eventually(SOON, "the new role", async || {
-                let seen = answered(&shop, &example("pause_run")?).await?;
-                let status = other(&shop, &["status"]).await?;
-                ensure!(status.status.success() && (role < Some(Role::Operator) || seen != "role"), "not yet");
+                let probe_code = send_as_other_user(&shop, &sample_command("pause_run")?).await?;
+                let status = run_as_other_user(&shop, &["status"]).await?;
+                ensure!(status.status.success() && (role < Some(Role::Operator) || probe_code != "role"), "not yet");
                 Ok(())
             })
             .await?;
         }
         for rule in RULES {
-            let code = answered(&shop, &example(rule.command)?).await?;
+            let code = send_as_other_user(&shop, &sample_command(rule.command)?).await?;
             assert_eq!(code == "role", role < Some(rule.least), "{} as {role:?}: {code}", rule.command);
         }
-        // What the table says of the moment: more freedom than is in force takes an approver.
-        let freer = answered(&shop, &json!({ "command": "mode", "mode": "auto" })).await?;
-        assert_eq!(freer == "role", role < Some(Role::Approver), "mode auto as {role:?}: {freer}");
+        // State-dependent rule: a more permissive mode than the current one requires an approver.
+        let loosened = send_as_other_user(&shop, &json!({ "command": "mode", "mode": "auto" })).await?;
+        assert_eq!(loosened == "role", role < Some(Role::Approver), "mode auto as {role:?}: {loosened}");
         shop.client()?.command(&Command::Mode { mode: None }).await?;
         shop.client()?.command(&Command::Pause).await?;
-        let resumed = answered(&shop, &json!({ "command": "resume" })).await?;
+        let resumed = send_as_other_user(&shop, &json!({ "command": "resume" })).await?;
         assert_eq!(resumed == "role", role < Some(Role::Approver), "root's pause as {role:?}: {resumed}");
         shop.client()?.command(&Command::Resume).await?;
     }

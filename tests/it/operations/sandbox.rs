@@ -1,11 +1,11 @@
-//! The real daemon in the sandbox of its unit: callers keep their identity, and every kind of probe whose
-//! server can be started beside it sees that server.
+//! The real daemon in its systemd unit's sandbox: clients keep their identity, and every kind of probe whose server can
+//! be started locally works.
 
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 
-use super::shop::{BINARY, has};
+use super::shop::{BINARY, assert_contains};
 
 const CONFIG: &str = r#"
 [daemon]
@@ -39,8 +39,8 @@ confirm_for = "30s"
 rto = "5m"
 "#;
 
-/// What answers any question with one address.
-const DNS: &str = r#"
+/// A DNS server that answers every query with one address.
+const DNS_SERVER_SCRIPT: &str = r#"
 import socket
 s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 s.bind(("127.0.0.1", 5353))
@@ -51,8 +51,8 @@ while True:
     s.sendto(q[:2] + b"\x84\x00\x00\x01\x00\x01\x00\x00\x00\x00" + q[12:end] + answer, peer)
 "#;
 
-/// What is asked inside, one answer a line.
-const CHECK: &str = r#"
+/// The script that runs inside the container and prints one result per line.
+const CHECK_SCRIPT: &str = r#"
 echo booted
 failoverd() { /usr/bin/failoverd-under-test "$@"; }
 as() { setpriv --reuid="$1" --regid="$1" --clear-groups /usr/bin/failoverd-under-test "$2" 2>&1; }
@@ -89,24 +89,24 @@ echo "root directory: $(ls /proc/$(systemctl show failoverd --property=MainPID -
 #[test]
 fn callers_and_probes_work_in_the_sandbox() -> Result<()> {
     let work = tempfile::tempdir()?;
-    for (name, text) in [("check.sh", CHECK), ("dns.py", DNS), ("failoverd.toml", CONFIG)] {
+    for (name, text) in [("check.sh", CHECK_SCRIPT), ("dns.py", DNS_SERVER_SCRIPT), ("failoverd.toml", CONFIG)] {
         std::fs::write(work.path().join(name), text)?;
     }
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let booted = std::process::Command::new("timeout")
         .args(["--signal=KILL", "90", "sh"])
-        .arg(here.join("tests/it/systemd_boot.sh"))
+        .arg(manifest_dir.join("tests/it/systemd_boot.sh"))
         .arg(work.path())
-        .arg(here.join("systemd"))
+        .arg(manifest_dir.join("systemd"))
         .args([BINARY, "run --config /etc/failoverd/failoverd.toml"])
         .output()?;
-    let said = std::fs::read_to_string(work.path().join("said")).unwrap_or_default();
-    ensure!(said.starts_with("booted"), "no systemd: {}", String::from_utf8_lossy(&booted.stderr));
+    let results = std::fs::read_to_string(work.path().join("said")).unwrap_or_default();
+    ensure!(results.starts_with("booted"), "no systemd: {}", String::from_utf8_lossy(&booted.stderr));
     for probe in ["http", "tcp", "icmp", "dns", "redis", "postgres", "tls", "exec"] {
-        has(&said, &[&format!("probe: {probe} up ")]);
+        assert_contains(&results, &[&format!("probe: {probe} up ")]);
     }
-    has(
-        &said,
+    assert_contains(
+        &results,
         &[
             "root: ",
             "operator: ",
@@ -116,8 +116,8 @@ fn callers_and_probes_work_in_the_sandbox() -> Result<()> {
             "Seccomp:2",
         ],
     );
-    ensure!(!said.contains("root: error") && !said.contains("operator: error"), "{said}");
-    let root = said.lines().find_map(|line| line.strip_prefix("root directory: ")).unwrap_or_default();
+    ensure!(!results.contains("root: error") && !results.contains("operator: error"), "{results}");
+    let root = results.lines().find_map(|line| line.strip_prefix("root directory: ")).unwrap_or_default();
     for hidden in ["home", "opt", "srv", "mnt", "boot"] {
         ensure!(!root.split(' ').any(|name| name == hidden), "{hidden} is there: {root}");
     }

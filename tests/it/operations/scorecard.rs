@@ -1,14 +1,14 @@
-//! What alert-only mode would have done, graded; objectives of services; anchors sent away.
+//! Grading of alert-only incidents, service-level objectives, and externally stored journal anchors.
 
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use kernel::model::Decision;
 
-use super::shop::{SOON, Shop, Sketch, has, stop};
+use super::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
 use crate::fleet::eventually;
 
-const MORE: &str = r#"
+const EXTRA_CONFIG: &str = r#"
 [services.shop]
 slo = "99.95%"
 [audit]
@@ -19,64 +19,68 @@ webhook = { url = "HOOKS/vault" }
 "#;
 
 #[tokio::test]
-async fn what_it_would_have_done_is_graded_and_counts_against_the_objective() -> Result<()> {
-    let shop = Shop::open(Sketch { mode: "alert-only", more: MORE, ..Sketch::default() }).await?;
+async fn alert_only_incident_is_graded_and_counts_against_slo() -> Result<()> {
+    let shop =
+        Shop::open(ShopOptions { mode: "alert-only", extra_config: EXTRA_CONFIG, ..ShopOptions::default() }).await?;
     let mut daemon = shop.start().await?;
     shop.break_api();
-    let incident = shop.incident("the alert", |incident| incident.decision == Some(Decision::Alert)).await?;
+    let incident = shop.wait_for_incident("the alert", |incident| incident.decision == Some(Decision::Alert)).await?;
     let id = incident.id.as_str();
-    has(&shop.fails(3, &["grade", id, "right"]).await?, &["is open: grade it when it is over"]);
+    assert_contains(&shop.run_failing(3, &["grade", id, "right"]).await?, &["is open: grade it when it is over"]);
     shop.heal_api();
-    shop.incident("the end", |incident| incident.closed.is_some()).await?;
-    has(&shop.ok(&["scorecard"]).await?, &[id, "outage", "failover", "/ 2 min", "0 of 1 incident graded"]);
-    has(&shop.ok(&["grade", id, "right", "--note", "it was down"]).await?, &["is graded right"]);
-    has(&shop.ok(&["scorecard"]).await?, &["right by root", "it was down", "1 right: precision 100%"]);
-    has(&shop.ok(&["report", id]).await?, &["graded that right", "Of the error budget of 21m 36s"]);
-    has(&shop.ok(&["slo"]).await?, &["shop", "99.95%", "30d", "21 min"]);
-    has(&shop.ok(&["status"]).await?, &["slo shop: 99.99", "over 30d"]);
+    shop.wait_for_incident("the end", |incident| incident.closed.is_some()).await?;
+    assert_contains(
+        &shop.run_ok(&["scorecard"]).await?,
+        &[id, "outage", "failover", "/ 2 min", "0 of 1 incident graded"],
+    );
+    assert_contains(&shop.run_ok(&["grade", id, "right", "--note", "it was down"]).await?, &["is graded right"]);
+    assert_contains(&shop.run_ok(&["scorecard"]).await?, &["right by root", "it was down", "1 right: precision 100%"]);
+    assert_contains(&shop.run_ok(&["report", id]).await?, &["graded that right", "Of the error budget of 21m 36s"]);
+    assert_contains(&shop.run_ok(&["slo"]).await?, &["shop", "99.95%", "30d", "21 min"]);
+    assert_contains(&shop.run_ok(&["status"]).await?, &["slo shop: 99.99", "over 30d"]);
     eventually(SOON, "the metrics", async || {
         let text = shop.get("/metrics").await?.1;
-        let wanted = [
+        let expected = [
             "failoverd_scorecard{grade=\"right\",scenario=\"outage\"} 1",
             "failoverd_slo_target_ratio{service=\"shop\"} 0.9995",
         ];
-        ensure!(wanted.iter().all(|line| text.contains(line)), "{text}");
+        ensure!(expected.iter().all(|line| text.contains(line)), "{text}");
         ensure!(text.contains("failoverd_slo_budget_left_ratio{service=\"shop\"} 0.9"), "{text}");
         Ok(())
     })
     .await?;
-    // A crash does not lose it, and a stopped daemon's state has it as well.
+    // The grade survives a crash and can be read from a stopped daemon's state.
     daemon.kill9();
-    let card = shop.json(&["scorecard", "--state"]).await?;
+    let card = shop.run_json(&["scorecard", "--state"]).await?;
     assert_eq!((&card["precision"], &card["rows"][0]["grade"]["grade"]), (&1.0.into(), &"right".into()), "{card}");
-    has(&shop.ok(&["scorecard", "--state", "--markdown"]).await?, &["# Scorecard", "precision 100%"]);
+    assert_contains(&shop.run_ok(&["scorecard", "--state", "--markdown"]).await?, &["# Scorecard", "precision 100%"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn anchors_that_were_sent_away_show_that_the_end_was_cut_off() -> Result<()> {
-    let shop = Shop::open(Sketch { more: MORE, ..Sketch::default() }).await?;
+async fn external_anchors_detect_truncation() -> Result<()> {
+    let shop = Shop::open(ShopOptions { extra_config: EXTRA_CONFIG, ..ShopOptions::default() }).await?;
     let mut daemon = shop.start().await?;
     let sent = || {
-        let seen = shop.hooks.seen().into_iter().filter(|seen| seen.path == "/vault");
-        seen.map(|seen| seen.body).collect::<Vec<_>>()
+        let request = shop.hooks.recorded_requests().into_iter().filter(|request| request.path == "/vault");
+        request.map(|request| request.body).collect::<Vec<_>>()
     };
-    let many = async |wanted: usize| {
+    let wait_for_anchors = async |expected: usize| {
         eventually(SOON, "anchors", async || {
             let sent = sent();
-            ensure!(sent.len() >= wanted, "{sent:#?}");
+            ensure!(sent.len() >= expected, "{sent:#?}");
             Ok(())
         })
         .await
     };
-    many(1).await?;
-    shop.ok(&["pause"]).await?;
-    many(2).await?;
-    shop.ok(&["resume"]).await?;
+    wait_for_anchors(1).await?;
+    shop.run_ok(&["pause"]).await?;
+    wait_for_anchors(2).await?;
+    shop.run_ok(&["resume"]).await?;
     stop(&mut daemon).await?;
-    // The last one is of the clean end: nothing of the journal is behind it.
+    // The last anchor is sent at clean shutdown and covers the whole journal.
     let records = shop.journal()?.len();
-    many(3).await?;
+    wait_for_anchors(3).await?;
     let sent = sent();
     ensure!(sent.iter().all(|body| body.contains("\"kind\":\"anchor\"")), "a page went to it: {sent:#?}");
     ensure!(sent.last().context("none")?.contains(&format!("\"body\":\"{records}:")), "{records}: {sent:#?}");
@@ -86,20 +90,20 @@ async fn anchors_that_were_sent_away_show_that_the_end_was_cut_off() -> Result<(
     let file = shop.dir().join("anchors.jsonl");
     std::fs::write(&file, sent.join("\n"))?;
     let file = file.display().to_string();
-    has(&shop.ok(&["audit", "verify", "--anchors-from", &file]).await?, &["fits"]);
+    assert_contains(&shop.run_ok(&["audit", "verify", "--anchors-from", &file]).await?, &["fits"]);
     let sql = format!("DELETE FROM journal WHERE seq > {}", records - 1);
     let script =
         format!("import sqlite3; c=sqlite3.connect('{}'); c.execute(\"{sql}\"); c.commit()", shop.state().display());
     ensure!(Command::new("python3").args(["-c", &script]).status()?.success(), "python3");
-    has(&shop.ok(&["audit", "verify"]).await?, &["is whole"]);
-    let done = shop.run(&["audit", "verify", "--anchors-from", &file]).await?;
-    assert_eq!(done.status.code(), Some(1), "{}{}", done.stdout, done.stderr);
-    has(&done.stdout, &["fits", "CUT OFF"]);
-    has(
-        &done.stderr,
+    assert_contains(&shop.run_ok(&["audit", "verify"]).await?, &["is whole"]);
+    let output = shop.run(&["audit", "verify", "--anchors-from", &file]).await?;
+    assert_eq!(output.status.code(), Some(1), "{}{}", output.stdout, output.stderr);
+    assert_contains(&output.stdout, &["fits", "CUT OFF"]);
+    assert_contains(
+        &output.stderr,
         &[&format!("the checkpoint of record {records} does not fit"), "was cut off", "nothing was changed"],
     );
     std::fs::write(&file, "5:beef\n")?;
-    has(&shop.fails(2, &["audit", "verify", "--anchors-from", &file]).await?, &["line 1 is neither"]);
+    assert_contains(&shop.run_failing(2, &["audit", "verify", "--anchors-from", &file]).await?, &["line 1 is neither"]);
     Ok(())
 }

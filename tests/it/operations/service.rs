@@ -1,19 +1,19 @@
-//! What the service manager hears, over a real notify socket.
+//! Notifications to the service manager, over a real notify socket.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 
-use super::shop::{SOON, Shop, Sketch, stop};
+use super::shop::{SOON, Shop, ShopOptions, stop};
 use crate::fleet::eventually;
 use crate::fleet::process::NotifySocket;
 
 fn count(socket: &mut NotifySocket, line: &str) -> usize {
-    socket.received().iter().filter(|one| *one == line).count()
+    socket.received().iter().filter(|message| *message == line).count()
 }
 
-async fn more(socket: &mut NotifySocket, line: &str, than: usize) -> Result<()> {
+async fn wait_for_more_than(socket: &mut NotifySocket, line: &str, than: usize) -> Result<()> {
     eventually(SOON, &format!("more than {than} times {line}"), async || {
         ensure!(count(socket, line) > than, "{:?}", socket.received());
         Ok(())
@@ -22,15 +22,15 @@ async fn more(socket: &mut NotifySocket, line: &str, than: usize) -> Result<()> 
 }
 
 #[tokio::test]
-async fn the_service_manager_hears_each_turn() -> Result<()> {
-    let shop = Shop::open(Sketch::default()).await?;
+async fn notifies_systemd_of_each_state_change() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
     let mut socket = NotifySocket::open()?;
-    let daemon = shop.verb(&["run"]).envs(socket.env()).env("WATCHDOG_USEC", "400000").start()?;
-    let mut daemon = shop.up(daemon).await?;
+    let daemon = shop.command(&["run"]).envs(socket.env()).env("WATCHDOG_USEC", "400000").start()?;
+    let mut daemon = shop.wait_until_up(daemon).await?;
     socket.wait_for(SOON, "READY=1").await?;
     let status = socket.wait_for(SOON, "STATUS=watching 2 probes, mode auto, 0 open incidents, no run").await?;
     assert!(!status.is_empty());
-    more(&mut socket, "WATCHDOG=1", 2).await?;
+    wait_for_more_than(&mut socket, "WATCHDOG=1", 2).await?;
 
     shop.break_api();
     socket.wait_for(SOON, "STATUS=watching 2 probes, mode auto, 1 open incident, run RUN-").await?;
@@ -39,26 +39,26 @@ async fn the_service_manager_hears_each_turn() -> Result<()> {
     socket.wait_for(SOON, "RELOADING=1").await?;
     let at: u64 = socket.wait_for(SOON, "MONOTONIC_USEC=").await?.trim_start_matches("MONOTONIC_USEC=").parse()?;
     assert!(at > 0);
-    more(&mut socket, "READY=1", ready).await?;
-    // A reload that is refused ends as well: systemd waits for it.
+    wait_for_more_than(&mut socket, "READY=1", ready).await?;
+    // A rejected reload must also report readiness, because systemd waits for it.
     std::fs::write(shop.config(), "[daemon]\nnmae = \"shop\"\n")?;
     let ready = count(&mut socket, "READY=1");
     daemon.signal(Signal::HUP)?;
-    more(&mut socket, "READY=1", ready).await?;
+    wait_for_more_than(&mut socket, "READY=1", ready).await?;
     daemon.wait_log(SOON, "was not reloaded").await?;
     stop(&mut daemon).await?;
     socket.wait_for(SOON, "STOPPING=1").await?;
     Ok(())
 }
 
-/// The watchdog is fed by the loop: a daemon that stands still is not fed.
+/// The event loop sends the watchdog pings, so a stalled daemon sends none.
 #[tokio::test]
-async fn a_daemon_that_stands_still_is_not_fed() -> Result<()> {
-    let shop = Shop::open(Sketch::default()).await?;
+async fn stalled_daemon_sends_no_watchdog_pings() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
     let mut socket = NotifySocket::open()?;
-    let daemon = shop.verb(&["run"]).envs(socket.env()).env("WATCHDOG_USEC", "400000").start()?;
-    let mut daemon = shop.up(daemon).await?;
-    more(&mut socket, "WATCHDOG=1", 0).await?;
+    let daemon = shop.command(&["run"]).envs(socket.env()).env("WATCHDOG_USEC", "400000").start()?;
+    let mut daemon = shop.wait_until_up(daemon).await?;
+    wait_for_more_than(&mut socket, "WATCHDOG=1", 0).await?;
     daemon.signal(Signal::STOP)?;
     let stat = format!("/proc/{}/stat", daemon.pid());
     eventually(SOON, "the daemon to stand still", async || {
@@ -66,19 +66,19 @@ async fn a_daemon_that_stands_still_is_not_fed() -> Result<()> {
         Ok(())
     })
     .await?;
-    let fed = count(&mut socket, "WATCHDOG=1");
-    // There is nothing to poll for: that nothing comes shows in time only, here ten meals' worth.
+    let pings = count(&mut socket, "WATCHDOG=1");
+    // The absence of pings cannot be polled for, so wait for ten ping intervals.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert_eq!(count(&mut socket, "WATCHDOG=1"), fed);
+    assert_eq!(count(&mut socket, "WATCHDOG=1"), pings);
     daemon.signal(Signal::CONT)?;
-    more(&mut socket, "WATCHDOG=1", fed).await?;
-    // It noticed that it stood still, and forgot what it believed.
+    wait_for_more_than(&mut socket, "WATCHDOG=1", pings).await?;
+    // The daemon detected the stall and dropped its votes.
     daemon.wait_log(SOON, "we stood still").await?;
     stop(&mut daemon).await
 }
 
-/// As under `systemd/failoverd.service`, whose sandbox it has to live in.
-const UNDER_SYSTEMD: &str = r#"
+/// A configuration that works in the sandbox of `systemd/failoverd.service`.
+const UNIT_CONFIG: &str = r#"
 [daemon]
 name = "shop"
 [defaults.probe]
@@ -92,8 +92,8 @@ confirm_for = "30s"
 rto = "5m"
 "#;
 
-/// What is asked inside, one answer a line.
-const CHECK: &str = r#"
+/// The script that runs inside the container and prints one result per line.
+const CHECK_SCRIPT: &str = r#"
 echo booted
 failoverd() { /usr/bin/failoverd-under-test "$@"; }
 show() { systemctl show failoverd --property="$1" --value; }
@@ -118,24 +118,24 @@ journalctl --sync || true
 journalctl --unit=failoverd --output=cat --no-pager | grep -e 'did not end by itself' -e 'demon' -e 'configuration reloaded' | sed 's/^/log: /'
 "#;
 
-/// The real daemon under the real unit and a real systemd, in namespaces of its own.
+/// Runs the real daemon under the real unit and a real systemd, in separate namespaces.
 #[test]
-fn the_daemon_lives_under_its_unit() -> Result<()> {
+fn daemon_runs_under_its_unit() -> Result<()> {
     let work = tempfile::tempdir()?;
-    std::fs::write(work.path().join("check.sh"), CHECK)?;
-    std::fs::write(work.path().join("failoverd.toml"), UNDER_SYSTEMD)?;
-    let here = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+    std::fs::write(work.path().join("check.sh"), CHECK_SCRIPT)?;
+    std::fs::write(work.path().join("failoverd.toml"), UNIT_CONFIG)?;
+    let manifest_dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let booted = std::process::Command::new("timeout")
         .args(["--signal=KILL", "90", "sh"])
-        .arg(here.join("tests/it/systemd_boot.sh"))
+        .arg(manifest_dir.join("tests/it/systemd_boot.sh"))
         .arg(work.path())
-        .arg(here.join("systemd"))
+        .arg(manifest_dir.join("systemd"))
         .args([super::shop::BINARY, "run --config /etc/failoverd/failoverd.toml"])
         .output()?;
-    let said = std::fs::read_to_string(work.path().join("said")).unwrap_or_default();
-    ensure!(said.starts_with("booted"), "no systemd: {}", String::from_utf8_lossy(&booted.stderr));
-    super::shop::has(
-        &said,
+    let results = std::fs::read_to_string(work.path().join("said")).unwrap_or_default();
+    ensure!(results.starts_with("booted"), "no systemd: {}", String::from_utf8_lossy(&booted.stderr));
+    super::shop::assert_contains(
+        &results,
         &[
             "first: active, watching 1 probes, mode approve",
             "status: metrics",
@@ -143,7 +143,7 @@ fn the_daemon_lives_under_its_unit() -> Result<()> {
             "reloaded: active restarts=0",
             "watchdog: active restarts=1",
             "stopped: inactive success",
-            // Only a person can mend a wrong configuration: it is not tried again and again.
+            // Only an operator can fix an invalid configuration, so systemd does not restart the daemon.
             "wrong: failed exit=2",
             "configuration reloaded",
             "the last daemon on this state did not end by itself",

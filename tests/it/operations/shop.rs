@@ -1,4 +1,4 @@
-//! A shop of in-process applications, and a configuration of the daemon that watches it.
+//! A test fixture: a shop of in-process applications, and the configuration of a daemon that monitors it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,17 +12,16 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::fleet::canary;
-use crate::fleet::http_app::{Answer, LocalApp};
-use crate::fleet::process::{Failoverd, Finished, Running};
+use crate::fleet::http_app::{LocalApp, MockResponse};
+use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
 use crate::fleet::{eventually, port, scratch_dir};
 
 /// The binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");
-/// What ought to happen within milliseconds, on a machine that is busy with other things.
+/// The timeout for events that normally take milliseconds; generous for busy machines.
 pub const SOON: Duration = Duration::from_secs(30);
 
-/// Two steps to the point of no return, and a look at the end. `HOOKS` stands for the target of
-/// the actions.
+/// Two steps up to the point of no return, then a verification. `HOOKS` is replaced with the actions' target.
 pub const PLAN: &str = r#"
 [plans.failover]
 point_of_no_return = "switch"
@@ -39,36 +38,36 @@ verify.probe = { probe = "backup" }
 estimate = "100ms"
 "#;
 
-/// What is different from shop to shop.
+/// The variable parts of a shop's configuration.
 #[derive(Clone, Copy)]
-pub struct Sketch<'a> {
+pub struct ShopOptions<'a> {
     /// The mode.
     pub mode: &'a str,
-    /// More lines of `[daemon]`.
+    /// Extra lines for `[daemon]`.
     pub daemon: &'a str,
-    /// More lines of the scenario.
+    /// Extra lines for the scenario.
     pub scenario: &'a str,
     /// The plan `failover`.
     pub plan: &'a str,
-    /// More tables.
-    pub more: &'a str,
+    /// Extra tables.
+    pub extra_config: &'a str,
 }
 
-impl Default for Sketch<'_> {
+impl Default for ShopOptions<'_> {
     fn default() -> Self {
-        Self { mode: "auto", daemon: "", scenario: "", plan: PLAN, more: "" }
+        Self { mode: "auto", daemon: "", scenario: "", plan: PLAN, extra_config: "" }
     }
 }
 
 /// The applications, and the daemon's files.
 pub struct Shop {
-    /// What is watched.
+    /// The monitored primary.
     pub api: LocalApp,
-    /// What is failed over to.
+    /// The failover target.
     pub backup: LocalApp,
-    /// What the actions call.
+    /// The server that the actions call.
     pub hooks: LocalApp,
-    /// What the webhook tells.
+    /// The receiver of webhook notices.
     pub chat: LocalApp,
     metrics: u16,
     env: Vec<(String, String)>,
@@ -77,7 +76,7 @@ pub struct Shop {
 
 impl Shop {
     /// Starts the applications, and writes the configuration.
-    pub async fn open(sketch: Sketch<'_>) -> Result<Self> {
+    pub async fn open(options: ShopOptions<'_>) -> Result<Self> {
         let shop = Self {
             api: LocalApp::start("api").await?,
             backup: LocalApp::start("backup").await?,
@@ -88,12 +87,12 @@ impl Shop {
             dir: scratch_dir("shop")?,
         };
         std::fs::create_dir(shop.dir().join("state"))?;
-        shop.configure(sketch)?;
+        shop.configure(options)?;
         Ok(shop)
     }
 
-    /// Writes the configuration anew.
-    pub fn configure(&self, sketch: Sketch<'_>) -> Result<()> {
+    /// Rewrites the configuration file.
+    pub fn configure(&self, options: ShopOptions<'_>) -> Result<()> {
         let dir = self.dir().display();
         let text = format!(
             r#"[daemon]
@@ -134,193 +133,201 @@ webhook = {{ url = "{chat}" }}
 {plan}
 {more}
 "#,
-            mode = sketch.mode,
-            daemon = sketch.daemon,
+            mode = options.mode,
+            daemon = options.daemon,
             metrics = self.metrics,
             api = self.api.url(),
             backup = self.backup.url(),
-            scenario = sketch.scenario,
-            chat = self.chat.at("/notice"),
-            plan = sketch.plan.replace("HOOKS", &self.hooks.at("")),
-            more = sketch.more.replace("HOOKS", &self.hooks.at("")),
+            scenario = options.scenario,
+            chat = self.chat.url_for("/notice"),
+            plan = options.plan.replace("HOOKS", &self.hooks.url_for("")),
+            more = options.extra_config.replace("HOOKS", &self.hooks.url_for("")),
         );
         std::fs::write(self.config(), text).context("writing the configuration")
     }
 
-    /// A variable of every process that is started from here on.
+    /// Sets an environment variable for all processes started from now on.
     pub fn set_env(&mut self, name: &str, value: impl Into<String>) {
         self.env.push((name.to_owned(), value.into()));
     }
 
-    /// The daemon's files.
+    /// Returns the directory of the daemon's files.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// The configuration.
+    /// Returns the path of the configuration file.
     pub fn config(&self) -> PathBuf {
         self.dir().join("failoverd.toml")
     }
 
-    /// The control socket.
+    /// Returns the path of the control socket.
     pub fn socket(&self) -> PathBuf {
         self.dir().join("failoverd.sock")
     }
 
-    /// The state's file.
+    /// Returns the path of the state file.
     pub fn state(&self) -> PathBuf {
         self.dir().join("state/state.db")
     }
 
-    /// `host:port` of the metrics.
+    /// Returns the `host:port` of the metrics endpoint.
     pub fn metrics(&self) -> String {
         format!("127.0.0.1:{}", self.metrics)
     }
 
-    /// What the metrics' port answers: status and body.
+    /// Fetches `path` from the metrics port and returns the status and body.
     pub async fn get(&self, path: &str) -> Result<(u16, String)> {
-        let answer = crate::fleet::http().get(format!("http://{}{path}", self.metrics())).send().await?;
-        let (status, text) = (answer.status().as_u16(), answer.text().await?);
-        canary::look(path, text.as_bytes());
+        let response = crate::fleet::http_client().get(format!("http://{}{path}", self.metrics())).send().await?;
+        let (status, text) = (response.status().as_u16(), response.text().await?);
+        canary::assert_no_secret(path, text.as_bytes());
         Ok((status, text))
     }
 
-    /// The command line of a verb.
-    pub fn verb(&self, args: &[&str]) -> Failoverd {
+    /// Builds the command line for a subcommand.
+    pub fn command(&self, args: &[&str]) -> Failoverd {
         let command = Failoverd::new(BINARY).args(args).arg("--config").arg(self.config());
-        // Nothing is looked at beside what a test does, unless it asks.
+        // Disable automatic readiness checks unless a test enables them.
         command.env("FAILOVERD__READINESS__EVERY", "0s").envs(self.env.clone())
     }
 
-    /// Starts the daemon and waits until it has seen everything up.
-    pub async fn start(&self) -> Result<Running> {
-        self.up(self.verb(&["run"]).start()?).await
+    /// Starts the daemon and waits until all probes are up.
+    pub async fn start(&self) -> Result<RunningProcess> {
+        self.wait_until_up(self.command(&["run"]).start()?).await
     }
 
-    /// Waits until a daemon has seen everything up.
-    pub async fn up(&self, mut daemon: Running) -> Result<Running> {
+    /// Waits until `daemon` reports all probes up.
+    pub async fn wait_until_up(&self, mut daemon: RunningProcess) -> Result<RunningProcess> {
         let client = self.client()?;
         daemon
-            .ready(SOON, "the daemon to see everything up", async || {
+            .wait_ready(SOON, "the daemon to see everything up", async || {
                 let status = client.status().await?;
-                let other = status.probes.iter().find(|probe| probe.health != Health::Up);
-                other.map_or(Ok(()), |probe| Err(anyhow::anyhow!("{} is {} {}", probe.name, probe.health, probe.why)))
+                let not_up = status.probes.iter().find(|probe| probe.health != Health::Up);
+                not_up.map_or(Ok(()), |probe| Err(anyhow::anyhow!("{} is {} {}", probe.name, probe.health, probe.why)))
             })
             .await?;
         Ok(daemon)
     }
 
-    /// Starts the daemon where something is down, and waits until it answers.
-    pub async fn up_again(&self) -> Result<Running> {
-        let mut daemon = self.verb(&["run"]).start()?;
+    /// Starts the daemon and waits only until it responds, for use while a probe is down.
+    pub async fn start_unchecked(&self) -> Result<RunningProcess> {
+        let mut daemon = self.command(&["run"]).start()?;
         let client = self.client()?;
-        daemon.ready(SOON, "the daemon to answer", async || Ok(client.status().await?)).await?;
+        daemon.wait_ready(SOON, "the daemon to answer", async || Ok(client.status().await?)).await?;
         Ok(daemon)
     }
 
-    /// A client of the daemon.
+    /// Returns a client for the daemon.
     pub fn client(&self) -> Result<Client> {
         Ok(Client::new(&self.socket())?)
     }
 
-    /// Runs a verb to its end.
-    pub async fn run(&self, args: &[&str]) -> Result<Finished> {
-        self.verb(args).run(SOON).await
+    /// Runs a subcommand to completion.
+    pub async fn run(&self, args: &[&str]) -> Result<ProcessOutput> {
+        self.command(args).run(SOON).await
     }
 
-    /// What a verb prints, which must succeed.
-    pub async fn ok(&self, args: &[&str]) -> Result<String> {
-        let done = self.run(args).await?;
-        ensure!(done.status.success(), "failoverd {args:?}: {}\n{}{}", done.status, done.stdout, done.stderr);
-        Ok(done.stdout)
+    /// Runs a subcommand that must succeed, and returns its stdout.
+    pub async fn run_ok(&self, args: &[&str]) -> Result<String> {
+        let output = self.run(args).await?;
+        ensure!(output.status.success(), "failoverd {args:?}: {}\n{}{}", output.status, output.stdout, output.stderr);
+        Ok(output.stdout)
     }
 
-    /// What a verb prints with `--json`.
-    pub async fn json(&self, args: &[&str]) -> Result<Value> {
-        let text = self.ok(&[args, &["--json"]].concat()).await?;
+    /// Runs a subcommand with `--json` and parses its output.
+    pub async fn run_json(&self, args: &[&str]) -> Result<Value> {
+        let text = self.run_ok(&[args, &["--json"]].concat()).await?;
         serde_json::from_str(&text).with_context(|| format!("failoverd {args:?} --json printed {text}"))
     }
 
-    /// What a verb says on standard error, which must end with this exit code.
-    pub async fn fails(&self, code: i32, args: &[&str]) -> Result<String> {
-        let done = self.run(args).await?;
+    /// Runs a subcommand that must exit with `code`, and returns its stderr.
+    pub async fn run_failing(&self, code: i32, args: &[&str]) -> Result<String> {
+        let output = self.run(args).await?;
         ensure!(
-            done.status.code() == Some(code),
+            output.status.code() == Some(code),
             "failoverd {args:?}: {}, not {code}\n{}{}",
-            done.status,
-            done.stdout,
-            done.stderr
+            output.status,
+            output.stdout,
+            output.stderr
         );
-        Ok(done.stderr)
+        Ok(output.stderr)
     }
 
-    /// The primary answers 503 from now on.
+    /// Makes the primary respond with 503.
     pub fn break_api(&self) {
-        self.api.set(Some(Answer::status(503)));
+        self.api.set(Some(MockResponse::status(503)));
     }
 
-    /// The primary is healthy.
+    /// Makes the primary healthy again.
     pub fn heal_api(&self) {
         self.api.set(None);
     }
 
-    /// Waits until the status is as wanted.
-    pub async fn sees(&self, what: &str, wanted: impl Fn(&StatusView) -> bool) -> Result<StatusView> {
+    /// Waits until the status satisfies `predicate`.
+    pub async fn wait_for_status(
+        &self,
+        description: &str,
+        predicate: impl Fn(&StatusView) -> bool,
+    ) -> Result<StatusView> {
         let client = self.client()?;
-        eventually(SOON, what, async || {
+        eventually(SOON, description, async || {
             let status = client.status().await?;
-            ensure!(wanted(&status), "{status:?}");
+            ensure!(predicate(&status), "{status:?}");
             Ok(status)
         })
         .await
     }
 
-    /// Waits until the newest incident is as wanted.
-    pub async fn incident(&self, what: &str, wanted: impl Fn(&IncidentView) -> bool) -> Result<IncidentView> {
+    /// Waits until the newest incident satisfies `predicate`.
+    pub async fn wait_for_incident(
+        &self,
+        description: &str,
+        predicate: impl Fn(&IncidentView) -> bool,
+    ) -> Result<IncidentView> {
         let client = self.client()?;
-        eventually(SOON, what, async || {
+        eventually(SOON, description, async || {
             let incident = client.incidents().await?.into_iter().next().context("there is no incident")?;
-            ensure!(wanted(&incident), "{incident:?}");
+            ensure!(predicate(&incident), "{incident:?}");
             Ok(incident)
         })
         .await
     }
 
-    /// Waits until the newest incident asks for approval.
-    pub async fn asks(&self) -> Result<IncidentView> {
-        self.incident("the question", |incident| {
+    /// Waits until the newest incident requests approval.
+    pub async fn wait_for_approval_request(&self) -> Result<IncidentView> {
+        self.wait_for_incident("the question", |incident| {
             matches!(incident.decision, Some(Decision::AskApproval { .. })) && incident.approval.is_some()
         })
         .await
     }
 
-    /// Waits until the newest run is as wanted.
-    pub async fn newest_run(&self, what: &str, wanted: impl Fn(&RunView) -> bool) -> Result<RunView> {
+    /// Waits until the newest run satisfies `predicate`.
+    pub async fn wait_for_run(&self, description: &str, predicate: impl Fn(&RunView) -> bool) -> Result<RunView> {
         let client = self.client()?;
-        eventually(SOON, what, async || {
+        eventually(SOON, description, async || {
             let run = client.runs().await?.into_iter().next().context("there is no run")?;
-            ensure!(wanted(&run), "{run:?}");
+            ensure!(predicate(&run), "{run:?}");
             Ok(run)
         })
         .await
     }
 
     /// Waits until the newest run has ended.
-    pub async fn ended(&self) -> Result<RunView> {
-        self.newest_run("the end of the run", |run| run.ended.is_some()).await
+    pub async fn wait_for_run_end(&self) -> Result<RunView> {
+        self.wait_for_run("the end of the run", |run| run.ended.is_some()).await
     }
 
-    /// Waits until a step of the newest run is in a state.
-    pub async fn step(&self, name: &str, state: StepStateView) -> Result<RunView> {
-        self.newest_run(&format!("step {name} to be {state:?}"), |run| state_of(run, name) == Some(state)).await
+    /// Waits until a step of the newest run is in `state`.
+    pub async fn wait_for_step(&self, name: &str, state: StepStateView) -> Result<RunView> {
+        self.wait_for_run(&format!("step {name} to be {state:?}"), |run| step_state(run, name) == Some(state)).await
     }
 
-    /// The journal.
+    /// Reads the journal.
     pub fn journal(&self) -> Result<Vec<Record>> {
         Ok(read_records(&self.state())?)
     }
 
-    /// The journalled commands: who, what, and what came of it.
+    /// Returns the journaled commands as (user, command, result).
     pub fn commands(&self) -> Result<Vec<(String, String, String)>> {
         let commands = self.journal()?.into_iter().filter_map(|record| match record.entry {
             Entry::Command { by, command, result } => Some((by, command, result)),
@@ -329,14 +336,18 @@ webhook = {{ url = "{chat}" }}
         Ok(commands.collect())
     }
 
-    /// The subjects of the notices that came so far.
+    /// Returns the subjects of the notices received so far.
     pub fn notices(&self) -> Vec<String> {
-        let bodies = self.chat.seen().into_iter().filter_map(|seen| serde_json::from_str::<Value>(&seen.body).ok());
+        let bodies = self
+            .chat
+            .recorded_requests()
+            .into_iter()
+            .filter_map(|request| serde_json::from_str::<Value>(&request.body).ok());
         bodies.filter_map(|notice| notice["subject"].as_str().map(str::to_owned)).collect()
     }
 
     /// Waits for a notice whose subject contains `needle`.
-    pub async fn told(&self, needle: &str) -> Result<()> {
+    pub async fn wait_for_notice(&self, needle: &str) -> Result<()> {
         eventually(SOON, &format!("a notice of {needle:?}"), async || {
             let notices = self.notices();
             ensure!(notices.iter().any(|subject| subject.contains(needle)), "{notices:#?}");
@@ -348,25 +359,25 @@ webhook = {{ url = "{chat}" }}
 
 impl Drop for Shop {
     fn drop(&mut self) {
-        canary::look_below(&self.dir().join("state"));
+        canary::assert_no_secret_in_dir(&self.dir().join("state"));
     }
 }
 
-/// Where a step stands.
-pub fn state_of(run: &RunView, step: &str) -> Option<StepStateView> {
-    run.steps.iter().find(|one| one.name.as_str() == step).map(|one| one.state)
+/// Returns the state of a run's step.
+pub fn step_state(run: &RunView, step: &str) -> Option<StepStateView> {
+    run.steps.iter().find(|view| view.name.as_str() == step).map(|view| view.state)
 }
 
-/// Fails with the text where a needle is not in it.
+/// Asserts that `text` contains every needle.
 #[track_caller]
-pub fn has(text: &str, needles: &[&str]) {
+pub fn assert_contains(text: &str, needles: &[&str]) {
     for needle in needles {
         assert!(text.contains(needle), "{needle:?} is not in:\n{text}");
     }
 }
 
-/// SIGTERM, and a good end.
-pub async fn stop(daemon: &mut Running) -> Result<()> {
+/// Sends SIGTERM and asserts a clean exit.
+pub async fn stop(daemon: &mut RunningProcess) -> Result<()> {
     let status = daemon.terminate(SOON).await?;
     ensure!(status.success(), "the daemon ended with {status}:\n{}", daemon.stderr());
     Ok(())

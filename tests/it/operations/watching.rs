@@ -1,17 +1,17 @@
-//! `failoverd watch`: a run as somebody sees it who watched before it began.
+//! `failoverd watch`, started before the run that it shows.
 
 use anyhow::{Context, Result};
 use kernel::report::view::StepStateView;
 
-use super::shop::{SOON, Shop, Sketch, has};
+use super::shop::{SOON, Shop, ShopOptions, assert_contains};
 use crate::fleet::eventually;
 
 #[tokio::test]
-async fn a_watcher_who_came_before_the_outage_sees_the_run() -> Result<()> {
-    let shop = Shop::open(Sketch::default()).await?;
+async fn watch_started_before_outage_shows_the_run() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
     let _daemon = shop.start().await?;
-    let mut lines = shop.verb(&["watch", "--until-run-ends"]).start()?;
-    let mut json = shop.verb(&["watch", "--until-run-ends", "--json"]).start()?;
+    let mut lines = shop.command(&["watch", "--until-run-ends"]).start()?;
+    let mut json = shop.command(&["watch", "--until-run-ends", "--json"]).start()?;
     eventually(SOON, "the first view", async || {
         anyhow::ensure!(
             lines.stdout().contains("waiting for the next one") && !json.stdout().is_empty(),
@@ -22,7 +22,7 @@ async fn a_watcher_who_came_before_the_outage_sees_the_run() -> Result<()> {
     .await?;
     shop.hooks.hold("/switch");
     shop.break_api();
-    shop.step("switch", StepStateView::Applying).await?;
+    shop.wait_for_step("switch", StepStateView::Applying).await?;
     eventually(SOON, "the step in the watch", async || {
         lines.stdout().contains("step switch applying").then_some(()).context("it is not there")
     })
@@ -30,7 +30,7 @@ async fn a_watcher_who_came_before_the_outage_sees_the_run() -> Result<()> {
     assert!(lines.is_running() && json.is_running(), "they end with the run, not before it");
     shop.hooks.release("/switch");
     assert!(lines.wait_exit(SOON).await?.success() && json.wait_exit(SOON).await?.success());
-    has(
+    assert_contains(
         &lines.stdout(),
         &[
             "probe api is down (was up)",
@@ -54,10 +54,10 @@ async fn a_watcher_who_came_before_the_outage_sees_the_run() -> Result<()> {
     Ok(())
 }
 
-/// On a terminal: redrawn in place, with the table of steps and the countdown.
+/// On a terminal, the view is redrawn in place with the step table and the countdown.
 #[tokio::test]
-async fn on_a_terminal_the_run_is_drawn_with_its_countdown() -> Result<()> {
-    let shop = Shop::open(Sketch::default()).await?;
+async fn terminal_shows_run_with_countdown() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
     let _daemon = shop.start().await?;
     // `script` gives the child a terminal.
     let line = format!(
@@ -75,35 +75,35 @@ async fn on_a_terminal_the_run_is_drawn_with_its_countdown() -> Result<()> {
         .await?;
     shop.hooks.hold("/switch");
     shop.break_api();
-    shop.step("switch", StepStateView::Applying).await?;
+    shop.wait_for_step("switch", StepStateView::Applying).await?;
     eventually(SOON, "the run on the terminal", async || {
-        let seen = watch.stdout();
-        anyhow::ensure!(seen.contains("applying") && seen.contains(" left of 2 min"), "{seen}");
+        let screen = watch.stdout();
+        anyhow::ensure!(screen.contains("applying") && screen.contains(" left of 2 min"), "{screen}");
         Ok(())
     })
     .await?;
     shop.hooks.release("/switch");
     let status = watch.wait_exit(SOON).await?;
     assert!(status.success(), "{status}: {}", watch.stdout());
-    has(&watch.stdout(), &["░", "switch", "DONE", "met:"]);
+    assert_contains(&watch.stdout(), &["░", "switch", "DONE", "met:"]);
     Ok(())
 }
 
-/// The daemon is restarted under a watcher: the watch goes on.
+/// The watch continues across a daemon restart.
 #[tokio::test]
-async fn a_restart_is_sat_out() -> Result<()> {
-    let shop = Shop::open(Sketch::default()).await?;
+async fn watch_survives_daemon_restart() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
     let mut daemon = shop.start().await?;
-    let mut watch = shop.verb(&["watch", "--until-run-ends"]).start()?;
+    let mut watch = shop.command(&["watch", "--until-run-ends"]).start()?;
     eventually(SOON, "the first view", async || watch.stdout().contains("mode auto").then_some(()).context("none"))
         .await?;
     daemon.kill9();
     eventually(SOON, "the loss", async || watch.stdout().contains("does not answer").then_some(()).context("none"))
         .await?;
     let _daemon = shop.start().await?;
-    shop.ok(&["failover", "outage", "--yes"]).await?;
+    shop.run_ok(&["failover", "outage", "--yes"]).await?;
     let status = watch.wait_exit(SOON).await?;
     assert!(status.success(), "{status}: {}", watch.stdout());
-    has(&watch.stdout(), &["by hand: root (uid 0)", "DONE"]);
+    assert_contains(&watch.stdout(), &["by hand: root (uid 0)", "DONE"]);
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The lag of RDS replicas and Aurora secondaries without a login, and CloudWatch alarms. Against doubles: the figures are
-//! what the tests say.
+//! Replication lag of RDS replicas and Aurora secondaries without a database login, and CloudWatch alarms. Runs against
+//! test doubles with canned values.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use failoverd::ports::AnyProbe;
 use failoverd::probing::{ProbeClients, ProbeContext};
 use serde_json::{Value, json};
 
-use super::{LONG, assert_saw, facts, kind, look};
-use crate::actions::aws;
+use super::{LONG_TIMEOUT, assert_observed, expect_facts, observe, parse_kind};
+use crate::actions::aws_clients;
 use crate::fleet::aws_cbor::AwsCbor;
 use crate::fleet::moto::Moto;
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
@@ -17,13 +17,13 @@ use kernel::model::{CauseKind, Health, Role};
 
 const WEST: &str = "us-west-2";
 
-fn probe(port: u16, value: Value) -> Arc<dyn AnyProbe> {
-    let context = ProbeContext::new(ProbeClients::system().through(aws(port)), LONG);
-    kind(value).build(&context).expect("it can be built").into()
+fn aws_probe(port: u16, value: Value) -> Arc<dyn AnyProbe> {
+    let context = ProbeContext::new(ProbeClients::system().with_apis(aws_clients(port)), LONG_TIMEOUT);
+    parse_kind(value).build(&context).expect("it can be built").into()
 }
 
-/// Publishes a datapoint of 100 s ago, after an older one of 0.
-fn publish(cloudwatch: &AwsCbor, value: f64) {
+/// Publishes `value` as a datapoint from 100 s ago, after an older datapoint of 0.
+fn publish_datapoint(cloudwatch: &AwsCbor, value: f64) {
     let now = jiff::Timestamp::now().as_second();
     let times = [now - 160, now - 100].map(|time| json!({ "$time": time }));
     let result = json!({ "Id": "m1", "Timestamps": times, "Values": [0.0, value], "StatusCode": "Complete" });
@@ -31,30 +31,30 @@ fn publish(cloudwatch: &AwsCbor, value: f64) {
 }
 
 async fn lag_seconds(probe: &Arc<dyn AnyProbe>) -> Option<u64> {
-    look(probe).await.facts()?.lag.map(|lag| lag.time.as_secs())
+    observe(probe).await.facts()?.lag.map(|lag| lag.time.as_secs())
 }
 
-/// The lag is 400 s plus the age of the datapoint, and what the test has taken since.
+/// Expects a lag of 400 s, plus the datapoint's age, plus the time that the test has taken since.
 async fn assert_lags_by_500_s(probe: &Arc<dyn AnyProbe>) {
     let lag = lag_seconds(probe).await;
     assert!(lag.is_some_and(|lag| (500..560).contains(&lag)), "{lag:?}");
 }
 
-/// One endpoint for both doubles: CloudWatch's requests go to `cloudwatch`, all others to moto.
-async fn joined(moto: &Moto, cloudwatch: &AwsCbor) -> Result<u16> {
+/// Starts one endpoint for both mocks: CloudWatch requests go to `cloudwatch`, all others to moto.
+async fn start_combined_endpoint(moto: &Moto, cloudwatch: &AwsCbor) -> Result<u16> {
     let ports = (moto.port(), cloudwatch.port());
     let app = axum::Router::new().fallback(
         move |uri: axum::http::Uri, headers: axum::http::HeaderMap, body: axum::body::Bytes| async move {
             let port = if uri.path().contains("/operation/") { ports.1 } else { ports.0 };
             let client = reqwest::Client::builder().no_proxy().build().expect("a client");
-            let answer = client
+            let response = client
                 .post(format!("http://127.0.0.1:{port}{uri}"))
                 .headers(headers)
                 .body(body)
                 .send()
                 .await
                 .expect("an answer");
-            (answer.status(), answer.headers().clone(), answer.bytes().await.expect("a body"))
+            (response.status(), response.headers().clone(), response.bytes().await.expect("a body"))
         },
     );
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
@@ -71,12 +71,12 @@ async fn cloudwatch_probe_reports_the_lag_with_its_age() -> Result<()> {
     {
         let metric = json!({ "namespace": "AWS/RDS", "name": name, "dimensions": { dimension: "shop" } });
         let probe =
-            probe(cloudwatch.port(), json!({ "cloudwatch": { "region": WEST, "metrics": [metric], "above": 30 } }));
-        publish(&cloudwatch, value);
-        assert_saw(&look(&probe).await, Health::Down, CauseKind::ThresholdCrossed);
+            aws_probe(cloudwatch.port(), json!({ "cloudwatch": { "region": WEST, "metrics": [metric], "above": 30 } }));
+        publish_datapoint(&cloudwatch, value);
+        assert_observed(&observe(&probe).await, Health::Down, CauseKind::ThresholdCrossed);
         assert_lags_by_500_s(&probe).await;
-        publish(&cloudwatch, -1.0);
-        assert_saw(&look(&probe).await, Health::Unknown, CauseKind::NoData);
+        publish_datapoint(&cloudwatch, -1.0);
+        assert_observed(&observe(&probe).await, Health::Unknown, CauseKind::NoData);
     }
     Ok(())
 }
@@ -85,25 +85,25 @@ async fn cloudwatch_probe_reports_the_lag_with_its_age() -> Result<()> {
 async fn rds_probe_reports_the_lag_of_a_replica_while_it_replicates() -> Result<()> {
     let (moto, cloudwatch) = (Moto::start().await?, AwsCbor::start().await?);
     moto.create_db_with_replica("shop", "shop-replica").await?;
-    let port = joined(&moto, &cloudwatch).await?;
-    let primary = probe(port, json!({ "rds": { "region": "us-east-1", "instance": "shop" } }));
-    assert_eq!((facts(&primary).await.role, cloudwatch.requests()), (Some(Role::Primary), 0));
+    let port = start_combined_endpoint(&moto, &cloudwatch).await?;
+    let primary = aws_probe(port, json!({ "rds": { "region": "us-east-1", "instance": "shop" } }));
+    assert_eq!((expect_facts(&primary).await.role, cloudwatch.request_count()), (Some(Role::Primary), 0));
 
-    let replica = probe(port, json!({ "rds": { "region": WEST, "instance": "shop-replica" } }));
+    let replica = aws_probe(port, json!({ "rds": { "region": WEST, "instance": "shop-replica" } }));
     cloudwatch.fail("GetMetricData", 403, "AccessDenied");
-    assert_eq!(facts(&replica).await.lag, None, "it is up all the same");
-    publish(&cloudwatch, -1.0);
+    assert_eq!(expect_facts(&replica).await.lag, None, "it is up all the same");
+    publish_datapoint(&cloudwatch, -1.0);
     assert_eq!(lag_seconds(&replica).await, None);
-    publish(&cloudwatch, 400.0);
+    publish_datapoint(&cloudwatch, 400.0);
     assert_lags_by_500_s(&replica).await;
-    let asked = &cloudwatch.last()?.1["MetricDataQueries"][0]["MetricStat"]["Metric"];
+    let queried_metric = &cloudwatch.last_request()?.1["MetricDataQueries"][0]["MetricStat"]["Metric"];
     assert_eq!(
-        (&asked["MetricName"], &asked["Dimensions"][0]["Value"]),
+        (&queried_metric["MetricName"], &queried_metric["Dimensions"][0]["Value"]),
         (&json!("ReplicaLag"), &json!("shop-replica"))
     );
 
     moto.control("/_rds", &json!({ "region": WEST, "id": "shop-replica", "replication": "terminated" })).await?;
-    assert_saw(&look(&replica).await, Health::Up, CauseKind::Unhealthy);
+    assert_observed(&observe(&replica).await, Health::Up, CauseKind::Unhealthy);
     assert_eq!(lag_seconds(&replica).await, None);
 
     let global = [("GlobalClusterIdentifier", "world"), ("Engine", "aurora-postgresql")];
@@ -118,12 +118,12 @@ async fn rds_probe_reports_the_lag_of_a_replica_while_it_replicates() -> Result<
     moto.query("rds", WEST, "CreateDBCluster", &cluster).await?;
     let member = [global[1], cluster[2], ("DBInstanceIdentifier", "west-1"), ("DBInstanceClass", "db.r6g.large")];
     moto.query("rds", WEST, "CreateDBInstance", &member).await?;
-    publish(&cloudwatch, 400_000.0);
-    assert_lags_by_500_s(&probe(port, json!({ "rds": { "region": WEST, "cluster": "west" } }))).await;
+    publish_datapoint(&cloudwatch, 400_000.0);
+    assert_lags_by_500_s(&aws_probe(port, json!({ "rds": { "region": WEST, "cluster": "west" } }))).await;
     Ok(())
 }
 
-/// A real standby, with a double of the functions in which Aurora differs.
+/// Uses a real standby, with stubs for the functions in which Aurora differs.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora_global_db_status.html>
 #[tokio::test]
 async fn postgres_probe_reads_the_lag_of_an_aurora_secondary() -> Result<()> {
@@ -139,12 +139,12 @@ async fn postgres_probe_reads_the_lag_of_an_aurora_secondary() -> Result<()> {
         )
         .await?;
     let standby = primary.standby(StandbyOptions::default()).await?;
-    let probe = super::probe(json!({ "postgres": { "url": standby.url() } }));
+    let probe = super::build_probe(json!({ "postgres": { "url": standby.url() } }));
     assert_lags_by_500_s(&probe).await;
-    // A secondary without a figure may be this one.
+    // A secondary without a lag value could be this server, so the lag becomes unknown.
     primary.sql("INSERT INTO lags VALUES (-1, 'epoch')").await?;
-    crate::fleet::eventually(LONG, "the lag to be unknown", async || {
-        facts(&probe).await.lag.is_none().then_some(()).context("it is known")
+    crate::fleet::eventually(LONG_TIMEOUT, "the lag to be unknown", async || {
+        expect_facts(&probe).await.lag.is_none().then_some(()).context("it is known")
     })
     .await
 }
@@ -152,18 +152,18 @@ async fn postgres_probe_reads_the_lag_of_an_aurora_secondary() -> Result<()> {
 #[tokio::test]
 async fn alarm_is_down_only_in_the_state_alarm() -> Result<()> {
     let cloudwatch = AwsCbor::start().await?;
-    let probe = probe(cloudwatch.port(), json!({ "cloudwatch_alarm": { "region": WEST, "alarm": "errors" } }));
+    let probe = aws_probe(cloudwatch.port(), json!({ "cloudwatch_alarm": { "region": WEST, "alarm": "errors" } }));
     let set = |list: &str, state: &str| {
         cloudwatch.set("DescribeAlarms", json!({ list: [{ "AlarmName": "errors", "StateValue": state }] }))
     };
     set("MetricAlarms", "OK");
-    assert_eq!(look(&probe).await.health(), Health::Up);
-    assert_eq!(cloudwatch.last()?.1["AlarmTypes"], json!(["MetricAlarm", "CompositeAlarm"]));
+    assert_eq!(observe(&probe).await.health(), Health::Up);
+    assert_eq!(cloudwatch.last_request()?.1["AlarmTypes"], json!(["MetricAlarm", "CompositeAlarm"]));
     set("CompositeAlarms", "ALARM");
-    assert_saw(&look(&probe).await, Health::Down, CauseKind::ThresholdCrossed);
+    assert_observed(&observe(&probe).await, Health::Down, CauseKind::ThresholdCrossed);
     set("MetricAlarms", "INSUFFICIENT_DATA");
-    assert_saw(&look(&probe).await, Health::Unknown, CauseKind::NoData);
+    assert_observed(&observe(&probe).await, Health::Unknown, CauseKind::NoData);
     cloudwatch.set("DescribeAlarms", json!({}));
-    assert_saw(&look(&probe).await, Health::Unknown, CauseKind::QueryFailed);
+    assert_observed(&observe(&probe).await, Health::Unknown, CauseKind::QueryFailed);
     Ok(())
 }

@@ -20,51 +20,55 @@ use failoverd::services::ProbeKind;
 
 use kernel::model::{CauseKind, Facts, Health, Observation};
 
-/// Long enough on a loaded machine; nothing that passes waits for it.
-const LONG: Duration = Duration::from_secs(20);
+/// Long enough for a loaded machine. Passing tests never wait this long.
+const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What an attempt with a hang in it is given.
-const SHORT: Duration = Duration::from_millis(500);
+/// Timeout for attempts that are expected to hang.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(500);
 
-fn context(timeout: Duration) -> ProbeContext {
+fn probe_context(timeout: Duration) -> ProbeContext {
     ProbeContext::new(ProbeClients::system(), timeout)
 }
 
-fn kind(value: serde_json::Value) -> ProbeKind {
+fn parse_kind(value: serde_json::Value) -> ProbeKind {
     serde_json::from_value(value).expect("the parameters are those of the file")
 }
 
-/// A probe as the file has it.
-fn probe(value: serde_json::Value) -> Arc<dyn AnyProbe> {
-    kind(value).build(&context(LONG)).expect("it can be built").into()
+/// Builds a probe from its configuration.
+fn build_probe(value: serde_json::Value) -> Arc<dyn AnyProbe> {
+    parse_kind(value).build(&probe_context(LONG_TIMEOUT)).expect("it can be built").into()
 }
 
-async fn look(probe: &Arc<dyn AnyProbe>) -> Observation {
-    attempt(&**probe, LONG).await
+async fn observe(probe: &Arc<dyn AnyProbe>) -> Observation {
+    attempt(&**probe, LONG_TIMEOUT).await
 }
 
-async fn facts(probe: &Arc<dyn AnyProbe>) -> Facts {
-    let seen = look(probe).await;
-    assert_eq!(seen.health(), Health::Up, "{seen:?}");
-    seen.facts().cloned().expect("it says something of itself")
+async fn expect_facts(probe: &Arc<dyn AnyProbe>) -> Facts {
+    let observation = observe(probe).await;
+    assert_eq!(observation.health(), Health::Up, "{observation:?}");
+    observation.facts().cloned().expect("it says something of itself")
 }
 
 #[track_caller]
-fn assert_saw(seen: &Observation, health: Health, kind: CauseKind) {
-    assert_eq!((seen.health(), seen.cause().map(|cause| cause.kind)), (health, Some(kind)), "{seen:?}");
+fn assert_observed(observation: &Observation, health: Health, kind: CauseKind) {
+    assert_eq!(
+        (observation.health(), observation.cause().map(|cause| cause.kind)),
+        (health, Some(kind)),
+        "{observation:?}"
+    );
 }
 
-/// A stopped server runs into the deadline. SIGSTOP takes hold a little after kill(2) returned, so
-/// that a last answer or two may still come; nothing else may, and once silent it stays so.
-async fn assert_falls_silent(probe: &Arc<dyn AnyProbe>) {
-    let until = Instant::now() + LONG;
+/// Asserts that attempts against a frozen server time out. SIGSTOP takes effect shortly after kill(2) returns, so one
+/// or two attempts may still succeed. No other result is allowed, and timeouts must then persist.
+async fn assert_times_out(probe: &Arc<dyn AnyProbe>) {
+    let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let seen = attempt(&**probe, SHORT).await;
-        if seen.health() != Health::Up {
-            assert_saw(&seen, Health::Down, CauseKind::Timeout);
+        let observation = attempt(&**probe, SHORT_TIMEOUT).await;
+        if observation.health() != Health::Up {
+            assert_observed(&observation, Health::Down, CauseKind::Timeout);
             break;
         }
-        assert!(Instant::now() < until, "it still answers: {seen:?}");
+        assert!(Instant::now() < deadline, "it still answers: {observation:?}");
     }
-    assert_saw(&attempt(&**probe, SHORT).await, Health::Down, CauseKind::Timeout);
+    assert_observed(&attempt(&**probe, SHORT_TIMEOUT).await, Health::Down, CauseKind::Timeout);
 }

@@ -1,5 +1,5 @@
-//! TLS to a real PostgreSQL, with an authority of our own: the probe and the client of
-//! `postgres.promote` trust the same servers, and neither trusts another.
+//! TLS to a real PostgreSQL with a test CA. The probe and the client of `postgres.promote` must trust exactly the same
+//! servers.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -11,51 +11,51 @@ use failoverd::clients::postgres::connect;
 use failoverd::settings::SecretText;
 use serde_json::json;
 
-use super::{LONG, assert_saw, facts, look, probe};
-use crate::fleet::child::drop_root;
+use super::{LONG_TIMEOUT, assert_observed, build_probe, expect_facts, observe};
+use crate::fleet::child::unprivileged_ids;
 use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres};
 use kernel::model::{CauseKind, Health};
 
-/// Fails where the session is not encrypted.
-const ENCRYPTED: &str = "SELECT 1 / (SELECT ssl::int FROM pg_stat_ssl WHERE pid = pg_backend_pid())";
+/// A query that fails if the session is not encrypted.
+const REQUIRE_TLS_QUERY: &str = "SELECT 1 / (SELECT ssl::int FROM pg_stat_ssl WHERE pid = pg_backend_pid())";
 
-/// What both say of an address.
+/// The result that both the probe and the client must get for a URL.
 #[derive(Clone, Copy, Debug)]
 enum Expected {
     Encrypted,
     Plain,
-    /// For its certificate.
+    /// The server is rejected because of its certificate.
     Refused,
-    /// For offering no TLS at all.
+    /// The server is rejected because it does not offer TLS.
     NoTls,
 }
 
-struct Authority {
+struct TestCa {
     issuer: rcgen::Issuer<'static, rcgen::KeyPair>,
     file: PathBuf,
 }
 
-impl Authority {
-    fn new(folder: &Path, name: &str) -> Result<Self> {
+impl TestCa {
+    fn new(dir: &Path, name: &str) -> Result<Self> {
         let key = rcgen::KeyPair::generate()?;
         let mut params = rcgen::CertificateParams::new(Vec::new())?;
         params.distinguished_name.push(rcgen::DnType::CommonName, name);
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let file = folder.join(format!("{name}.pem"));
+        let file = dir.join(format!("{name}.pem"));
         std::fs::write(&file, params.self_signed(&key)?.pem())?;
         Ok(Self { issuer: rcgen::Issuer::new(params, key), file })
     }
 
-    /// A server whose certificate is valid for 127.0.0.1 only.
-    async fn server(&self, folder: &Path) -> Result<Postgres> {
+    /// Starts a server whose certificate is valid for 127.0.0.1 only.
+    async fn start_server(&self, dir: &Path) -> Result<Postgres> {
         let key = rcgen::KeyPair::generate()?;
         let cert = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &self.issuer)?;
-        let (cert_file, key_file) = (folder.join("server.crt"), folder.join("server.key"));
+        let (cert_file, key_file) = (dir.join("server.crt"), dir.join("server.key"));
         std::fs::write(&cert_file, cert.pem())?;
         std::fs::write(&key_file, key.serialize_pem())?;
         std::fs::set_permissions(&key_file, std::fs::Permissions::from_mode(0o600))?;
-        std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o755))?;
-        if let Some((uid, gid)) = drop_root("postgres")? {
+        std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755))?;
+        if let Some((uid, gid)) = unprivileged_ids("postgres")? {
             std::os::unix::fs::chown(&key_file, Some(uid), Some(gid))?;
         }
         let settings = [
@@ -68,34 +68,34 @@ impl Authority {
     }
 }
 
-/// Both look at an address, and both have to find what is expected.
-async fn both(url: &str, ca: Option<&Path>, expected: Expected) -> Result<()> {
+/// Connects with both the probe and the client, and checks that each gets the expected result.
+async fn check_probe_and_client(url: &str, ca: Option<&Path>, expected: Expected) -> Result<()> {
     let mut params = json!({ "url": url });
     if let Some(ca) = ca {
         params["ca_file"] = json!(ca);
     }
     if let Expected::Encrypted = expected {
-        params["query"] = json!(ENCRYPTED);
+        params["query"] = json!(REQUIRE_TLS_QUERY);
     }
-    let on_server = probe(json!({ "postgres": params }));
-    let until = Instant::now() + LONG;
-    let session = connect(&SecretText::Plain(url.to_owned()), ca, until).await;
+    let on_server = build_probe(json!({ "postgres": params }));
+    let deadline = Instant::now() + LONG_TIMEOUT;
+    let session = connect(&SecretText::Plain(url.to_owned()), ca, deadline).await;
     match expected {
         Expected::Encrypted => {
-            facts(&on_server).await;
-            assert_eq!(session?.value(ENCRYPTED, until).await?, "1");
+            expect_facts(&on_server).await;
+            assert_eq!(session?.query_value(REQUIRE_TLS_QUERY, deadline).await?, "1");
         }
         Expected::Plain => {
-            facts(&on_server).await;
-            session?.value(ENCRYPTED, until).await.expect_err("not encrypted");
+            expect_facts(&on_server).await;
+            session?.query_value(REQUIRE_TLS_QUERY, deadline).await.expect_err("not encrypted");
         }
         Expected::Refused => {
-            assert_saw(&look(&on_server).await, Health::Down, CauseKind::Tls);
+            assert_observed(&observe(&on_server).await, Health::Down, CauseKind::Tls);
             let failure = session.err().expect("the client was fooled");
             ensure!(failure.kind == FailureKind::Refused && failure.reason.contains("certificate"), "{failure}");
         }
         Expected::NoTls => {
-            assert_saw(&look(&on_server).await, Health::Unknown, CauseKind::LocalSettings);
+            assert_observed(&observe(&on_server).await, Health::Unknown, CauseKind::LocalSettings);
             let failure = session.err().expect("the client went on without TLS");
             ensure!(failure.kind == FailureKind::Again && failure.reason.contains("TLS"), "{failure}");
         }
@@ -105,17 +105,18 @@ async fn both(url: &str, ca: Option<&Path>, expected: Expected) -> Result<()> {
 
 #[tokio::test]
 async fn probe_and_promotion_trust_the_same_servers() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (ours, foreign) = (Authority::new(folder.path(), "ours")?, Authority::new(folder.path(), "foreign")?);
-    let server = ours.server(folder.path()).await?;
-    let without = Postgres::primary(PgOptions::default()).await?;
-    let url = |server: &Postgres, host: &str, more: &str| {
-        format!("postgres://postgres:{PASSWORD}@{host}:{}/postgres?{more}", server.port())
+    let dir = tempfile::tempdir()?;
+    let (trusted, foreign) = (TestCa::new(dir.path(), "ours")?, TestCa::new(dir.path(), "foreign")?);
+    let server = trusted.start_server(dir.path()).await?;
+    let plaintext_server = Postgres::primary(PgOptions::default()).await?;
+    let url = |server: &Postgres, host: &str, query: &str| {
+        format!("postgres://postgres:{PASSWORD}@{host}:{}/postgres?{query}", server.port())
     };
-    let (right, wrong) = (Some(ours.file.as_path()), Some(foreign.file.as_path()));
-    let named = format!("sslmode=verify-full&sslrootcert={}", ours.file.display().to_string().replace('/', "%2F"));
-    let words = |host: &str| {
-        let (port, ca) = (server.port(), ours.file.display());
+    let (trusted_ca, foreign_ca) = (Some(trusted.file.as_path()), Some(foreign.file.as_path()));
+    let root_cert_query =
+        format!("sslmode=verify-full&sslrootcert={}", trusted.file.display().to_string().replace('/', "%2F"));
+    let conninfo = |host: &str| {
+        let (port, ca) = (server.port(), trusted.file.display());
         format!(
             "host={host} hostaddr=127.0.0.1 port={port} user=postgres password='{PASSWORD}' \
              dbname=postgres sslmode=verify-full sslrootcert='{ca}'"
@@ -123,40 +124,43 @@ async fn probe_and_promotion_trust_the_same_servers() -> Result<()> {
     };
     use Expected::{Encrypted, NoTls, Plain, Refused};
     for (url, ca, expected) in [
-        (url(&server, "127.0.0.1", "sslmode=verify-full"), right, Encrypted),
-        (url(&server, "127.0.0.1", "sslmode=verify-ca&target_session_attrs=read-only"), right, Encrypted),
-        (url(&server, "127.0.0.1", "sslmode=require"), right, Encrypted),
-        (url(&server, "127.0.0.1", "sslmode=prefer"), right, Encrypted),
+        (url(&server, "127.0.0.1", "sslmode=verify-full"), trusted_ca, Encrypted),
+        (url(&server, "127.0.0.1", "sslmode=verify-ca&target_session_attrs=read-only"), trusted_ca, Encrypted),
+        (url(&server, "127.0.0.1", "sslmode=require"), trusted_ca, Encrypted),
+        (url(&server, "127.0.0.1", "sslmode=prefer"), trusted_ca, Encrypted),
         (url(&server, "127.0.0.1", "sslmode=require"), None, Encrypted),
-        (url(&server, "127.0.0.1", "sslmode=disable"), right, Plain),
-        (url(&server, "127.0.0.1", &named), None, Encrypted),
-        (words("127.0.0.1"), None, Encrypted),
-        // The name is asked for by verify-full only, and is that of `host`.
-        (url(&server, "localhost", "sslmode=verify-ca"), right, Encrypted),
-        (url(&server, "localhost", "sslmode=verify-full"), right, Refused),
-        (url(&server, "localhost", &named), None, Refused),
-        (words("localhost"), None, Refused),
-        // Somebody else's authority; `ca_file` goes before what the address names.
-        (url(&server, "127.0.0.1", "sslmode=verify-full"), wrong, Refused),
-        (url(&server, "127.0.0.1", "sslmode=verify-ca"), wrong, Refused),
-        (url(&server, "127.0.0.1", "sslmode=require"), wrong, Refused),
-        (url(&server, "127.0.0.1", &named), wrong, Refused),
+        (url(&server, "127.0.0.1", "sslmode=disable"), trusted_ca, Plain),
+        (url(&server, "127.0.0.1", &root_cert_query), None, Encrypted),
+        (conninfo("127.0.0.1"), None, Encrypted),
+        // Only verify-full checks the host name, which it takes from `host`.
+        (url(&server, "localhost", "sslmode=verify-ca"), trusted_ca, Encrypted),
+        (url(&server, "localhost", "sslmode=verify-full"), trusted_ca, Refused),
+        (url(&server, "localhost", &root_cert_query), None, Refused),
+        (conninfo("localhost"), None, Refused),
+        // An untrusted CA. `ca_file` takes precedence over `sslrootcert` in the URL.
+        (url(&server, "127.0.0.1", "sslmode=verify-full"), foreign_ca, Refused),
+        (url(&server, "127.0.0.1", "sslmode=verify-ca"), foreign_ca, Refused),
+        (url(&server, "127.0.0.1", "sslmode=require"), foreign_ca, Refused),
+        (url(&server, "127.0.0.1", &root_cert_query), foreign_ca, Refused),
         (url(&server, "127.0.0.1", "sslrootcert=system"), None, Refused),
-        (url(&without, "127.0.0.1", "sslmode=prefer"), right, Plain),
-        (url(&without, "127.0.0.1", "sslmode=require"), right, NoTls),
+        (url(&plaintext_server, "127.0.0.1", "sslmode=prefer"), trusted_ca, Plain),
+        (url(&plaintext_server, "127.0.0.1", "sslmode=require"), trusted_ca, NoTls),
     ] {
-        both(&url, ca, expected).await.map_err(|error| error.context(format!("{url} {ca:?} {expected:?}")))?;
+        check_probe_and_client(&url, ca, expected)
+            .await
+            .map_err(|error| error.context(format!("{url} {ca:?} {expected:?}")))?;
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn a_password_that_is_missing_is_missing_for_both() -> Result<()> {
+async fn missing_password_fails_probe_and_client() -> Result<()> {
     let server = Postgres::primary(PgOptions::default()).await?;
     let url = format!("postgres://postgres@127.0.0.1:{}/postgres", server.port());
-    let seen = look(&probe(json!({ "postgres": { "url": url } }))).await;
-    assert_saw(&seen, Health::Unknown, CauseKind::AuthenticationFailed);
-    let failure = connect(&SecretText::Plain(url), None, Instant::now() + LONG).await.err().expect("no password");
+    let observation = observe(&build_probe(json!({ "postgres": { "url": url } }))).await;
+    assert_observed(&observation, Health::Unknown, CauseKind::AuthenticationFailed);
+    let failure =
+        connect(&SecretText::Plain(url), None, Instant::now() + LONG_TIMEOUT).await.err().expect("no password");
     assert_eq!(failure.kind, FailureKind::Denied, "{failure}");
     Ok(())
 }

@@ -11,11 +11,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::kind;
+use super::parse_kind;
 use kernel::model::{CauseKind, Health, ProbeName};
 
-/// Answers 200 on kept connections.
-async fn web_server() -> Result<(u16, AbortOnDropHandle<()>)> {
+/// Starts a server that returns 200 on keep-alive connections.
+async fn start_web_server() -> Result<(u16, AbortOnDropHandle<()>)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
     let serve = async |mut stream: TcpStream| {
@@ -38,18 +38,18 @@ fn resident_kib() -> Result<u64> {
     Ok(line.trim().trim_end_matches(" kB").parse()?)
 }
 
-/// A thousand real HTTP probes, one of them into a server that accepts and says nothing.
+/// Runs a thousand real HTTP probes, one of them against a server that accepts connections and never responds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_http_probes_keep_their_interval_beside_one_that_hangs() -> Result<()> {
-    let (port, _server) = web_server().await?;
+async fn thousand_probes_keep_interval_while_one_hangs() -> Result<()> {
+    let (port, _server) = start_web_server().await?;
     let silent = TcpListener::bind("127.0.0.1:0").await?;
-    let before = resident_kib()?;
+    let rss_before = resident_kib()?;
     let clients = ProbeClients::system();
     let interval = Duration::from_secs(2);
     let specs: Result<Vec<ProbeSpec>> = (0..1000)
         .map(|index| {
             let port = if index == 0 { silent.local_addr()?.port() } else { port };
-            let http = kind(json!({ "http": { "url": format!("http://127.0.0.1:{port}/"), "contains": "ok" } }));
+            let http = parse_kind(json!({ "http": { "url": format!("http://127.0.0.1:{port}/"), "contains": "ok" } }));
             let timeout = Duration::from_secs(1);
             Ok(ProbeSpec {
                 name: ProbeName::new(format!("probe-{index}")),
@@ -61,18 +61,19 @@ async fn a_thousand_http_probes_keep_their_interval_beside_one_that_hangs() -> R
             })
         })
         .collect();
-    let built = resident_kib()?;
+    let rss_built = resident_kib()?;
     let (sender, mut events) = tokio::sync::mpsc::channel(4096);
     let (runner, handle) = ProbeRunner::new(sender, CancellationToken::new());
     handle.replace(specs?);
     let _task = AbortOnDropHandle::new(tokio::spawn(runner.run()));
     let mut starts: HashMap<usize, Vec<Instant>> = HashMap::new();
     let mut abstained = 0;
-    let until = Instant::now() + interval * 4;
-    while let Ok(event) = tokio::time::timeout(until.saturating_duration_since(Instant::now()), events.recv()).await {
+    let deadline = Instant::now() + interval * 4;
+    while let Ok(event) = tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), events.recv()).await
+    {
         if let Some(RunnerEvent::Report(report)) = event {
-            // On a machine that does not run us we abstain, which is right; we never say Down of a
-            // server that answers, nor Up of one that does not.
+            // A starved machine may correctly yield a stalled result. A responding server must never be Down, and a
+            // silent one never Up.
             let stalled = report.observation.cause().is_some_and(|cause| cause.kind == CauseKind::Stalled);
             abstained += u32::from(stalled);
             let expected = if report.index == 0 { Health::Down } else { Health::Up };
@@ -81,20 +82,24 @@ async fn a_thousand_http_probes_keep_their_interval_beside_one_that_hangs() -> R
         }
     }
     ensure!(starts.len() == 1000, "only {} probes were heard", starts.len());
-    let mut off: Vec<Duration> = starts
+    let mut jitter: Vec<Duration> = starts
         .values()
         .flat_map(|starts| starts.windows(2).map(|pair| pair[1].duration_since(pair[0]).abs_diff(interval)))
         .collect();
-    off.sort();
+    jitter.sort();
     println!(
         "off the interval: median {:?}, p99 {:?}, worst {:?}; memory: {} KiB built, {} KiB running; {abstained} abstained; {:?}",
-        off[off.len() / 2],
-        off[off.len() * 99 / 100],
-        off[off.len() - 1],
-        built.saturating_sub(before),
-        resident_kib()?.saturating_sub(before),
+        jitter[jitter.len() / 2],
+        jitter[jitter.len() * 99 / 100],
+        jitter[jitter.len() - 1],
+        rss_built.saturating_sub(rss_before),
+        resident_kib()?.saturating_sub(rss_before),
         handle.stats(),
     );
-    ensure!(off[off.len() / 2] < Duration::from_millis(20), "the median start is {:?} off", off[off.len() / 2]);
+    ensure!(
+        jitter[jitter.len() / 2] < Duration::from_millis(20),
+        "the median start is {:?} off",
+        jitter[jitter.len() / 2]
+    );
     Ok(())
 }

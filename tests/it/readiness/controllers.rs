@@ -1,5 +1,5 @@
-//! What would set a scaled workload back, on the real API server. The autoscaler, Argo CD and Flux do not run: their
-//! objects are as their documentation has them.
+//! Controllers that would revert a scaled workload, on the real API server. The autoscaler, Argo CD and Flux do not
+//! run; their objects follow their documentation.
 
 use std::sync::Arc;
 
@@ -7,19 +7,19 @@ use anyhow::{Result, ensure};
 use kernel::model::Aspect;
 use serde_json::{Value, json};
 
-use super::{finding, is, look};
+use super::{check_finding, evaluate_readiness, get_finding};
 use crate::actions::kube::{kubectl, kubectl_with};
-use crate::actions::{SOON, Subject, accepted, clients};
+use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted};
 use crate::fleet::eventually;
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
 
-fn step(kube: &Kube, verb: &str, mut params: Value) -> Subject {
+fn kube_action(kube: &Kube, operation: &str, mut params: Value) -> ActionUnderTest {
     (params["kubeconfig"], params["context"]) = (json!(kube.kubeconfig()), json!(BACKUP_CONTEXT));
-    Subject::new(&format!("kubernetes.{verb}"), params, &Arc::new(clients()))
+    ActionUnderTest::new(&format!("kubernetes.{operation}"), params, &Arc::new(clients()))
 }
 
-pub(super) async fn create(kube: &Kube, object: Value) -> Result<()> {
-    eventually(SOON, "its kind to be served", async || {
+pub(super) async fn create_object(kube: &Kube, object: Value) -> Result<()> {
+    eventually(WAIT_TIMEOUT, "its kind to be served", async || {
         kubectl_with(kube, "-n shop create --validate=false -f -", &object.to_string()).await.map(drop)
     })
     .await
@@ -29,45 +29,48 @@ pub(super) async fn create(kube: &Kube, object: Value) -> Result<()> {
 async fn autoscalers_and_gitops_do_not_undo_a_step() -> Result<()> {
     let kube = Kube::real().await?;
     kube.create_deployment("shop", "api", 1).await?;
-    autoscaled(&kube).await?;
-    let healing = json!({ "syncPolicy": { "automated": { "selfHeal": true } } });
+    check_autoscaler(&kube).await?;
+    let self_heal = json!({ "syncPolicy": { "automated": { "selfHeal": true } } });
     kubectl(&kube, "-n shop annotate deployment api argocd.argoproj.io/tracking-id=shop_all:apps/Deployment:shop/api")
         .await?;
-    kept_by(&kube, ["argoproj.io", "v1alpha1", "Application"], healing, r#"skip-reconcile": "true""#).await?;
+    check_gitops_controller(&kube, ["argoproj.io", "v1alpha1", "Application"], self_heal, r#"skip-reconcile": "true""#)
+        .await?;
     let flux = "kustomize.toolkit.fluxcd.io";
     kubectl(&kube, &format!("-n shop label deployment api {flux}/name=all {flux}/namespace=shop")).await?;
-    kept_by(&kube, [flux, "v1beta2", "Kustomization"], json!({}), r#""suspend": true"#).await
+    check_gitops_controller(&kube, [flux, "v1beta2", "Kustomization"], json!({}), r#""suspend": true"#).await
 }
 
-async fn autoscaled(kube: &Kube) -> Result<()> {
-    let mut set = serde_json::to_value(deployment("queue", 1))?;
-    (set["kind"], set["spec"]["serviceName"]) = (json!("StatefulSet"), json!("queue"));
-    create(kube, set).await?;
+async fn check_autoscaler(kube: &Kube) -> Result<()> {
+    let mut stateful_set = serde_json::to_value(deployment("queue", 1))?;
+    (stateful_set["kind"], stateful_set["spec"]["serviceName"]) = (json!("StatefulSet"), json!("queue"));
+    create_object(kube, stateful_set).await?;
     let target = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "queue" });
     let autoscaler = json!({
         "apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler", "metadata": { "name": "auto" },
         "spec": { "scaleTargetRef": target, "minReplicas": 1, "maxReplicas": 2 },
     });
-    create(kube, autoscaler).await?;
+    create_object(kube, autoscaler).await?;
     let limits =
         async || kubectl(kube, "-n shop get hpa auto -o jsonpath={.spec.minReplicas}-{.spec.maxReplicas}").await;
-    let grow = step(
+    let grow = kube_action(
         kube,
         "scale",
         json!({ "statefulset": "shop/queue", "replicas": { "like": BACKUP_CONTEXT, "percent": 300 } }),
     );
-    let stood = grow.run().await?;
+    let prior_state = grow.run().await?;
     assert_eq!(limits().await?, "3-3");
-    accepted(grow.compensate(&stood).await)?;
+    expect_accepted(grow.compensate(&prior_state).await)?;
     assert_eq!(limits().await?, "1-2");
     grow.run().await?;
-    accepted(step(kube, "scale", json!({ "statefulset": "shop/queue", "replicas": 0, "exact": true })).apply().await)?;
+    expect_accepted(
+        kube_action(kube, "scale", json!({ "statefulset": "shop/queue", "replicas": 0, "exact": true })).apply().await,
+    )?;
     assert_eq!(limits().await?, "1-2");
     Ok(())
 }
 
-/// Defines a custom resource that takes any fields.
-pub(super) async fn define(kube: &Kube, [group, version, kind]: [&str; 3]) -> Result<()> {
+/// Defines a custom resource that accepts any fields.
+pub(super) async fn define_crd(kube: &Kube, [group, version, kind]: [&str; 3]) -> Result<()> {
     let key = kind.to_lowercase();
     let schema = json!({ "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } });
     let definition = json!({
@@ -78,26 +81,42 @@ pub(super) async fn define(kube: &Kube, [group, version, kind]: [&str; 3]) -> Re
             "versions": [{ "name": version, "served": true, "storage": true, "schema": schema, "subresources": { "status": {} } }],
         },
     });
-    create(kube, definition).await
+    create_object(kube, definition).await
 }
 
-async fn kept_by(kube: &Kube, [group, version, kind]: [&str; 3], spec: Value, suspended: &str) -> Result<()> {
+async fn check_gitops_controller(
+    kube: &Kube,
+    [group, version, kind]: [&str; 3],
+    spec: Value,
+    suspended: &str,
+) -> Result<()> {
     let key = kind.to_lowercase();
-    define(kube, [group, version, kind]).await?;
-    create(kube, json!({ "apiVersion": format!("{group}/{version}"), "kind": kind, "metadata": { "name": "all" }, "spec": spec })).await?;
-    let (clients, at) =
+    define_crd(kube, [group, version, kind]).await?;
+    create_object(kube, json!({ "apiVersion": format!("{group}/{version}"), "kind": kind, "metadata": { "name": "all" }, "spec": spec })).await?;
+    let (clients, connection) =
         (Arc::new(clients()), format!("kubeconfig = {:?}, context = {BACKUP_CONTEXT:?}", kube.kubeconfig()));
-    let fence = format!("stop.kubernetes.scale = {{ {at}, deployment = 'shop/api', replicas = 0, exact = true }}");
-    is(&look(&fence, "", &clients).await?, Aspect::Serves, kind, "not_ready", "kubernetes.suspend")?;
-    let first = format!("stop.after = ['hold']\nhold.kubernetes.suspend = {{ {at}, {key} = 'shop/all' }}");
-    ensure!(finding(&look(&fence, &first, &clients).await?, Aspect::Serves, kind).is_err(), "it is suspended by then");
-    for (verb, verdict) in [("suspend", "ready"), ("resume", "not_ready")] {
-        step(kube, verb, json!({ &key: "shop/all" })).run().await?;
+    let fence =
+        format!("stop.kubernetes.scale = {{ {connection}, deployment = 'shop/api', replicas = 0, exact = true }}");
+    check_finding(
+        &evaluate_readiness(&fence, "", &clients).await?,
+        Aspect::Serves,
+        kind,
+        "not_ready",
+        "kubernetes.suspend",
+    )?;
+    let suspend_first =
+        format!("stop.after = ['hold']\nhold.kubernetes.suspend = {{ {connection}, {key} = 'shop/all' }}");
+    ensure!(
+        get_finding(&evaluate_readiness(&fence, &suspend_first, &clients).await?, Aspect::Serves, kind).is_err(),
+        "it is suspended by then"
+    );
+    for (operation, verdict) in [("suspend", "ready"), ("resume", "not_ready")] {
+        kube_action(kube, operation, json!({ &key: "shop/all" })).run().await?;
         assert_eq!(
             kubectl(kube, &format!("-n shop get {key} all -o json")).await?.contains(suspended),
-            verb == "suspend"
+            operation == "suspend"
         );
-        is(&look(&fence, "", &clients).await?, Aspect::Serves, kind, verdict, "")?;
+        check_finding(&evaluate_readiness(&fence, "", &clients).await?, Aspect::Serves, kind, verdict, "")?;
     }
     Ok(())
 }

@@ -1,17 +1,17 @@
-//! PostgreSQL and Redis, asked directly.
+//! Readiness checks that query the database servers directly.
 
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use kernel::model::Aspect;
 
-use super::{finding, is, look, look_again};
-use crate::actions::{clients, secret};
+use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding};
+use crate::actions::{clients, secret_file};
 use crate::fleet::eventually;
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
 
 #[tokio::test]
-async fn a_standby_of_another_primary_is_no_standby_of_ours() -> Result<()> {
+async fn standby_must_match_cluster_and_be_streaming() -> Result<()> {
     let mut primary = Postgres::primary(PgOptions::default()).await?;
     let standby = primary.standby(StandbyOptions::default()).await?;
     let clients = Arc::new(clients());
@@ -19,26 +19,26 @@ async fn a_standby_of_another_primary_is_no_standby_of_ours() -> Result<()> {
         let file = url["file"].as_str().unwrap_or_default().to_owned();
         format!(r#"promote.postgres.promote = {{ url = {{ file = "{file}" }}, system_identifier = "{system}" }}"#)
     };
-    let (_file, url) = secret(&standby.url())?;
-    let ours = standby.system_identifier().await?;
-    let good = look(&step(&url, &ours), "", &clients).await?;
-    ensure!(good.verdict.name() == "ready", "{good:#?}");
-    ensure!(finding(&good, Aspect::Fresh, "standby")?.seen["by"] == "streaming", "{good:#?}");
+    let (_file, url) = secret_file(&standby.url())?;
+    let system_id = standby.system_identifier().await?;
+    let baseline = evaluate_readiness(&step(&url, &system_id), "", &clients).await?;
+    ensure!(baseline.verdict.name() == "ready", "{baseline:#?}");
+    ensure!(get_finding(&baseline, Aspect::Fresh, "standby")?.seen["by"] == "streaming", "{baseline:#?}");
 
-    let found = look(&step(&url, "7000000000000000001"), "", &clients).await?;
-    is(&found, Aspect::Matches, "standby", "not_ready", "another cluster")?;
-    let (_other_file, other) = secret(&primary.url())?;
-    let found = look(&step(&other, &ours), "", &clients).await?;
-    is(&found, Aspect::Matches, "standby", "not_ready", "not in recovery")?;
+    let readiness = evaluate_readiness(&step(&url, "7000000000000000001"), "", &clients).await?;
+    check_finding(&readiness, Aspect::Matches, "standby", "not_ready", "another cluster")?;
+    let (_primary_file, primary_url) = secret_file(&primary.url())?;
+    let readiness = evaluate_readiness(&step(&primary_url, &system_id), "", &clients).await?;
+    check_finding(&readiness, Aspect::Matches, "standby", "not_ready", "not in recovery")?;
 
     standby.value("SELECT pg_wal_replay_pause()::text").await?;
-    let found = look_again(&step(&url, &ours), "", &clients, Some(&good)).await?;
-    is(&found, Aspect::Fresh, "standby", "not_ready", "paused")?;
+    let readiness = evaluate_with_baseline(&step(&url, &system_id), "", &clients, Some(&baseline)).await?;
+    check_finding(&readiness, Aspect::Fresh, "standby", "not_ready", "paused")?;
     standby.value("SELECT pg_wal_replay_resume()::text").await?;
     primary.kill9();
-    eventually(crate::actions::SOON, "the standby to receive nothing", async || {
-        let found = look(&step(&url, &ours), "", &clients).await?;
-        is(&found, Aspect::Fresh, "standby", "not_ready", "primary")
+    eventually(crate::actions::WAIT_TIMEOUT, "the standby to receive nothing", async || {
+        let readiness = evaluate_readiness(&step(&url, &system_id), "", &clients).await?;
+        check_finding(&readiness, Aspect::Fresh, "standby", "not_ready", "primary")
     })
     .await?;
     ensure!(standby.is_in_recovery().await?, "it was only looked at");

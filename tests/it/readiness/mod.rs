@@ -1,5 +1,5 @@
-//! Plans looked at without doing them, on real counterparts: what is missing, wrong, forbidden, stale or
-//! in the wrong region is found, and nothing is changed by the looks.
+//! Readiness checks of plans against real servers. They must find whatever is missing, mismatched, forbidden, stale or
+//! in the wrong region, without changing anything.
 
 mod aws;
 mod controllers;
@@ -14,13 +14,13 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use failoverd::clients::Clients;
 use failoverd::config::{LoadOptions, load};
-use failoverd::readiness::{Evaluator, Presented, Subject};
+use failoverd::readiness::{Evaluator, PeerCertificates, ReadinessConfig};
 use kernel::model::{Aspect, Finding, PlanReadiness, WallTime};
 
 use crate::actions::assert_no_secret;
 
-/// Around the steps of a plan: the least that a configuration needs.
-const FRAME: &str = r#"
+/// The minimal configuration that precedes a plan's steps.
+const BASE_CONFIG: &str = r#"
 [daemon]
 name = "shop"
 mode = "alert-only"
@@ -38,39 +38,45 @@ webhook = { url = "http://127.0.0.1:9" }
 [plans.failover.steps]
 "#;
 
-/// Looks at a plan of these steps; `more` are further tables.
-async fn look(steps: &str, more: &str, clients: &Arc<Clients>) -> Result<PlanReadiness> {
-    look_again(steps, more, clients, None).await
+/// Evaluates the readiness of a plan with these steps. `extra_config` holds additional tables.
+async fn evaluate_readiness(steps: &str, extra_config: &str, clients: &Arc<Clients>) -> Result<PlanReadiness> {
+    evaluate_with_baseline(steps, extra_config, clients, None).await
 }
 
-/// The same, where it was ready before.
-async fn look_again(
+/// Like `evaluate_readiness`, with an earlier ready result as the baseline for drift.
+async fn evaluate_with_baseline(
     steps: &str,
-    more: &str,
+    extra_config: &str,
     clients: &Arc<Clients>,
-    good: Option<&PlanReadiness>,
+    baseline: Option<&PlanReadiness>,
 ) -> Result<PlanReadiness> {
     let file = tempfile::Builder::new().suffix(".toml").tempfile()?;
-    std::fs::write(file.path(), format!("{FRAME}{steps}\n{more}"))?;
-    let loaded = load(&LoadOptions::file_only(file.path())).map_err(|faults| anyhow::anyhow!("{faults}"))?;
-    let subject = Subject::of(&loaded);
+    std::fs::write(file.path(), format!("{BASE_CONFIG}{steps}\n{extra_config}"))?;
+    let loaded = load(&LoadOptions::file_only(file.path())).map_err(|diagnostics| anyhow::anyhow!("{diagnostics}"))?;
+    let subject = ReadinessConfig::from_config(&loaded);
     let plan = subject.plans.first().context("a plan")?;
-    let evaluator = Evaluator::new(Arc::clone(clients), Presented::default());
-    let found = evaluator.evaluate(&subject, plan, WallTime(0), None, &BTreeMap::new(), good).await;
-    assert_no_secret(&format!("{found:?}"));
-    Ok(found)
+    let evaluator = Evaluator::new(Arc::clone(clients), PeerCertificates::default());
+    let readiness = evaluator.evaluate(&subject, plan, WallTime(0), None, &BTreeMap::new(), baseline).await;
+    assert_no_secret(&format!("{readiness:?}"));
+    Ok(readiness)
 }
 
-/// The finding of an aspect whose subject contains `of`.
-fn finding<'p>(plan: &'p PlanReadiness, aspect: Aspect, of: &str) -> Result<&'p Finding> {
-    let mut all = plan.findings().map(|(_, finding)| finding);
-    let found = all.find(|finding| finding.aspect == aspect && finding.subject.contains(of));
-    found.with_context(|| format!("nothing was found of {of} ({aspect}): {plan:#?}"))
+/// Returns the finding of an aspect whose subject contains `needle`.
+fn get_finding<'p>(plan: &'p PlanReadiness, aspect: Aspect, needle: &str) -> Result<&'p Finding> {
+    let mut findings = plan.findings().map(|(_, finding)| finding);
+    let matching = findings.find(|finding| finding.aspect == aspect && finding.subject.contains(needle));
+    matching.with_context(|| format!("nothing was found of {needle} ({aspect}): {plan:#?}"))
 }
 
-/// It is so, and where it is not ready, for this reason.
-fn is(plan: &PlanReadiness, aspect: Aspect, of: &str, verdict: &str, why: &str) -> Result<()> {
-    let found = finding(plan, aspect, of)?;
-    ensure!(found.verdict.name() == verdict && found.verdict.reason().contains(why), "{found:?}");
+/// Checks that the finding has this verdict, and that its reason contains `expected_reason`.
+fn check_finding(
+    plan: &PlanReadiness,
+    aspect: Aspect,
+    needle: &str,
+    verdict: &str,
+    expected_reason: &str,
+) -> Result<()> {
+    let matching = get_finding(plan, aspect, needle)?;
+    ensure!(matching.verdict.name() == verdict && matching.verdict.reason().contains(expected_reason), "{matching:?}");
     Ok(())
 }

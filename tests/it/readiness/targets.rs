@@ -1,4 +1,4 @@
-//! What serves, and with which certificate; and programs of this host.
+//! Readiness of HTTP targets, certificates and local programs.
 
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
@@ -11,11 +11,12 @@ use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::TlsAcceptor;
 
-use super::{is, look};
+use super::{check_finding, evaluate_readiness};
 use crate::actions::clients;
 
-/// Shows a certificate of its own for 127.0.0.1 that ends in so many days; its port, and the certificate.
-async fn shows(days: u64) -> Result<(u16, tempfile::NamedTempFile)> {
+/// Starts a TLS server with a self-signed certificate for 127.0.0.1 that expires in `days`. Returns its port and the
+/// certificate file.
+async fn start_tls_server(days: u64) -> Result<(u16, tempfile::NamedTempFile)> {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
@@ -33,14 +34,14 @@ async fn shows(days: u64) -> Result<(u16, tempfile::NamedTempFile)> {
     let port = listener.local_addr()?.port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let _handshake_is_all = acceptor.accept(stream).await;
+            let _handshake = acceptor.accept(stream).await;
         }
     });
     Ok((port, file))
 }
 
 #[tokio::test]
-async fn a_certificate_near_its_end_and_a_target_that_does_not_serve_are_found() -> Result<()> {
+async fn expiring_certificate_and_unreachable_target_are_detected() -> Result<()> {
     let clients = Arc::new(clients());
     let step = |port: u16, ca: &std::path::Path| {
         format!(
@@ -48,58 +49,71 @@ async fn a_certificate_near_its_end_and_a_target_that_does_not_serve_are_found()
             ca.display()
         )
     };
-    let (port, ca) = shows(90).await?;
-    let good = look(&step(port, ca.path()), "", &clients).await?;
-    ensure!(good.verdict.name() == "ready", "{good:#?}");
-    is(&good, Aspect::Fresh, "certificate of 127.0.0.1", "ready", "")?;
-    let (port, ca) = shows(10).await?;
-    let found = look(&step(port, ca.path()), "", &clients).await?;
-    is(&found, Aspect::Fresh, "certificate of 127.0.0.1", "not_ready", "it ends in ")?;
-    let short = look(&step(port, ca.path()), "[readiness]\ncertificate_days = 5", &clients).await?;
-    ensure!(short.verdict.name() == "ready", "{short:#?}");
-    let (_, stranger) = shows(90).await?;
-    let found = look(&step(port, stranger.path()), "", &clients).await?;
-    is(&found, Aspect::Serves, "127.0.0.1", "not_ready", "certificate")?;
-    let found = look(&step(crate::fleet::port()?, ca.path()), "", &clients).await?;
-    is(&found, Aspect::Serves, "127.0.0.1", "not_ready", "does not serve")
+    let (port, ca) = start_tls_server(90).await?;
+    let ready = evaluate_readiness(&step(port, ca.path()), "", &clients).await?;
+    ensure!(ready.verdict.name() == "ready", "{ready:#?}");
+    check_finding(&ready, Aspect::Fresh, "certificate of 127.0.0.1", "ready", "")?;
+    let (port, ca) = start_tls_server(10).await?;
+    let readiness = evaluate_readiness(&step(port, ca.path()), "", &clients).await?;
+    check_finding(&readiness, Aspect::Fresh, "certificate of 127.0.0.1", "not_ready", "it ends in ")?;
+    let lenient = evaluate_readiness(&step(port, ca.path()), "[readiness]\ncertificate_days = 5", &clients).await?;
+    ensure!(lenient.verdict.name() == "ready", "{lenient:#?}");
+    let (_, other_ca) = start_tls_server(90).await?;
+    let readiness = evaluate_readiness(&step(port, other_ca.path()), "", &clients).await?;
+    check_finding(&readiness, Aspect::Serves, "127.0.0.1", "not_ready", "certificate")?;
+    let readiness = evaluate_readiness(&step(crate::fleet::port()?, ca.path()), "", &clients).await?;
+    check_finding(&readiness, Aspect::Serves, "127.0.0.1", "not_ready", "does not serve")
 }
 
 #[tokio::test]
-async fn a_program_has_to_be_there_and_is_not_run() -> Result<()> {
+async fn program_must_be_executable_and_is_not_run() -> Result<()> {
     let clients = Arc::new(clients());
     let dir = tempfile::tempdir()?;
-    let (program, trace) = (dir.path().join("fence.sh"), dir.path().join("was-run"));
+    let (program, marker) = (dir.path().join("fence.sh"), dir.path().join("was-run"));
     let step = format!(r#"fence.exec.run = {{ argv = ["{}"], idempotent = true }}"#, program.display());
-    is(&look(&step, "", &clients).await?, Aspect::Exists, "fence.sh", "not_ready", "No such file")?;
-    std::fs::write(&program, format!("#!/bin/sh\ntouch {}\n", trace.display()))?;
-    is(&look(&step, "", &clients).await?, Aspect::Exists, "fence.sh", "not_ready", "not executable")?;
+    check_finding(
+        &evaluate_readiness(&step, "", &clients).await?,
+        Aspect::Exists,
+        "fence.sh",
+        "not_ready",
+        "No such file",
+    )?;
+    std::fs::write(&program, format!("#!/bin/sh\ntouch {}\n", marker.display()))?;
+    check_finding(
+        &evaluate_readiness(&step, "", &clients).await?,
+        Aspect::Exists,
+        "fence.sh",
+        "not_ready",
+        "not executable",
+    )?;
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755))?;
-    let good = look(&step, "", &clients).await?;
-    ensure!(good.verdict.name() == "ready", "{good:#?}");
-    ensure!(!trace.exists(), "it was run");
+    let ready = evaluate_readiness(&step, "", &clients).await?;
+    ensure!(ready.verdict.name() == "ready", "{ready:#?}");
+    ensure!(!marker.exists(), "it was run");
     Ok(())
 }
 
-/// The daemon's own: without it no other vantage is heard, and no outage is told from one of ours.
+/// Without a valid certificate the daemon cannot reach other vantages, and cannot distinguish an outage from its own
+/// isolation.
 #[tokio::test]
-async fn a_certificate_of_our_own_near_its_end_is_found() -> Result<()> {
+async fn expiring_vantage_certificate_is_detected() -> Result<()> {
     let ca = tempfile::tempdir()?;
-    certs::authority(ca.path(), 300)?;
-    let own = certs::issue(ca.path(), &"shop".into(), &"us-west-2".into(), &[], 10)?;
-    let (certificate, key) = (own.certificate.display().to_string(), own.key.display().to_string());
+    certs::create_ca(ca.path(), 300)?;
+    let issued = certs::issue(ca.path(), &"shop".into(), &"us-west-2".into(), &[], 10)?;
+    let (certificate, key) = (issued.certificate.display().to_string(), issued.key.display().to_string());
     let authority = ca.path().join("ca.pem").display().to_string();
-    let more = |days: u32, certificate: &str| {
+    let extra_config = |days: u32, certificate: &str| {
         format!(
             "[readiness]\ncertificate_days = {days}\n[vantage_tls]\nca_file = {authority:?}\ncertificate_file = {certificate:?}\nkey_file = {key:?}"
         )
     };
     let step = r#"run.exec.run = { argv = ["/bin/true"], idempotent = true }"#;
     let clients = Arc::new(clients());
-    let good = look(step, &more(9, &certificate), &clients).await?;
-    ensure!(good.general.is_empty(), "{:?}", good.general);
-    let found = look(step, &more(11, &certificate), &clients).await?;
-    is(&found, Aspect::Fresh, "vantage_tls.certificate_file", "not_ready", "it ends in 9 days")?;
-    ensure!(found.verdict.name() == "not_ready" && found.general.len() == 1, "{found:#?}");
-    let found = look(step, &more(9, &key), &clients).await?;
-    is(&found, Aspect::Exists, "vantage_tls.certificate_file", "not_ready", "no certificate in PEM")
+    let ready = evaluate_readiness(step, &extra_config(9, &certificate), &clients).await?;
+    ensure!(ready.general.is_empty(), "{:?}", ready.general);
+    let readiness = evaluate_readiness(step, &extra_config(11, &certificate), &clients).await?;
+    check_finding(&readiness, Aspect::Fresh, "vantage_tls.certificate_file", "not_ready", "it ends in 9 days")?;
+    ensure!(readiness.verdict.name() == "not_ready" && readiness.general.len() == 1, "{readiness:#?}");
+    let readiness = evaluate_readiness(step, &extra_config(9, &key), &clients).await?;
+    check_finding(&readiness, Aspect::Exists, "vantage_tls.certificate_file", "not_ready", "no certificate in PEM")
 }

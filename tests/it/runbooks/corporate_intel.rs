@@ -1,4 +1,4 @@
-//! The playbook of corporate-intel.
+//! The corporate-intel playbook.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -10,11 +10,11 @@ use kernel::report::view::StepStateView;
 use kube::Api;
 use serde_json::Value;
 
-use super::stage::{Stage, all_done_but};
+use super::stage::{ExampleEnv, assert_done_except};
 use crate::fleet::child::command;
 use crate::fleet::dns::Dns;
 use crate::fleet::eventually;
-use crate::fleet::http_app::{Answer, LocalApp};
+use crate::fleet::http_app::{LocalApp, MockResponse};
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
 use crate::fleet::moto::Moto;
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions, bin_dir, query};
@@ -22,17 +22,17 @@ use crate::fleet::redis::{Redis, RedisOptions};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
-const SPACE: &str = "corporate-intel";
+const NAMESPACE: &str = "corporate-intel";
 const API: &str = "corporate-intel-api";
 const BALANCER: &str = "backup-lb.corporate-intel.com";
 const REPLICA: &str = "corporate-intel-replica.us-west-2.rds.amazonaws.com";
-/// What Prometheus answers while all is well.
-const FIGURE: &str =
+/// The Prometheus response while everything is healthy.
+const HEALTHY_METRIC: &str =
     r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[0,"0.0001"]}]}}"#;
 
-/// What all of its plans share.
+/// The fixture that all corporate-intel tests share.
 struct Company {
-    stage: Stage,
+    example: ExampleEnv,
     api: LocalApp,
     backup: LocalApp,
     status_page: LocalApp,
@@ -40,12 +40,12 @@ struct Company {
     db: Postgres,
     standby: Postgres,
     moto: Moto,
-    /// Prometheus, and what else a probe looks at and no test breaks.
+    /// Prometheus, and the other probe targets that no test breaks.
     _monitoring: LocalApp,
 }
 
 impl Company {
-    async fn open() -> Result<Self> {
+    async fn start() -> Result<Self> {
         let moto = Moto::start().await?;
         for (name, delay) in [("rds_promote", 100), ("route53_insync", 100), ("rds_restore", 100)] {
             moto.set_delay(name, Duration::from_millis(delay)).await?;
@@ -55,77 +55,85 @@ impl Company {
         let (api, backup) = (LocalApp::start(EAST).await?, LocalApp::start(WEST).await?);
         let (status_page, slack) = (LocalApp::start("status").await?, LocalApp::start("slack").await?);
         let monitoring = LocalApp::start("monitoring").await?;
-        monitoring.set_path("/api/v1/query", Some(Answer { body: FIGURE.into(), ..Answer::status(200) }));
-        api.set_path("/metrics", Some(Answer { body: "http_requests_total 1\n".into(), ..Answer::status(200) }));
+        monitoring
+            .set_path("/api/v1/query", Some(MockResponse { body: HEALTHY_METRIC.into(), ..MockResponse::status(200) }));
+        api.set_path(
+            "/metrics",
+            Some(MockResponse { body: "http_requests_total 1\n".into(), ..MockResponse::status(200) }),
+        );
         psql(&db, "CREATE TABLE audit_log (table_name text, action text, timestamp timestamptz)")?;
-        let mut stage = Stage::of("corporate-intel")?;
-        stage.replace("https://api.corporate-intel.com", &api.at(""))?;
-        stage.replace("https://backup.corporate-intel.com", &backup.at(""))?;
-        stage.replace("https://status.corporate-intel.com", &status_page.at(""))?;
-        stage.replace("http://prometheus.corporate-intel.com:9090", &monitoring.at(""))?;
-        // Neither the API server nor S3 has what these look at.
-        let well = format!("http = {{ url = \"{}\" }}", monitoring.at("/well"));
-        stage.replace("kubernetes = { context = \"primary-cluster\", nodes_ready = { share = 0.7 } }", &well)?;
+        let mut example = ExampleEnv::load("corporate-intel")?;
+        example.replace("https://api.corporate-intel.com", &api.url_for(""))?;
+        example.replace("https://backup.corporate-intel.com", &backup.url_for(""))?;
+        example.replace("https://status.corporate-intel.com", &status_page.url_for(""))?;
+        example.replace("http://prometheus.corporate-intel.com:9090", &monitoring.url_for(""))?;
+        // Neither the test's API server nor its S3 has what these probes check.
+        let healthy_probe = format!("http = {{ url = \"{}\" }}", monitoring.url_for("/well"));
+        example
+            .replace("kubernetes = { context = \"primary-cluster\", nodes_ready = { share = 0.7 } }", &healthy_probe)?;
         for (prefix, age) in [("daily", "26h"), ("state", "15m"), ("configuration", "1h")] {
             let bucket = "region = \"us-east-1\", bucket = \"corporate-intel-backups\"";
             let age = format!("s3_age = {{ {bucket}, prefix = \"{prefix}/\", max_age = \"{age}\" }}");
-            stage.replace(&age, &well)?;
+            example.replace(&age, &healthy_probe)?;
         }
-        stage.replace("backup-lb.us-west-2.elb.amazonaws.com", BALANCER)?;
-        stage.file("/var/lib/failoverd/primary.url", &db.url_as("corporate-intel.us-east-1.rds.amazonaws.com"))?;
-        stage.file("/var/lib/failoverd/standby.url", &standby.url_as(REPLICA))?;
-        stage.file("/etc/failoverd/slack.url", &slack.url())?;
-        stage.pager("arn:aws:sns:us-west-2:123456789012:on-call")?;
-        stage.file("/etc/failoverd/status-page.authorization", "Bearer canary")?;
-        stage.env(moto.env());
-        stage.quick();
-        scripts(&mut stage)?;
+        example.replace("backup-lb.us-west-2.elb.amazonaws.com", BALANCER)?;
+        example.write_file(
+            "/var/lib/failoverd/primary.url",
+            &db.url_with_host("corporate-intel.us-east-1.rds.amazonaws.com"),
+        )?;
+        example.write_file("/var/lib/failoverd/standby.url", &standby.url_with_host(REPLICA))?;
+        example.write_file("/etc/failoverd/slack.url", &slack.url())?;
+        example.replace_pagerduty("arn:aws:sns:us-west-2:123456789012:on-call")?;
+        example.write_file("/etc/failoverd/status-page.authorization", "Bearer canary")?;
+        example.env(moto.env());
+        example.speed_up();
+        install_scripts(&mut example)?;
         for topic in ["critical-alerts", "on-call"] {
             moto.cli(WEST, &["sns", "create-topic", "--name", topic]).await?;
         }
-        Ok(Self { stage, api, backup, status_page, slack, db, standby, moto, _monitoring: monitoring })
+        Ok(Self { example, api, backup, status_page, slack, db, standby, moto, _monitoring: monitoring })
     }
 
-    /// The zone, its name server, and the replica that a promotion really promotes.
-    async fn cloud(&mut self) -> Result<(String, Dns)> {
+    /// Creates the zone, its name server, and an RDS replica backed by a real standby.
+    async fn create_cloud_resources(&mut self) -> Result<(String, Dns)> {
         self.moto.create_db(EAST, "corporate-intel").await?;
-        // The double looks for the subnet group of a replica in the region of its source, too.
+        // The test double also looks up a replica's subnet group in the region of its source.
         for region in [EAST, WEST] {
             self.moto.create_subnet_group(region, "corporate-intel-dr").await?;
         }
         self.moto.create_replica(WEST, "corporate-intel-replica", EAST, "corporate-intel").await?;
-        self.moto.back_with(WEST, "corporate-intel-replica", &self.standby).await?;
+        self.moto.back_with_standby(WEST, "corporate-intel-replica", &self.standby).await?;
         let zone = self.moto.create_zone("corporate-intel.com").await?;
         let dns = Dns::start("corporate-intel.com", &["api 60 IN A 127.0.0.1", "backup-lb 60 IN A 127.0.0.2"]).await?;
         self.moto.publish(&zone, &dns, &[("old.corporate-intel.com", "127.0.0.1"), (BALANCER, "127.0.0.2")]).await?;
         self.moto.upsert_alias(&zone, "api.corporate-intel.com", "old.corporate-intel.com", "Z1H1FL5HABSF5").await?;
-        self.stage.replace("Z1234567890ABC", &zone)?;
-        let at = dns.addr();
-        let verify = format!("dns.verify = {{ servers = [\"{at}\"], via = \"{at}\", ");
-        self.stage.replace("dns.verify = { ", &verify)?;
+        self.example.replace("Z1234567890ABC", &zone)?;
+        let dns_addr = dns.addr();
+        let verify = format!("dns.verify = {{ servers = [\"{dns_addr}\"], via = \"{dns_addr}\", ");
+        self.example.replace("dns.verify = { ", &verify)?;
         Ok((zone, dns))
     }
 }
 
-/// The example's scripts. There is no kubelet here that has logs: a double of kubectl says what it was asked.
-fn scripts(stage: &mut Stage) -> Result<()> {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/config/examples/corporate-intel");
+/// Installs the example's scripts. There is no kubelet with logs here, so a kubectl test double echoes its arguments.
+fn install_scripts(example: &mut ExampleEnv) -> Result<()> {
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/config/examples/corporate-intel");
     for name in ["triage.sh", "delete-rehearsal.sh"] {
-        let script = std::fs::read_to_string(format!("{folder}/{name}"))?;
-        executable(&stage.file(&format!("/etc/failoverd/{name}"), &script)?)?;
+        let script = std::fs::read_to_string(format!("{dir}/{name}"))?;
+        make_executable(&example.write_file(&format!("/etc/failoverd/{name}"), &script)?)?;
     }
-    let double = stage.path("/var/lib/failoverd/bin/kubectl");
+    let double = example.path("/var/lib/failoverd/bin/kubectl");
     std::fs::create_dir_all(double.parent().context("a folder")?)?;
     std::fs::write(&double, "#!/bin/sh\necho \"$*\"\n")?;
-    executable(&double)?;
-    stage.replace("KEPT = ", "PATH = \"/var/lib/failoverd/bin:/usr/bin:/bin\", KEPT = ")
+    make_executable(&double)?;
+    example.replace("KEPT = ", "PATH = \"/var/lib/failoverd/bin:/usr/bin:/bin\", KEPT = ")
 }
 
-fn executable(path: &Path) -> Result<()> {
+fn make_executable(path: &Path) -> Result<()> {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).with_context(|| path.display().to_string())
 }
 
-/// A statement by `psql`.
+/// Runs a statement with `psql`.
 fn psql(server: &Postgres, statement: &str) -> Result<String> {
     let mut psql = command(bin_dir().join("psql"));
     let output = psql.args(["-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", statement]).arg(server.url()).output()?;
@@ -133,42 +141,42 @@ fn psql(server: &Postgres, statement: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-async fn found(kube: &Kube) -> Result<Deployment> {
+async fn fetch_deployment(kube: &Kube) -> Result<Deployment> {
     let client = kube.client(BACKUP_CONTEXT).await?;
-    Ok(Api::namespaced(client, SPACE).get(API).await?)
+    Ok(Api::namespaced(client, NAMESPACE).get(API).await?)
 }
 
-fn environment(deployment: &Deployment, name: &str) -> Option<String> {
+fn env_var(deployment: &Deployment, name: &str) -> Option<String> {
     let pod = deployment.spec.as_ref()?.template.spec.as_ref()?;
-    pod.containers[0].env.as_ref()?.iter().find(|one| one.name == name)?.value.clone()
+    pod.containers[0].env.as_ref()?.iter().find(|variable| variable.name == name)?.value.clone()
 }
 
 /// Sections 4.1, 3.3, 4.2 and 5.
 #[tokio::test]
-async fn the_region_fails_over_to_a_real_api_server() -> Result<()> {
-    let mut company = Company::open().await?;
-    let (zone, dns) = company.cloud().await?;
-    let (old, new) = (Kube::stand_in().await?, Kube::real().await?);
-    old.create_deployment(SPACE, API, 2).await?;
-    let namespace = serde_json::json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": SPACE } });
+async fn region_fails_over_to_a_real_api_server() -> Result<()> {
+    let mut company = Company::start().await?;
+    let (zone, dns) = company.create_cloud_resources().await?;
+    let (old, new) = (Kube::fake().await?, Kube::real().await?);
+    old.create_deployment(NAMESPACE, API, 2).await?;
+    let namespace = serde_json::json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE } });
     let mut manifest = serde_json::to_value(deployment(API, 1))?;
-    manifest["metadata"]["namespace"] = SPACE.into();
+    manifest["metadata"]["namespace"] = NAMESPACE.into();
     let manifests = format!("{namespace}\n---\n{manifest}\n");
-    company.stage.file("/etc/failoverd/manifests/production.yaml", &manifests)?;
-    company.stage.kubeconfig(&[("primary-cluster", &old), ("backup-cluster", &new)])?;
+    company.example.write_file("/etc/failoverd/manifests/production.yaml", &manifests)?;
+    company.example.kubeconfig(&[("primary-cluster", &old), ("backup-cluster", &new)])?;
     let alerts = company.moto.create_inbox(WEST, "critical-alerts").await?;
     let pager = company.moto.create_inbox(WEST, "on-call").await?;
-    company.stage.open().await?;
-    company.stage.plan("failover-to-backup", &[]).await?;
-    let _daemon = company.stage.start().await?;
+    company.example.write_config().await?;
+    company.example.dry_run("failover-to-backup", &[]).await?;
+    let _daemon = company.example.start().await?;
 
     psql(&company.db, "CREATE TABLE companies (id int); INSERT INTO companies VALUES (1), (2)")?;
-    company.api.set(Some(Answer::status(503)));
+    company.api.set(Some(MockResponse::status(503)));
     drop(old);
     company.db.kill9();
-    let ended = company.stage.approve("regional-outage").await?;
-    all_done_but(
-        &ended,
+    let finished = company.example.approve("regional-outage").await?;
+    assert_done_except(
+        &finished,
         &[
             ("drain", StepStateView::Skipped),
             ("stop-old-primary", StepStateView::Failed),
@@ -180,57 +188,58 @@ async fn the_region_fails_over_to_a_real_api_server() -> Result<()> {
         psql(&company.standby, "INSERT INTO companies VALUES (3); SELECT count(*) FROM companies")?,
         "INSERT 0 1\n3"
     );
-    let look = ["rds", "describe-db-instances", "--db-instance-identifier", "corporate-intel-replica"];
-    let seen = &company.moto.cli(WEST, &look).await?["DBInstances"][0];
-    ensure!(seen.get("ReadReplicaSourceDBInstanceIdentifier").is_none_or(Value::is_null), "{seen}");
-    let look = ["route53", "list-resource-record-sets", "--hosted-zone-id", &zone];
-    ensure!(company.moto.cli(EAST, &look).await?.to_string().contains(BALANCER));
+    let args = ["rds", "describe-db-instances", "--db-instance-identifier", "corporate-intel-replica"];
+    let instance = &company.moto.cli(WEST, &args).await?["DBInstances"][0];
+    ensure!(instance.get("ReadReplicaSourceDBInstanceIdentifier").is_none_or(Value::is_null), "{instance}");
+    let args = ["route53", "list-resource-record-sets", "--hosted-zone-id", &zone];
+    ensure!(company.moto.cli(EAST, &args).await?.to_string().contains(BALANCER));
     assert_eq!(dns.dig("api.corporate-intel.com", "A").await?, ["127.0.0.2"]);
-    let deployed = found(&new).await?;
+    let deployed = fetch_deployment(&new).await?;
     assert_eq!(deployed.spec.as_ref().and_then(|spec| spec.replicas), Some(10));
-    let host = environment(&deployed, "POSTGRES_HOST");
+    let host = env_var(&deployed, "POSTGRES_HOST");
     assert_eq!(host.as_deref(), Some(REPLICA));
     alerts.wait_for(Duration::from_secs(20), "FAILOVER COMPLETED").await?;
     pager.wait_for(Duration::from_secs(20), "regional-outage").await?;
     eventually(Duration::from_secs(20), "the status page to say that it is being repaired", async || {
-        let seen = company.status_page.seen();
-        let told = seen.iter().filter_map(|seen| serde_json::from_str::<Value>(&seen.body).ok());
-        let said: Vec<String> = told.filter_map(|told| told["status"].as_str().map(str::to_owned)).collect();
-        ensure!(said.iter().any(|status| status == "identified"), "{said:?}");
+        let requests = company.status_page.recorded_requests();
+        let bodies = requests.iter().filter_map(|requests| serde_json::from_str::<Value>(&requests.body).ok());
+        let statuses: Vec<String> = bodies.filter_map(|bodies| bodies["status"].as_str().map(str::to_owned)).collect();
+        ensure!(statuses.iter().any(|status| status == "identified"), "{statuses:?}");
         Ok(())
     })
     .await?;
-    ensure!(company.slack.requests() > 0 && company.backup.requests() > 0);
+    ensure!(company.slack.request_count() > 0 && company.backup.request_count() > 0);
 
-    // What is left to people is told until they say that it is done.
-    company.stage.ok(&["step", "done", "new-replica", "--note", "done in the test"]).await?;
-    company.stage.sees("no open task", |status| status.tasks.is_empty()).await?;
+    // A task stays open until an operator marks it as done.
+    company.example.run_ok(&["step", "done", "new-replica", "--note", "done in the test"]).await?;
+    company.example.wait_for_status("no open task", |status| status.tasks.is_empty()).await?;
     Ok(())
 }
 
 /// Section 3.2.
 #[tokio::test]
 #[ignore = "make faults"]
-async fn the_api_is_scaled_and_restarted_on_a_real_api_server() -> Result<()> {
-    let mut company = Company::open().await?;
-    company.cloud().await?;
-    let (east, west) = (Kube::real().await?, Kube::stand_in().await?);
-    east.create_deployment(SPACE, API, 2).await?;
-    east.wait_ready(SPACE, API, 2, Duration::from_secs(60)).await?;
-    company.stage.kubeconfig(&[("primary-cluster", &east), ("backup-cluster", &west)])?;
-    company
-        .stage
-        .file("/etc/failoverd/manifests/production.yaml", "kind: Namespace\napiVersion: v1\nmetadata: { name: x }\n")?;
-    company.stage.open().await?;
+async fn api_is_scaled_and_restarted_on_a_real_api_server() -> Result<()> {
+    let mut company = Company::start().await?;
+    company.create_cloud_resources().await?;
+    let (east, west) = (Kube::real().await?, Kube::fake().await?);
+    east.create_deployment(NAMESPACE, API, 2).await?;
+    east.wait_ready(NAMESPACE, API, 2, Duration::from_secs(60)).await?;
+    company.example.kubeconfig(&[("primary-cluster", &east), ("backup-cluster", &west)])?;
+    company.example.write_file(
+        "/etc/failoverd/manifests/production.yaml",
+        "kind: Namespace\napiVersion: v1\nmetadata: { name: x }\n",
+    )?;
+    company.example.write_config().await?;
     for fix in ["restart", "scale"] {
-        company.stage.plan("restart-api", &[("fix", fix)]).await?;
+        company.example.dry_run("restart-api", &[("fix", fix)]).await?;
     }
-    let _daemon = company.stage.start().await?;
+    let _daemon = company.example.start().await?;
 
-    let revision = async |wanted: &str| -> Result<()> {
-        let now = found(&east).await?.metadata.annotations.unwrap_or_default();
-        let now = now.get("deployment.kubernetes.io/revision").cloned().unwrap_or_default();
-        ensure!(now == wanted, "revision {now}, not {wanted}");
+    let revision = async |expected: &str| -> Result<()> {
+        let current = fetch_deployment(&east).await?.metadata.annotations.unwrap_or_default();
+        let current = current.get("deployment.kubernetes.io/revision").cloned().unwrap_or_default();
+        ensure!(current == expected, "revision {current}, not {expected}");
         Ok(())
     };
     revision("1").await?;
@@ -240,47 +249,51 @@ async fn the_api_is_scaled_and_restarted_on_a_real_api_server() -> Result<()> {
         ("scale", skipped(&["restart", "undo"]), 5, "2"),
         ("undo", skipped(&["restart", "scale-up", "settle", "scale-back"]), 5, "3"),
     ] {
-        let ended = company.stage.execute("restart-api", &[("fix", fix)]).await?;
-        all_done_but(&ended, &others)?;
-        assert_eq!(east.ready_replicas(SPACE, API).await?, replicas, "{fix}");
+        let finished = company.example.execute("restart-api", &[("fix", fix)]).await?;
+        assert_done_except(&finished, &others)?;
+        assert_eq!(east.ready_replicas(NAMESPACE, API).await?, replicas, "{fix}");
         revision(number).await.context(fix)?;
     }
 
-    // By itself, where only the API is down: it asks, and the restart heals it.
-    company.api.set_path("/health", Some(Answer::status(500)));
-    let (ended, healed) = tokio::join!(company.stage.approve("api-down"), async {
+    // If only the API is down, the daemon requests approval, and the restart fixes it.
+    company.api.set_path("/health", Some(MockResponse::status(500)));
+    let (finished, healed) = tokio::join!(company.example.approve("api-down"), async {
         eventually(Duration::from_secs(90), "the restart", async || revision("4").await).await?;
         company.api.set_path("/health", None);
         anyhow::Ok(())
     });
-    // What the run says first: where it was not begun, nothing can have healed.
-    let ended = ended?;
+    // Report the run's error first: if it never started, nothing can have recovered.
+    let finished = finished?;
     healed?;
-    all_done_but(&ended, &skipped(&["scale-up", "settle", "scale-back", "undo"]))?;
-    let kept = std::fs::read_dir(company.stage.path("/var/lib/failoverd/triage"))?;
-    ensure!(kept.count() >= 4, "each run keeps what the pods said");
+    assert_done_except(&finished, &skipped(&["scale-up", "settle", "scale-back", "undo"]))?;
+    let triage_logs = std::fs::read_dir(company.example.path("/var/lib/failoverd/triage"))?;
+    ensure!(triage_logs.count() >= 4, "each run keeps what the pods said");
     Ok(())
 }
 
 /// Section 4.2.
 #[tokio::test]
 #[ignore = "make faults"]
-async fn the_database_fails_over_alone() -> Result<()> {
-    let mut company = Company::open().await?;
-    company.cloud().await?;
-    let kube = Kube::stand_in().await?;
-    kube.create_deployment(SPACE, API, 3).await?;
-    company.stage.kubeconfig(&[("primary-cluster", &kube), ("backup-cluster", &kube)])?;
-    company
-        .stage
-        .file("/etc/failoverd/manifests/production.yaml", "kind: Namespace\napiVersion: v1\nmetadata: { name: x }\n")?;
-    company.stage.open().await?;
-    let _daemon = company.stage.start().await?;
+async fn database_fails_over_alone() -> Result<()> {
+    let mut company = Company::start().await?;
+    company.create_cloud_resources().await?;
+    let kube = Kube::fake().await?;
+    kube.create_deployment(NAMESPACE, API, 3).await?;
+    company.example.kubeconfig(&[("primary-cluster", &kube), ("backup-cluster", &kube)])?;
+    company.example.write_file(
+        "/etc/failoverd/manifests/production.yaml",
+        "kind: Namespace\napiVersion: v1\nmetadata: { name: x }\n",
+    )?;
+    company.example.write_config().await?;
+    let _daemon = company.example.start().await?;
 
     company.db.kill9();
-    let ended = company.stage.approve("database-down").await?;
-    all_done_but(&ended, &[("stop-old-primary", StepStateView::Failed), ("new-replica", StepStateView::Parked)])?;
-    let host = environment(&found(&kube).await?, "POSTGRES_HOST");
+    let finished = company.example.approve("database-down").await?;
+    assert_done_except(
+        &finished,
+        &[("stop-old-primary", StepStateView::Failed), ("new-replica", StepStateView::Parked)],
+    )?;
+    let host = env_var(&fetch_deployment(&kube).await?, "POSTGRES_HOST");
     assert_eq!(host.as_deref(), Some(REPLICA));
     psql(&company.standby, "INSERT INTO audit_log VALUES ('companies', 'INSERT', now())").map(drop)
 }
@@ -289,15 +302,16 @@ async fn the_database_fails_over_alone() -> Result<()> {
 #[tokio::test]
 #[ignore = "make faults"]
 async fn corruption_and_deletion_are_undone() -> Result<()> {
-    let mut company = Company::open().await?;
-    company.cloud().await?;
-    let (kube, cache) = (Kube::stand_in().await?, Redis::primary(RedisOptions::default()).await?);
-    kube.create_deployment(SPACE, API, 3).await?;
-    company.stage.kubeconfig(&[("primary-cluster", &kube), ("backup-cluster", &kube)])?;
-    company.stage.file("/etc/failoverd/redis.url", &cache.url())?;
-    company
-        .stage
-        .file("/etc/failoverd/manifests/production.yaml", "kind: Namespace\napiVersion: v1\nmetadata: { name: x }\n")?;
+    let mut company = Company::start().await?;
+    company.create_cloud_resources().await?;
+    let (kube, cache) = (Kube::fake().await?, Redis::primary(RedisOptions::default()).await?);
+    kube.create_deployment(NAMESPACE, API, 3).await?;
+    company.example.kubeconfig(&[("primary-cluster", &kube), ("backup-cluster", &kube)])?;
+    company.example.write_file("/etc/failoverd/redis.url", &cache.url())?;
+    company.example.write_file(
+        "/etc/failoverd/manifests/production.yaml",
+        "kind: Namespace\napiVersion: v1\nmetadata: { name: x }\n",
+    )?;
     // The instance that RDS would restore.
     let copy = Postgres::primary(PgOptions::default()).await?;
     for server in [&company.db, &copy] {
@@ -308,9 +322,9 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     for step in ["restored", "copy"] {
         let endpoint = format!("host = {{ step = \"{step}\", output = \"endpoint\" }}");
         let instance = format!("host = \"corporate-intel-restored.us-east-1.rds.amazonaws.com:{}\"", copy.port());
-        company.stage.replace(&endpoint, &instance)?;
+        company.example.replace(&endpoint, &instance)?;
     }
-    company.stage.file("/var/lib/failoverd/copy.url", &company.db.url_as("a.example"))?;
+    company.example.write_file("/var/lib/failoverd/copy.url", &company.db.url_with_host("a.example"))?;
     psql(&company.db, "CREATE ROLE mallory; GRANT ALL ON companies TO mallory")?;
     psql(&company.db, "INSERT INTO audit_log SELECT 'companies', 'DELETE', now() FROM generate_series(1, 7)")?;
     let ago = |hours: i64| -> Result<String> {
@@ -319,59 +333,62 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     };
     let (yesterday, before) = (ago(24)?, ago(48)?);
     let counts = format!("{{\"at\":\"{before}\",\"counts\":{{\"companies\":1000,\"filings\":0,\"metrics\":0}}}}\n");
-    company.stage.file("/var/lib/failoverd/counts.json", &counts)?;
-    // The restore below says in this database that it ended, as the nightly rehearsal does.
-    company.stage.file("/etc/failoverd/rehearsal.url", &company.db.url())?;
-    upload(&company).await?;
-    company.stage.open().await?;
-    company.stage.plan("restore-dump", &[]).await?;
-    let given = [("by", "user"), ("who", "mallory"), ("restore_time", yesterday.as_str())];
-    company.stage.plan("undo-deletion", &given).await?;
-    let _daemon = company.stage.start().await?;
+    company.example.write_file("/var/lib/failoverd/counts.json", &counts)?;
+    // The restore below records its completion in this database, as the nightly rehearsal does.
+    company.example.write_file("/etc/failoverd/rehearsal.url", &company.db.url())?;
+    upload_backup(&company).await?;
+    company.example.write_config().await?;
+    company.example.dry_run("restore-dump", &[]).await?;
+    let parameters = [("by", "user"), ("who", "mallory"), ("restore_time", yesterday.as_str())];
+    company.example.dry_run("undo-deletion", &parameters).await?;
+    let _daemon = company.example.start().await?;
 
     psql(&company.db, "DELETE FROM companies WHERE id > 10")?;
-    let ended = company.stage.execute("restore-dump", &[]).await?;
-    all_done_but(&ended, &[])?;
-    assert_eq!(ended.asked.iter().map(String::as_str).collect::<Vec<_>>(), ["sure"]);
+    let finished = company.example.execute("restore-dump", &[]).await?;
+    assert_done_except(&finished, &[])?;
+    assert_eq!(finished.prompted.iter().map(String::as_str).collect::<Vec<_>>(), ["sure"]);
     assert_eq!(psql(&company.db, "SELECT count(*) FROM companies")?, "1000");
-    assert_eq!(kube.replicas(SPACE, API).await?, 5);
-    let ended = company.stage.execute("before-deployment", &[]).await?;
-    all_done_but(&ended, &[])?;
+    assert_eq!(kube.replicas(NAMESPACE, API).await?, 5);
+    let finished = company.example.execute("before-deployment", &[]).await?;
+    assert_done_except(&finished, &[])?;
 
     psql(&company.db, "DELETE FROM companies WHERE id > 500")?;
-    let ended = company.stage.execute("undo-deletion", &given).await?;
-    all_done_but(&ended, &[("locked.block-key", StepStateView::Skipped)])?;
-    ensure!(ended.detail("what-is-gone")?.contains("7 of"), "{}", ended.detail("what-is-gone")?);
+    let finished = company.example.execute("undo-deletion", &parameters).await?;
+    assert_done_except(&finished, &[("locked.block-key", StepStateView::Skipped)])?;
+    ensure!(finished.detail("what-is-gone")?.contains("7 of"), "{}", finished.detail("what-is-gone")?);
     assert_eq!(psql(&company.db, "SELECT has_table_privilege('mallory', 'companies', 'DELETE')")?, "f");
-    let look = ["rds", "describe-db-instances", "--db-instance-identifier", "corporate-intel-before"];
-    assert_eq!(company.moto.cli(EAST, &look).await?["DBInstances"][0]["DBInstanceStatus"], "available");
+    let args = ["rds", "describe-db-instances", "--db-instance-identifier", "corporate-intel-before"];
+    assert_eq!(company.moto.cli(EAST, &args).await?["DBInstances"][0]["DBInstanceStatus"], "available");
     let rows = query(&company.standby.url(), "SELECT count(*) FROM companies").await?;
     assert_eq!(rows[0][0].as_deref(), Some("500"), "the standby follows what was done on the primary");
-    let ended = company.stage.execute("lock-out", &[("by", "api-key"), ("who", "key-1")]).await?;
-    all_done_but(&ended, &[("revoke", StepStateView::Skipped)])?;
+    let finished = company.example.execute("lock-out", &[("by", "api-key"), ("who", "key-1")]).await?;
+    assert_done_except(&finished, &[("revoke", StepStateView::Skipped)])?;
     assert_eq!(cache.call::<i64>(&["SISMEMBER", "blocked_api_keys", "key-1"]).await?, 1);
 
-    let ended = company.stage.execute("restore-database", &[]).await?;
-    all_done_but(&ended, &[])?;
-    let address = std::fs::read_to_string(company.stage.path("/var/lib/failoverd/primary.url"))?;
+    let finished = company.example.execute("restore-database", &[]).await?;
+    assert_done_except(&finished, &[])?;
+    let address = std::fs::read_to_string(company.example.path("/var/lib/failoverd/primary.url"))?;
     ensure!(address.contains(&format!(":{}/", copy.port())), "the daemon looks at the new instance");
-    // So does the plan that needs its name next, and the replica is the new one's.
-    let look = ["rds", "describe-db-instances", "--db-instance-identifier", "corporate-intel-restored-replica"];
-    let replica = company.moto.cli(WEST, &look).await?["DBInstances"][0].clone();
+    // The next plan that needs the instance's name uses the new one too, and so does the replica.
+    let args = ["rds", "describe-db-instances", "--db-instance-identifier", "corporate-intel-restored-replica"];
+    let replica = company.moto.cli(WEST, &args).await?["DBInstances"][0].clone();
     let source = replica["ReadReplicaSourceDBInstanceIdentifier"].as_str().unwrap_or_default();
     ensure!(source.ends_with("corporate-intel-restored"), "{replica}");
-    assert_eq!(kube.replicas(SPACE, API).await?, 5);
+    assert_eq!(kube.replicas(NAMESPACE, API).await?, 5);
 
-    let ended = company.stage.execute("security-breach", &[]).await?;
-    all_done_but(&ended, &[])?;
-    assert_eq!(ended.asked.iter().map(String::as_str).collect::<Vec<_>>(), ["close-doors", "credentials", "data"]);
-    assert_eq!(kube.replicas(SPACE, API).await?, 5);
+    let finished = company.example.execute("security-breach", &[]).await?;
+    assert_done_except(&finished, &[])?;
+    assert_eq!(
+        finished.prompted.iter().map(String::as_str).collect::<Vec<_>>(),
+        ["close-doors", "credentials", "data"]
+    );
+    assert_eq!(kube.replicas(NAMESPACE, API).await?, 5);
     Ok(())
 }
 
-/// A dump of the database as the newest backup.
-async fn upload(company: &Company) -> Result<()> {
-    let dump = company.stage.path("/var/lib/failoverd/daily.dump");
+/// Uploads a dump of the database as the newest backup.
+async fn upload_backup(company: &Company) -> Result<()> {
+    let dump = company.example.path("/var/lib/failoverd/daily.dump");
     let mut pg_dump = command(bin_dir().join("pg_dump"));
     let output = pg_dump.args(["-F", "custom", "-f"]).arg(&dump).args(["-d", &company.db.url()]).output()?;
     ensure!(output.status.success(), "pg_dump: {}", String::from_utf8_lossy(&output.stderr));

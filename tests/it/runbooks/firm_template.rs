@@ -1,4 +1,4 @@
-//! The runbook of firm-template.
+//! The firm-template runbook.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,11 @@ use kernel::report::view::StepStateView::{Failed, Parked, Skipped};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use super::outside::told;
-use super::stage::{Door, Ended, Stage, all_done_but};
+use super::outside::received_values;
+use super::stage::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
 use crate::fleet::child::{Proc, command};
 use crate::fleet::dns::Dns;
-use crate::fleet::http_app::{Answer, LocalApp};
+use crate::fleet::http_app::{LocalApp, MockResponse};
 use crate::fleet::moto::Moto;
 use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
 use crate::fleet::prometheus::Prometheus;
@@ -21,32 +21,32 @@ use crate::fleet::{eventually, scratch_dir};
 
 const EAST: &str = "us-east-1";
 const BUCKET: &str = "firm-template-backups";
-/// Long enough on a loaded machine.
-const SOON: Duration = Duration::from_secs(60);
+/// Long enough for a loaded machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What all of its plans share.
+/// The fixture that all firm-template tests share.
 struct Firm {
-    stage: Stage,
+    example: ExampleEnv,
     site: LocalApp,
     slack: LocalApp,
     status_page: LocalApp,
-    /// What Prometheus scrapes.
+    /// The target that Prometheus scrapes.
     servers: LocalApp,
     /// The database, and the spare server.
     db1: Postgres,
     db2: Postgres,
     dns: Dns,
     moto: Moto,
-    /// As far as a probe sees of it.
-    balancer: Option<Door>,
-    /// The others: they stay as they are.
+    /// The load balancer, which only has to accept a probe's connections.
+    balancer: Option<TcpSink>,
+    /// The remaining targets, which no test changes.
     _others: (LocalApp, Prometheus),
-    /// Where the scripts of the runbook are, and what they write down.
-    home: TempDir,
+    /// The directory of the runbook's scripts and their output.
+    scripts_dir: TempDir,
 }
 
 impl Firm {
-    async fn open() -> Result<Self> {
+    async fn start() -> Result<Self> {
         let zone = ["@ 60 IN A 203.0.113.10", "db 60 IN CNAME db1", "db1 60 IN A 127.0.0.1", "db2 60 IN A 127.0.0.1"];
         let (moto, db1, db2, dns) = tokio::try_join!(
             Moto::start(),
@@ -61,53 +61,53 @@ impl Firm {
             LocalApp::start("others"),
             LocalApp::start("servers"),
         )?;
-        servers.set_path("/metrics", Some(disk(50)));
+        servers.set_path("/metrics", Some(disk_metrics(50)));
         let prometheus = Prometheus::start(&format!("127.0.0.1:{}", servers.port()), None).await?;
-        let balancer = Door::open().await?;
-        let home = scratch_dir("firm")?;
-        let mut stage = Stage::of("firm-template")?;
+        let balancer = TcpSink::bind().await?;
+        let scripts_dir = scratch_dir("firm")?;
+        let mut example = ExampleEnv::load("firm-template")?;
         for host in ["api", "analytics", "dev", "backup-server"] {
-            stage.replace(&format!("https://{host}.production-server.com"), &others.at(""))?;
+            example.replace(&format!("https://{host}.production-server.com"), &others.url_for(""))?;
         }
         for client in ["client-one", "client-two"] {
-            stage.replace(&format!("https://{client}.example/"), &others.at(&format!("/{client}")))?;
+            example.replace(&format!("https://{client}.example/"), &others.url_for(&format!("/{client}")))?;
         }
-        stage.replace("https://production-server.com", &site.at(""))?;
-        stage.replace("https://status.example.com", &status_page.at(""))?;
-        stage.replace("lb.production-server.com:443", balancer.address())?;
-        stage.replace("http://monitoring.production-server.com:9090", &prometheus.url())?;
-        stage.replace("198.51.100.53:53", &dns.addr().to_string())?;
-        // A plan is begun only where the spare server answers under its name.
-        stage.replace("db2.production-server.com", "localhost")?;
-        stage.replace("ports = [443, 5432]", &format!("ports = [{}]", db2.port()))?;
-        stage.replace("/opt/firm-template", &home.path().display().to_string())?;
-        stage.replace("https://github.com/TrevorPlam/firm-template", &home.path().display().to_string())?;
-        let script = |name: &str| home.path().join("scripts").join(name).display().to_string();
-        stage.replace("/usr/bin/pnpm", &script("pnpm.sh"))?;
-        stage.replace("/usr/bin/ssh", &script("ssh.sh"))?;
-        stage.replace("\"terraform\"", &format!("\"{}\"", script("terraform.sh")))?;
-        for own in ["job.sh", "block-ip.sh"] {
-            let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/firm-template").join(own);
-            let text = std::fs::read_to_string(example)?.replace("/usr/bin/ssh", &script("ssh.sh"));
-            executable(&stage.file(&format!("/etc/failoverd/{own}"), &text)?)?;
+        example.replace("https://production-server.com", &site.url_for(""))?;
+        example.replace("https://status.example.com", &status_page.url_for(""))?;
+        example.replace("lb.production-server.com:443", balancer.address())?;
+        example.replace("http://monitoring.production-server.com:9090", &prometheus.url())?;
+        example.replace("198.51.100.53:53", &dns.addr().to_string())?;
+        // A plan starts only if the spare server responds under its name.
+        example.replace("db2.production-server.com", "localhost")?;
+        example.replace("ports = [443, 5432]", &format!("ports = [{}]", db2.port()))?;
+        example.replace("/opt/firm-template", &scripts_dir.path().display().to_string())?;
+        example.replace("https://github.com/TrevorPlam/firm-template", &scripts_dir.path().display().to_string())?;
+        let script = |name: &str| scripts_dir.path().join("scripts").join(name).display().to_string();
+        example.replace("/usr/bin/pnpm", &script("pnpm.sh"))?;
+        example.replace("/usr/bin/ssh", &script("ssh.sh"))?;
+        example.replace("\"terraform\"", &format!("\"{}\"", script("terraform.sh")))?;
+        for file_name in ["job.sh", "block-ip.sh"] {
+            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/firm-template").join(file_name);
+            let text = std::fs::read_to_string(source)?.replace("/usr/bin/ssh", &script("ssh.sh"));
+            make_executable(&example.write_file(&format!("/etc/failoverd/{file_name}"), &text)?)?;
         }
-        stage.file("/etc/failoverd/database.url", &db1.url())?;
-        stage.file("/etc/failoverd/db2.url", &named(&db2, "firm"))?;
-        stage.file("/etc/failoverd/scratch.url", &named(&db2, "scratch"))?;
-        stage.file("/etc/failoverd/dns.key", &dns.key().secret)?;
-        stage.file("/etc/failoverd/slack.url", &slack.url())?;
-        stage.pager("arn:aws:sns:us-east-1:123456789012:pagerduty")?;
-        stage.file("/etc/failoverd/status-page.authorization", "Bearer canary")?;
-        std::fs::create_dir_all(stage.path("/var/lib/failoverd/restore"))?;
-        // So long the fence of a dead database is tried.
-        stage.replace("fence = \"best-effort\"\ntimeout = \"20s\"", "fence = \"best-effort\"\ntimeout = \"3s\"")?;
-        stage.env(moto.env());
-        // Where every probe is quick, AWS would be asked more often than it lets itself be.
-        let rarely = |of: &str| (format!("FAILOVERD__PROBES__{of}-BACKUP__INTERVAL"), "10s".to_owned());
-        stage.env(["DAILY", "WEEKLY"].map(rarely));
-        stage.quick();
+        example.write_file("/etc/failoverd/database.url", &db1.url())?;
+        example.write_file("/etc/failoverd/db2.url", &database_url(&db2, "firm"))?;
+        example.write_file("/etc/failoverd/scratch.url", &database_url(&db2, "scratch"))?;
+        example.write_file("/etc/failoverd/dns.key", &dns.key().secret)?;
+        example.write_file("/etc/failoverd/slack.url", &slack.url())?;
+        example.replace_pagerduty("arn:aws:sns:us-east-1:123456789012:pagerduty")?;
+        example.write_file("/etc/failoverd/status-page.authorization", "Bearer canary")?;
+        std::fs::create_dir_all(example.path("/var/lib/failoverd/restore"))?;
+        // Shorten the time spent trying to fence a dead database.
+        example.replace("fence = \"best-effort\"\ntimeout = \"20s\"", "fence = \"best-effort\"\ntimeout = \"3s\"")?;
+        example.env(moto.env());
+        // At the fast interval, these probes would exceed the AWS rate limit.
+        let slow_interval = |probe: &str| (format!("FAILOVERD__PROBES__{probe}-BACKUP__INTERVAL"), "10s".to_owned());
+        example.env(["DAILY", "WEEKLY"].map(slow_interval));
+        example.speed_up();
         let firm = Self {
-            stage,
+            example,
             site,
             slack,
             status_page,
@@ -118,14 +118,14 @@ impl Firm {
             moto,
             balancer: Some(balancer),
             _others: (others, prometheus),
-            home,
+            scripts_dir,
         };
-        firm.databases().await?;
-        firm.scripts()?;
+        firm.seed_databases().await?;
+        firm.install_scripts()?;
         Ok(firm)
     }
 
-    async fn databases(&self) -> Result<()> {
+    async fn seed_databases(&self) -> Result<()> {
         let url = self.db1.url();
         psql(&url, "CREATE ROLE firm_app LOGIN; CREATE TABLE clients (id int PRIMARY KEY, name text)")?;
         psql(&url, "INSERT INTO clients SELECT i, 'client ' || i FROM generate_series(1, 1000) i")?;
@@ -136,7 +136,7 @@ impl Firm {
         psql(&self.db2.url(), "CREATE DATABASE firm")?;
         psql(&self.db2.url(), "CREATE DATABASE scratch")?;
         // The newest backup.
-        let dump = self.home.path().join("newest.dump");
+        let dump = self.scripts_dir.path().join("newest.dump");
         let mut pg_dump = command(bin_dir().join("pg_dump"));
         let output = pg_dump.args(["-F", "custom", "-f"]).arg(&dump).args(["-d", &url]).output()?;
         ensure!(output.status.success(), "pg_dump: {}", String::from_utf8_lossy(&output.stderr));
@@ -150,54 +150,54 @@ impl Firm {
         Ok(())
     }
 
-    /// The scripts of the runbook. The runbook does not have them: these do what it says that they do,
-    /// as far as that can be done here, and write down that they did.
-    fn scripts(&self) -> Result<()> {
+    /// Creates the scripts that the runbook mentions but does not include. They do what it describes, as far as is
+    /// possible here, and log their invocation.
+    fn install_scripts(&self) -> Result<()> {
         let bin = bin_dir().display().to_string();
-        let home = self.home.path().display().to_string();
+        let home = self.scripts_dir.path().display().to_string();
         let pitr = format!("{bin}/pg_restore -d \"$DATABASE_URL\" {home}/newest.dump");
         let backup = format!(
             "mkdir -p {home}/backups\n{bin}/pg_dump -Fc -f {home}/backups/$FAILOVERD_RUN.dump \"$DATABASE_URL\""
         );
-        let ask =
+        let sql_command =
             |statement: &str| format!("{bin}/psql -XAtq -v ON_ERROR_STOP=1 -d \"$DATABASE_URL\" -c '{statement}'");
-        let orphans = ask("SELECT count(*) FROM users WHERE client NOT IN (SELECT id FROM clients)");
-        let nothing = String::new;
+        let orphans = sql_command("SELECT count(*) FROM users WHERE client NOT IN (SELECT id FROM clients)");
+        let empty = String::new;
         for (name, body) in [
-            ("scripts/database/health-check.sh", ask("SELECT 1")),
+            ("scripts/database/health-check.sh", sql_command("SELECT 1")),
             ("scripts/database/backup.sh", backup),
-            ("scripts/database/verify.sh", ask("SELECT 1 / (count(*) > 0)::int FROM clients")),
+            ("scripts/database/verify.sh", sql_command("SELECT 1 / (count(*) > 0)::int FROM clients")),
             ("scripts/database/find-corruption.sh", orphans),
             ("scripts/database/restore-pitr.sh", pitr),
-            ("scripts/deploy/failover.sh", nothing()),
-            ("scripts/deploy/emergency-deploy.sh", nothing()),
-            ("scripts/monitoring/check-lb.sh", nothing()),
+            ("scripts/deploy/failover.sh", empty()),
+            ("scripts/deploy/emergency-deploy.sh", empty()),
+            ("scripts/monitoring/check-lb.sh", empty()),
             ("scripts/security/audit-access.sh", "echo 17 logins from elsewhere".into()),
-            ("scripts/security/check-unauthorized.sh", nothing()),
-            ("scripts/pnpm.sh", nothing()),
-            ("scripts/ssh.sh", nothing()),
-            ("scripts/terraform.sh", nothing()),
+            ("scripts/security/check-unauthorized.sh", empty()),
+            ("scripts/pnpm.sh", empty()),
+            ("scripts/ssh.sh", empty()),
+            ("scripts/terraform.sh", empty()),
         ] {
-            let path = self.home.path().join(name);
+            let path = self.scripts_dir.path().join(name);
             std::fs::create_dir_all(path.parent().context("a folder")?)?;
             let short = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             std::fs::write(&path, format!("#!/bin/sh\nset -eu\necho {short} \"$@\" >>{home}/ran\n{body}\n"))?;
-            executable(&path)?;
+            make_executable(&path)?;
         }
         for arguments in [
             &["init", "--quiet"][..],
             &["add", "scripts"],
             &["-c", "user.name=Ada", "-c", "user.email=ada@example.com", "commit", "--quiet", "-m", "a recent change"],
         ] {
-            let output = command("git").arg("-C").arg(self.home.path()).args(arguments).output()?;
+            let output = command("git").arg("-C").arg(self.scripts_dir.path()).args(arguments).output()?;
             ensure!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr));
         }
         Ok(())
     }
 
-    /// The scripts that ran since the last look, with their arguments, in alphabetical order.
-    fn ran(&self) -> Result<Vec<String>> {
-        let path = self.home.path().join("ran");
+    /// Returns the scripts that ran since the last call, with their arguments, in alphabetical order.
+    fn take_invocations(&self) -> Result<Vec<String>> {
+        let path = self.scripts_dir.path().join("ran");
         let text = std::fs::read_to_string(&path)?;
         std::fs::remove_file(&path)?;
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -205,29 +205,29 @@ impl Firm {
         Ok(lines)
     }
 
-    /// What a job of a run wrote.
-    fn log(&self, ended: &Ended, step: &str) -> Result<String> {
-        let path: PathBuf = self.stage.path(&format!("/var/lib/failoverd/jobs/{}/{step}/log", ended.run.id));
+    /// Returns the log of a run's job.
+    fn job_log(&self, finished: &FinishedRun, step: &str) -> Result<String> {
+        let path: PathBuf = self.example.path(&format!("/var/lib/failoverd/jobs/{}/{step}/log", finished.run.id));
         std::fs::read_to_string(&path).with_context(|| path.display().to_string())
     }
 
-    fn slack_was_told(&self, needle: &str) -> bool {
-        self.slack.seen().iter().any(|seen| seen.body.contains(needle))
+    fn slack_received(&self, needle: &str) -> bool {
+        self.slack.recorded_requests().iter().any(|request| request.body.contains(needle))
     }
 
-    /// Waits until the status page has been told that it is over, and before that how it stood.
-    async fn is_over_for_clients(&self) -> Result<()> {
-        eventually(SOON, "the end on the status page", async || {
-            let stages = told(&self.status_page, "status")?.join(" ");
+    /// Waits until the status page has received the resolution, after the intermediate stages.
+    async fn wait_for_resolved(&self) -> Result<()> {
+        eventually(TIMEOUT, "the end on the status page", async || {
+            let stages = received_values(&self.status_page, "status")?.join(" ");
             ensure!(stages.ends_with("identified monitoring resolved"), "{stages}");
             Ok(())
         })
         .await
     }
 
-    /// What makes the spare server the database, but for what is restored.
-    fn used(&self) -> Vec<String> {
-        let (home, ssh) = (self.home.path().display(), self.stage.path("/etc/failoverd/ssh.conf"));
+    /// Returns the script invocations that make the spare server the database, excluding the restore.
+    fn switchover_invocations(&self) -> Vec<String> {
+        let (home, ssh) = (self.scripts_dir.path().display(), self.example.path("/etc/failoverd/ssh.conf"));
         let restart =
             |host: &str| format!("ssh.sh -F {} {host} sudo systemctl restart firm-template.target", ssh.display());
         vec![
@@ -239,29 +239,29 @@ impl Firm {
         ]
     }
 
-    async fn task(&self, step: &str) -> Result<String> {
-        let open = |status: &kernel::report::view::StatusView| {
+    async fn wait_for_task(&self, step: &str) -> Result<String> {
+        let task_message = |status: &kernel::report::view::StatusView| {
             status.tasks.iter().find(|task| task.step.as_str() == step).map(|task| task.message.clone())
         };
-        let status = self.stage.sees("the task", |status| open(status).is_some()).await?;
-        open(&status).context("it was there")
+        let status = self.example.wait_for_status("the task", |status| task_message(status).is_some()).await?;
+        task_message(&status).context("it was there")
     }
 }
 
-/// What an exporter says of a disk that is so full, in percent.
-fn disk(full: u32) -> Answer {
+/// Returns an exporter's metrics for a disk that is `used_percent` full.
+fn disk_metrics(used_percent: u32) -> MockResponse {
     let body = format!(
         "node_filesystem_size_bytes{{mountpoint=\"/\"}} 100\nnode_filesystem_avail_bytes{{mountpoint=\"/\"}} {}\n",
-        100 - full
+        100 - used_percent
     );
-    Answer { body, ..Answer::status(200) }
+    MockResponse { body, ..MockResponse::status(200) }
 }
 
-fn named(server: &Postgres, database: &str) -> String {
+fn database_url(server: &Postgres, database: &str) -> String {
     server.url().replace("/postgres?", &format!("/{database}?"))
 }
 
-/// A statement by `psql`.
+/// Runs a statement with `psql`.
 fn psql(url: &str, statement: &str) -> Result<String> {
     let mut psql = command(bin_dir().join("psql"));
     let output = psql.args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-c", statement]).arg(url).output()?;
@@ -269,22 +269,22 @@ fn psql(url: &str, statement: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-fn executable(path: &Path) -> Result<()> {
+fn make_executable(path: &Path) -> Result<()> {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).with_context(|| path.display().to_string())
 }
 
-/// Waits until a name leads there.
-async fn leads_to(dns: &Dns, name: &str, record: &str, to: &str) -> Result<()> {
-    eventually(SOON, name, async || {
-        let seen = dns.dig(name, record).await?;
-        ensure!(seen == [to], "{seen:?}");
+/// Waits until a name resolves to `to`.
+async fn wait_for_dns(dns: &Dns, name: &str, record: &str, to: &str) -> Result<()> {
+    eventually(TIMEOUT, name, async || {
+        let records = dns.dig(name, record).await?;
+        ensure!(records == [to], "{records:?}");
         Ok(())
     })
     .await
 }
 
-fn asked(ended: &Ended) -> Vec<&str> {
-    ended.asked.iter().map(String::as_str).collect()
+fn prompted_steps(finished: &FinishedRun) -> Vec<&str> {
+    finished.prompted.iter().map(String::as_str).collect()
 }
 
 const COUNTS: &str = "SELECT (SELECT count(*) FROM clients) || ' ' || (SELECT count(*) FROM users)";
@@ -292,23 +292,23 @@ const COUNTS: &str = "SELECT (SELECT count(*) FROM clients) || ' ' || (SELECT co
 /// Scenario 1.
 #[tokio::test]
 #[ignore = "make faults"]
-async fn a_lost_database_comes_back_from_its_backup() -> Result<()> {
-    let mut firm = Firm::open().await?;
+async fn lost_database_is_restored_from_backup() -> Result<()> {
+    let mut firm = Firm::start().await?;
     let pager = firm.moto.create_inbox(EAST, "pagerduty").await?;
-    firm.stage.open().await?;
-    let _daemon = firm.stage.start().await?;
+    firm.example.write_config().await?;
+    let _daemon = firm.example.start().await?;
     firm.db1.kill9();
-    let (dns, url) = (&firm.dns, firm.stage.path("/etc/failoverd/database.url"));
-    let new = named(&firm.db2, "firm");
+    let (dns, url) = (&firm.dns, firm.example.path("/etc/failoverd/database.url"));
+    let new = database_url(&firm.db2, "firm");
     let moved = async {
-        leads_to(dns, "db.production-server.com", "CNAME", "localhost.").await?;
-        // Who asks for the name gets the new database now.
+        wait_for_dns(dns, "db.production-server.com", "CNAME", "localhost.").await?;
+        // The name now resolves to the new database.
         std::fs::write(&url, &new)?;
         anyhow::Ok(())
     };
-    let (ended, moved) = tokio::join!(firm.stage.approve("database-lost"), moved);
+    let (finished, moved) = tokio::join!(firm.example.approve("database-lost"), moved);
     moved?;
-    let ended = ended?;
+    let finished = finished?;
     let others = [
         ("server-status", Failed),
         ("new.replay", Skipped),
@@ -316,113 +316,116 @@ async fn a_lost_database_comes_back_from_its_backup() -> Result<()> {
         ("review-backups", Parked),
         ("new-spare", Parked),
     ];
-    all_done_but(&ended, &others)?;
-    assert_eq!(asked(&ended), ["lost"]);
+    assert_done_except(&finished, &others)?;
+    assert_eq!(prompted_steps(&finished), ["lost"]);
     assert_eq!(psql(&new, COUNTS)?, "1000 500");
     psql(&new, "INSERT INTO users VALUES (501, 1)")?;
-    let mut wanted = firm.used();
-    wanted.push("health-check.sh".into());
-    wanted.sort();
-    assert_eq!(firm.ran()?, wanted);
-    ensure!(firm.slack_was_told("INCIDENT: CRITICAL database-lost"), "{:?}", firm.slack.seen());
-    firm.is_over_for_clients().await?;
-    pager.wait_for(SOON, "database-lost").await?;
-    let message = firm.task("review-backups").await?;
+    let mut expected = firm.switchover_invocations();
+    expected.push("health-check.sh".into());
+    expected.sort();
+    assert_eq!(firm.take_invocations()?, expected);
+    ensure!(firm.slack_received("INCIDENT: CRITICAL database-lost"), "{:?}", firm.slack.recorded_requests());
+    firm.wait_for_resolved().await?;
+    pager.wait_for(TIMEOUT, "database-lost").await?;
+    let message = firm.wait_for_task("review-backups").await?;
     ensure!(message.contains("the newest one was of"), "{message}");
     Ok(())
 }
 
 /// Scenario 2.
 #[tokio::test]
-async fn the_backup_server_takes_over() -> Result<()> {
-    let mut firm = Firm::open().await?;
-    firm.stage.open().await?;
-    firm.stage.plan("switch-to-backup-server", &[]).await?;
-    let _daemon = firm.stage.start().await?;
-    firm.site.set(Some(Answer::status(502)));
+async fn backup_server_takes_over() -> Result<()> {
+    let mut firm = Firm::start().await?;
+    firm.example.write_config().await?;
+    firm.example.dry_run("switch-to-backup-server", &[]).await?;
+    let _daemon = firm.example.start().await?;
+    firm.site.set(Some(MockResponse::status(502)));
     let (dns, site) = (&firm.dns, &firm.site);
     let moved = async {
-        leads_to(dns, "production-server.com", "A", "203.0.113.20").await?;
-        // Who asks for the name gets the backup server now.
+        wait_for_dns(dns, "production-server.com", "A", "203.0.113.20").await?;
+        // The name now resolves to the backup server.
         site.set(None);
         anyhow::Ok(())
     };
-    let (ended, moved) = tokio::join!(firm.stage.approve("server-failure"), moved);
+    let (finished, moved) = tokio::join!(firm.example.approve("server-failure"), moved);
     moved?;
-    all_done_but(&ended?, &[("way-back", Parked)])?;
+    assert_done_except(&finished?, &[("way-back", Parked)])?;
     for endpoint in ["/health", "/login", "/status"] {
-        ensure!(firm.site.seen_at(endpoint) > 0, "{endpoint} was not looked at");
+        ensure!(firm.site.request_count_for(endpoint) > 0, "{endpoint} was not looked at");
     }
-    assert_eq!(firm.ran()?, ["check-lb.sh", "failover.sh"]);
+    assert_eq!(firm.take_invocations()?, ["check-lb.sh", "failover.sh"]);
     let sentinel = firm.dns.dig("_failoverd.production-server.com", "TXT").await?;
     ensure!(sentinel.len() == 1, "{sentinel:?}");
-    firm.is_over_for_clients().await
+    firm.wait_for_resolved().await
 }
 
 /// Scenario 3, and the monthly test of the backups.
 #[tokio::test]
 #[ignore = "make faults"]
 async fn damaged_data_is_restored_selected_and_corrected() -> Result<()> {
-    let mut firm = Firm::open().await?;
-    firm.stage.open().await?;
+    let mut firm = Firm::start().await?;
+    firm.example.write_config().await?;
     for plan in ["test-restore", "correct-by-hand"] {
-        firm.stage.plan(plan, &[]).await?;
+        firm.example.dry_run(plan, &[]).await?;
     }
-    firm.stage.plan("restore-table", &[("table", "clients")]).await?;
-    // What only looks looks in a dry run, too.
-    firm.ran()?;
-    let _daemon = firm.stage.start().await?;
-    let (live, scratch) = (firm.db1.url(), named(&firm.db2, "scratch"));
+    firm.example.dry_run("restore-table", &[("table", "clients")]).await?;
+    // Read-only scripts also run in a dry run.
+    firm.take_invocations()?;
+    let _daemon = firm.example.start().await?;
+    let (live, scratch) = (firm.db1.url(), database_url(&firm.db2, "scratch"));
 
-    let ended = firm.stage.execute("test-restore", &[]).await?;
-    all_done_but(&ended, &[])?;
-    assert_eq!(asked(&ended), ["sure"]);
+    let finished = firm.example.execute("test-restore", &[]).await?;
+    assert_done_except(&finished, &[])?;
+    assert_eq!(prompted_steps(&finished), ["sure"]);
     assert_eq!(psql(&scratch, COUNTS)?, "1000 500");
-    assert_eq!(firm.ran()?, ["verify.sh"]);
+    assert_eq!(firm.take_invocations()?, ["verify.sh"]);
 
-    // Option B. The rows come back by the hand of a person, who is played here.
+    // Option B. The test plays the operator who copies the rows back.
     psql(&live, "ALTER TABLE users DROP CONSTRAINT users_client_fkey; DELETE FROM clients")?;
-    let may = "SELECT has_table_privilege('firm_app', 'clients', 'INSERT')";
-    let rows = firm.home.path().join("rows");
+    let can_insert = "SELECT has_table_privilege('firm_app', 'clients', 'INSERT')";
+    let rows = firm.scripts_dir.path().join("rows");
     let bring_back = async {
-        eventually(SOON, "the rows beside the database", async || {
+        eventually(TIMEOUT, "the rows beside the database", async || {
             ensure!(psql(&scratch, "SELECT to_regclass('users') IS NULL")? == "t", "it is still the whole backup");
             ensure!(psql(&scratch, "SELECT count(*) FROM clients")? == "1000", "not all yet");
             Ok(())
         })
         .await?;
-        assert_eq!(psql(&live, may)?, "f");
+        assert_eq!(psql(&live, can_insert)?, "f");
         psql(&scratch, &format!("\\copy clients TO {}", rows.display()))?;
         psql(&live, &format!("\\copy clients FROM {}", rows.display()))
     };
-    let given = [("table", "clients")];
-    let (ended, back) = tokio::join!(firm.stage.execute("restore-table", &given), bring_back);
-    back?;
-    let ended = ended?;
-    all_done_but(&ended, &[])?;
-    assert_eq!(asked(&ended), ["isolate.scope", "rows-back", "sure"]);
+    let parameters = [("table", "clients")];
+    let (finished, restored) = tokio::join!(firm.example.execute("restore-table", &parameters), bring_back);
+    restored?;
+    let finished = finished?;
+    assert_done_except(&finished, &[])?;
+    assert_eq!(prompted_steps(&finished), ["isolate.scope", "rows-back", "sure"]);
     assert_eq!(psql(&live, COUNTS)?, "1000 500");
-    assert_eq!(psql(&live, may)?, "t");
+    assert_eq!(psql(&live, can_insert)?, "t");
     assert_eq!(psql(&scratch, "SELECT to_regclass('users') IS NULL")?, "t", "only what was named");
-    assert_eq!(firm.log(&ended, "isolate.find-corruption")?.trim(), "500", "the users without a client");
-    let snapshot = firm.home.path().join(format!("backups/{}.dump", ended.run.id));
+    assert_eq!(firm.job_log(&finished, "isolate.find-corruption")?.trim(), "500", "the users without a client");
+    let snapshot = firm.scripts_dir.path().join(format!("backups/{}.dump", finished.run.id));
     ensure!(snapshot.exists(), "no snapshot of what was damaged");
 
     // Option C.
-    let ended = firm.stage.execute("correct-by-hand", &[]).await?;
-    all_done_but(&ended, &[])?;
-    assert_eq!(asked(&ended), ["correct", "isolate.scope"]);
+    let finished = firm.example.execute("correct-by-hand", &[]).await?;
+    assert_done_except(&finished, &[])?;
+    assert_eq!(prompted_steps(&finished), ["correct", "isolate.scope"]);
 
     // Option A.
     psql(&live, "UPDATE clients SET name = 'wrong'")?;
-    firm.ran()?;
-    // The rows are compared with those that were counted before.
+    firm.take_invocations()?;
+    // The rows are compared with the earlier counts.
     let at = jiff::Timestamp::from_second(jiff::Timestamp::now().as_second())?.to_string();
-    let ended = firm.stage.execute("restore-point-in-time", &[("at", &at)]).await?;
-    all_done_but(&ended, &[("new.restore", Skipped), ("new-spare", Parked)])?;
-    assert_eq!(asked(&ended), ["isolate.scope", "sure"]);
-    ensure!(firm.ran()?.contains(&format!("restore-pitr.sh {at}")));
-    assert_eq!(psql(&named(&firm.db2, "firm"), "SELECT count(*) FROM clients WHERE name LIKE 'client %'")?, "1000");
+    let finished = firm.example.execute("restore-point-in-time", &[("at", &at)]).await?;
+    assert_done_except(&finished, &[("new.restore", Skipped), ("new-spare", Parked)])?;
+    assert_eq!(prompted_steps(&finished), ["isolate.scope", "sure"]);
+    ensure!(firm.take_invocations()?.contains(&format!("restore-pitr.sh {at}")));
+    assert_eq!(
+        psql(&database_url(&firm.db2, "firm"), "SELECT count(*) FROM clients WHERE name LIKE 'client %'")?,
+        "1000"
+    );
     assert_eq!(firm.dns.dig("db.production-server.com", "CNAME").await?, ["localhost."]);
     let refused = psql(&live, "DELETE FROM clients").expect_err("the old database takes writes");
     ensure!(refused.to_string().contains("read-only transaction"), "{refused}");
@@ -432,106 +435,106 @@ async fn damaged_data_is_restored_selected_and_corrected() -> Result<()> {
 /// Scenario 4.
 #[tokio::test]
 #[ignore = "make faults"]
-async fn a_breach_is_contained_and_assessed() -> Result<()> {
-    let mut firm = Firm::open().await?;
+async fn breach_is_contained_and_assessed() -> Result<()> {
+    let mut firm = Firm::start().await?;
     psql(&firm.db1.url(), &format!("CREATE ROLE \"web-app\" LOGIN PASSWORD '{PASSWORD}'"))?;
-    let theirs = firm.db1.url().replace("postgres:", "web-app:").replace("web-app://", "postgres://");
+    let attacker_url = firm.db1.url().replace("postgres:", "web-app:").replace("web-app://", "postgres://");
     let log = tempfile::NamedTempFile::new()?;
     let mut session = command(bin_dir().join("psql"));
-    session.args(["-XAtq", "-d", &theirs, "-c", "SELECT pg_sleep(300)"]);
+    session.args(["-XAtq", "-d", &attacker_url, "-c", "SELECT pg_sleep(300)"]);
     let mut session = Proc::start("psql", session, log.path())?;
     let sessions = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'web-app'";
-    eventually(SOON, "the session", async || {
+    eventually(TIMEOUT, "the session", async || {
         ensure!(psql(&firm.db1.url(), sessions)? == "1", "not yet");
         Ok(())
     })
     .await?;
     let pager = firm.moto.create_inbox(EAST, "pagerduty").await?;
-    firm.stage.open().await?;
-    let given = [("role", "web-app"), ("ip", "198.51.100.7")];
-    firm.stage.plan("security-breach", &given).await?;
-    let _daemon = firm.stage.start().await?;
-    let said = firm.stage.ok(&["declare", "SECURITY", "web-app is used from elsewhere"]).await?;
-    let incident = said.split_whitespace().next().context("the incident")?;
-    pager.wait_for(SOON, "used from elsewhere").await?;
+    firm.example.write_config().await?;
+    let parameters = [("role", "web-app"), ("ip", "198.51.100.7")];
+    firm.example.dry_run("security-breach", &parameters).await?;
+    let _daemon = firm.example.start().await?;
+    let stdout = firm.example.run_ok(&["declare", "SECURITY", "web-app is used from elsewhere"]).await?;
+    let incident = stdout.split_whitespace().next().context("the incident")?;
+    pager.wait_for(TIMEOUT, "used from elsewhere").await?;
 
-    let ended = firm.stage.execute_with("security-breach", &given, &["--incident", incident]).await?;
-    all_done_but(&ended, &[])?;
-    assert_eq!(asked(&ended), ["assess", "isolate", "revoke-others"]);
-    session.wait_exit(SOON).await?;
+    let finished = firm.example.execute_with("security-breach", &parameters, &["--incident", incident]).await?;
+    assert_done_except(&finished, &[])?;
+    assert_eq!(prompted_steps(&finished), ["assess", "isolate", "revoke-others"]);
+    session.wait_exit(TIMEOUT).await?;
     assert_eq!(psql(&firm.db1.url(), sessions)?, "0");
-    let refused = psql(&theirs, "SELECT 1").expect_err("the role may log in");
+    let refused = psql(&attacker_url, "SELECT 1").expect_err("the role may log in");
     ensure!(refused.to_string().contains("not permitted to log in"), "{refused}");
-    let ran = firm.ran()?;
+    let invocations = firm.take_invocations()?;
     for host in ["lb", "backup-server"] {
         let blocked = format!("{host}.production-server.com sudo ip route replace blackhole 198.51.100.7");
-        ensure!(ran.iter().any(|line| line.ends_with(&blocked)), "{ran:?}");
+        ensure!(invocations.iter().any(|line| line.ends_with(&blocked)), "{invocations:?}");
     }
-    ensure!(ran.contains(&"check-unauthorized.sh".to_owned()), "{ran:?}");
-    assert_eq!(firm.log(&ended, "access")?.trim(), "17 logins from elsewhere");
-    ensure!(firm.log(&ended, "changes")?.contains("a recent change"));
-    firm.log(&ended, "logs.database")?;
-    let left = firm.stage.ok(&["follow-up", "list"]).await?;
-    ensure!(left.contains("72 hours"), "{left}");
-    firm.stage.ok(&["close", incident]).await.map(drop)
+    ensure!(invocations.contains(&"check-unauthorized.sh".to_owned()), "{invocations:?}");
+    assert_eq!(firm.job_log(&finished, "access")?.trim(), "17 logins from elsewhere");
+    ensure!(firm.job_log(&finished, "changes")?.contains("a recent change"));
+    firm.job_log(&finished, "logs.database")?;
+    let follow_ups = firm.example.run_ok(&["follow-up", "list"]).await?;
+    ensure!(follow_ups.contains("72 hours"), "{follow_ups}");
+    firm.example.run_ok(&["close", incident]).await.map(drop)
 }
 
 /// Scenario 5.
 #[tokio::test]
 #[ignore = "make faults"]
 async fn everything_is_rebuilt_elsewhere() -> Result<()> {
-    let mut firm = Firm::open().await?;
-    firm.stage.open().await?;
-    let _daemon = firm.stage.start().await?;
+    let mut firm = Firm::start().await?;
+    firm.example.write_config().await?;
+    let _daemon = firm.example.start().await?;
     firm.db1.kill9();
-    firm.site.set(Some(Answer::status(503)));
+    firm.site.set(Some(MockResponse::status(503)));
     let balancer = firm.balancer.take().context("the load balancer")?.address().to_owned();
-    let (dns, site, url) = (&firm.dns, &firm.site, firm.stage.path("/etc/failoverd/database.url"));
-    let new = named(&firm.db2, "firm");
+    let (dns, site, url) = (&firm.dns, &firm.site, firm.example.path("/etc/failoverd/database.url"));
+    let new = database_url(&firm.db2, "firm");
     let moved = async {
-        leads_to(dns, "production-server.com", "A", "203.0.113.20").await?;
+        wait_for_dns(dns, "production-server.com", "A", "203.0.113.20").await?;
         site.set(None);
         std::fs::write(&url, &new)?;
-        // What a person has set up in the place of the lost one.
+        // An operator has replaced the lost load balancer.
         anyhow::Ok(TcpListener::bind(&balancer).await?)
     };
-    let (ended, moved) = tokio::join!(firm.stage.approve("infrastructure-lost"), moved);
+    let (finished, moved) = tokio::join!(firm.example.approve("infrastructure-lost"), moved);
     let _balancer = moved?;
-    let ended = ended?;
+    let finished = finished?;
     let mut others = vec![("database.replay", Skipped), ("stop-old", Failed)];
-    // The run does not wait for these: it may be over before they are answered.
-    let left = ["integrations", "new-backup"];
-    others.extend(left.iter().filter(|task| !ended.asked.contains(**task)).map(|task| (*task, Parked)));
-    all_done_but(&ended, &others)?;
-    let asked: Vec<&str> = asked(&ended).into_iter().filter(|step| !left.contains(step)).collect();
-    assert_eq!(asked, ["certificates", "load-balancers", "lost"]);
+    // The run does not wait for these tasks, so it may finish before they are done.
+    let open_tasks = ["integrations", "new-backup"];
+    others.extend(open_tasks.iter().filter(|task| !finished.prompted.contains(**task)).map(|task| (*task, Parked)));
+    assert_done_except(&finished, &others)?;
+    let prompted: Vec<&str> = prompted_steps(&finished).into_iter().filter(|step| !open_tasks.contains(step)).collect();
+    assert_eq!(prompted, ["certificates", "load-balancers", "lost"]);
     assert_eq!(psql(&new, COUNTS)?, "1000 500");
     assert_eq!(firm.dns.dig("db.production-server.com", "CNAME").await?, ["localhost."]);
-    let clone = firm.stage.path("/var/lib/failoverd/rebuild");
-    let pnpm = |what: &str| format!("pnpm.sh --dir {} {what}", clone.display());
-    let mut wanted = firm.used();
-    wanted.extend([pnpm("build"), pnpm("install"), pnpm("test")]);
-    wanted.extend(["emergency-deploy.sh", "failover.sh"].map(str::to_owned));
-    wanted.sort();
-    assert_eq!(firm.ran()?, wanted);
+    let clone = firm.example.path("/var/lib/failoverd/rebuild");
+    let pnpm = |subcommand: &str| format!("pnpm.sh --dir {} {subcommand}", clone.display());
+    let mut expected = firm.switchover_invocations();
+    expected.extend([pnpm("build"), pnpm("install"), pnpm("test")]);
+    expected.extend(["emergency-deploy.sh", "failover.sh"].map(str::to_owned));
+    expected.sort();
+    assert_eq!(firm.take_invocations()?, expected);
     ensure!(clone.join(".git").exists(), "no clone");
-    firm.is_over_for_clients().await
+    firm.wait_for_resolved().await
 }
 
-/// The critical alerts that a real Prometheus measures.
+/// The critical alerts, measured by a real Prometheus.
 #[tokio::test]
 #[ignore = "make faults"]
-async fn a_full_disk_alerts_and_nothing_is_done() -> Result<()> {
-    let mut firm = Firm::open().await?;
-    firm.stage.open().await?;
-    let _daemon = firm.stage.start().await?;
-    firm.servers.set_path("/metrics", Some(disk(95)));
-    eventually(SOON, "the chat to be told of the disk", async || {
-        ensure!(firm.slack_was_told("resources"), "not yet");
+async fn full_disk_only_alerts() -> Result<()> {
+    let mut firm = Firm::start().await?;
+    firm.example.write_config().await?;
+    let _daemon = firm.example.start().await?;
+    firm.servers.set_path("/metrics", Some(disk_metrics(95)));
+    eventually(TIMEOUT, "the chat to be told of the disk", async || {
+        ensure!(firm.slack_received("resources"), "not yet");
         Ok(())
     })
     .await?;
-    let status = firm.stage.sees("the disk", |status| {
+    let status = firm.example.wait_for_status("the disk", |status| {
         status.probes.iter().any(|probe| probe.name.as_str() == "disk" && !probe.why.is_empty())
     });
     let status = status.await?;

@@ -1,5 +1,4 @@
-//! Each example of a runbook, carried out: its own text, with real counterparts in the place of the
-//! outside world.
+//! Runs each example runbook from its own configuration, with real local servers in place of the external systems.
 
 mod atlantic;
 mod corporate_intel;

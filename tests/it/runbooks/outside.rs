@@ -1,5 +1,5 @@
-//! What prepares the counterparts of a runbook, and what looks at them afterwards: psql, pg_dump,
-//! kubectl and the AWS CLI, and stand-ins for the controllers that no test can have.
+//! Helpers that set up and inspect a runbook's external systems: psql, pg_dump, kubectl, the AWS CLI, and test doubles
+//! for controllers that cannot run here.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -14,17 +14,17 @@ use kube::core::{ApiResource, DynamicObject};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
-use super::stage::Stage;
+use super::stage::ExampleEnv;
 use crate::fleet::child::command;
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
 use crate::fleet::moto::Moto;
 use crate::fleet::postgres::bin_dir;
 use crate::fleet::venv_bin;
 
-/// How often a stand-in looks for work.
-const LOOK: Duration = Duration::from_millis(50);
+/// Interval at which a test double polls for work.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What `psql` prints.
+/// Runs a statement with `psql` and returns its output.
 pub fn psql(url: &str, statement: &str) -> Result<String> {
     let mut psql = command(bin_dir().join("psql"));
     let output = psql.args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-c", statement]).arg(url).output()?;
@@ -32,48 +32,48 @@ pub fn psql(url: &str, statement: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// The same server, another database.
-pub fn database(url: &str, name: &str) -> String {
+/// Returns the URL of another database on the same server.
+pub fn database_url(url: &str, name: &str) -> String {
     url.replace("/postgres?", &format!("/{name}?"))
 }
 
-/// What `redis-cli` prints.
-pub fn redis_cli(url: &str, words: &[&str]) -> Result<String> {
-    let output = command("redis-cli").args(["--no-auth-warning", "-u", url]).args(words).output()?;
+/// Runs `redis-cli` and returns its output.
+pub fn redis_cli(url: &str, args: &[&str]) -> Result<String> {
+    let output = command("redis-cli").args(["--no-auth-warning", "-u", url]).args(args).output()?;
     ensure!(output.status.success(), "redis-cli: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// A dump of a database, as a backup in S3.
-pub async fn backed_up(moto: &Moto, url: &str, region: &str, bucket: &str, key: &str) -> Result<()> {
+/// Uploads a dump of a database to S3 as a backup.
+pub async fn upload_backup(moto: &Moto, url: &str, region: &str, bucket: &str, key: &str) -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     let mut pg_dump = command(bin_dir().join("pg_dump"));
     let output = pg_dump.args(["-F", "custom", "-f"]).arg(file.path()).args(["-d", url]).output()?;
     ensure!(output.status.success(), "pg_dump: {}", String::from_utf8_lossy(&output.stderr));
-    stored(moto, file.path(), region, bucket, key).await
+    upload_object(moto, file.path(), region, bucket, key).await
 }
 
-/// A file as an object in S3.
-pub async fn stored(moto: &Moto, file: &Path, region: &str, bucket: &str, key: &str) -> Result<()> {
-    let place = format!("LocationConstraint={region}");
+/// Creates a bucket and uploads a file to it.
+pub async fn upload_object(moto: &Moto, file: &Path, region: &str, bucket: &str, key: &str) -> Result<()> {
+    let location = format!("LocationConstraint={region}");
     let mut create = vec!["s3api", "create-bucket", "--bucket", bucket];
     if region != "us-east-1" {
-        create.extend(["--create-bucket-configuration", &place]);
+        create.extend(["--create-bucket-configuration", &location]);
     }
     moto.cli(region, &create).await?;
     let body = file.display().to_string();
     moto.cli(region, &["s3api", "put-object", "--bucket", bucket, "--key", key, "--body", &body]).await.map(drop)
 }
 
-/// A script of the example's, in the place where it stands there.
-pub fn script(stage: &Stage, path: &str, text: &str) -> Result<PathBuf> {
-    let own = stage.file(path, text)?;
-    std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o755))?;
-    Ok(own)
+/// Installs an executable script at a path that the example names.
+pub fn install_script(example: &ExampleEnv, path: &str, text: &str) -> Result<PathBuf> {
+    let script_path = example.write_file(path, text)?;
+    std::fs::set_permissions(&script_path, std::fs::Permissions::from_mode(0o755))?;
+    Ok(script_path)
 }
 
-/// The AWS CLI as a script that reaches the API of the test: a program that failoverd starts has none
-/// of its environment.
+/// Returns a wrapper script that points the AWS CLI at the test's API. Programs that failoverd starts do not inherit
+/// its environment.
 pub fn aws_cli(moto: &Moto) -> Result<String> {
     let mut text = "#!/bin/sh\nexport AWS_MAX_ATTEMPTS=1 AWS_PAGER=\n".to_owned();
     for (name, value) in moto.env() {
@@ -83,7 +83,7 @@ pub fn aws_cli(moto: &Moto) -> Result<String> {
     Ok(text + &format!("exec '{}' --endpoint-url '{endpoint}' \"$@\"\n", aws.display()))
 }
 
-/// What kubectl prints; `input` is on its standard input.
+/// Runs kubectl with `input` on its standard input and returns its output.
 pub async fn kubectl(kube: &Kube, arguments: &str, input: &str) -> Result<String> {
     let mut child = tokio::process::Command::new("kubectl")
         .arg("--kubeconfig")
@@ -102,35 +102,35 @@ pub async fn kubectl(kube: &Kube, arguments: &str, input: &str) -> Result<String
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
-/// What kubectl shows at a JSON path.
-pub async fn shows(kube: &Kube, arguments: &str, path: &str) -> Result<String> {
+/// Returns kubectl's output for a JSON path.
+pub async fn jsonpath(kube: &Kube, arguments: &str, path: &str) -> Result<String> {
     kubectl(kube, &format!("{arguments} -o jsonpath={{{path}}}"), "").await
 }
 
-/// A key of a Secret, as the pods read it.
-pub async fn secret(kube: &Kube, namespace: &str, name: &str, key: &str) -> Result<String> {
+/// Returns the decoded value of a key in a Secret.
+pub async fn read_secret(kube: &Kube, namespace: &str, name: &str, key: &str) -> Result<String> {
     let template = format!("-n {namespace} get secret {name} -o go-template={{{{.data.{key}|base64decode}}}}");
     kubectl(kube, &template, "").await
 }
 
-/// The kubeconfig of a server under another context's name, for programs that read one themselves.
+/// Returns a server's kubeconfig under another context name, for programs that read one themselves.
 pub fn kubeconfig(kube: &Kube, context: &str) -> Result<String> {
     Ok(std::fs::read_to_string(kube.kubeconfig())?.replace(BACKUP_CONTEXT, context))
 }
 
-/// A Service with an address behind it; no controller of the test would write that.
-pub async fn service(kube: &Kube, namespace: &str, name: &str) -> Result<()> {
+/// Creates a Service and its Endpoints, because no controller runs to create them.
+pub async fn create_service(kube: &Kube, namespace: &str, name: &str) -> Result<()> {
     let metadata = json!({ "name": name, "namespace": namespace });
     let service = json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata,
         "spec": { "selector": { "app": name }, "ports": [{ "port": 80, "protocol": "TCP" }] } });
     let endpoints = json!({ "apiVersion": "v1", "kind": "Endpoints", "metadata": metadata,
         "subsets": [{ "addresses": [{ "ip": "192.0.2.1" }], "ports": [{ "port": 80 }] }] });
-    let both = json!({ "apiVersion": "v1", "kind": "List", "items": [service, endpoints] });
-    kubectl(kube, "apply -f -", &both.to_string()).await.map(drop)
+    let list = json!({ "apiVersion": "v1", "kind": "List", "items": [service, endpoints] });
+    kubectl(kube, "apply -f -", &list.to_string()).await.map(drop)
 }
 
-/// A node that is Ready. No kubelet and no controller looks after it.
-pub async fn node(kube: &Kube, name: &str, labels: Value) -> Result<()> {
+/// Creates a Ready node that no kubelet or controller manages.
+pub async fn create_node(kube: &Kube, name: &str, labels: Value) -> Result<()> {
     let node =
         json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "labels": labels } }).to_string();
     kubectl(kube, "create -f -", &node).await?;
@@ -141,10 +141,10 @@ pub async fn node(kube: &Kube, name: &str, labels: Value) -> Result<()> {
     Ok(())
 }
 
-/// Work that goes on beside the test, until it is dropped.
-pub struct Beside(tokio::task::JoinHandle<()>);
+/// A background task that is aborted on drop.
+pub struct BackgroundTask(tokio::task::JoinHandle<()>);
 
-impl Drop for Beside {
+impl Drop for BackgroundTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -160,9 +160,9 @@ fn velero_kind(kind: &str, plural: &str) -> ApiResource {
     }
 }
 
-/// Velero's resources, and a stand-in for its controller: each Restore completes, and restores nothing.
-/// Velero itself cannot run here.
-pub async fn velero(kube: &Kube) -> Result<Beside> {
+/// Installs Velero's CRDs and starts a test double of its controller, because Velero cannot run here. Each Restore
+/// completes without restoring anything.
+pub async fn start_velero(kube: &Kube) -> Result<BackgroundTask> {
     for (kind, plural) in [("Backup", "backups"), ("Restore", "restores")] {
         let definition = json!({
             "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
@@ -175,51 +175,57 @@ pub async fn velero(kube: &Kube) -> Result<Beside> {
             },
         });
         kubectl(kube, "create -f -", &definition.to_string()).await?;
-        kube.wait_listed("velero.io/v1", plural).await?;
+        kube.wait_until_listable("velero.io/v1", plural).await?;
     }
     kubectl(kube, "create namespace velero", "").await?;
     let client = kube.client(BACKUP_CONTEXT).await?;
     let restores: Api<DynamicObject> = Api::namespaced_with(client, "velero", &velero_kind("Restore", "restores"));
-    Ok(Beside(tokio::spawn(async move {
+    Ok(BackgroundTask(tokio::spawn(async move {
         loop {
-            // What cannot be read or written now can be at the next look.
-            let found = restores.list(&ListParams::default()).await.map(|list| list.items).unwrap_or_default();
-            for restore in found.iter().filter(|restore| restore.data.pointer("/status/phase").is_none()) {
+            // Errors are retried at the next poll.
+            let items = restores.list(&ListParams::default()).await.map(|list| list.items).unwrap_or_default();
+            for restore in items.iter().filter(|restore| restore.data.pointer("/status/phase").is_none()) {
                 let done = Patch::Merge(json!({ "status": { "phase": "Completed" } }));
                 let name = restore.metadata.name.as_deref().unwrap_or_default();
                 let _ = restores.patch(name, &PatchParams::default(), &done).await;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     })))
 }
 
-/// A Backup of a schedule.
-pub async fn velero_backup(kube: &Kube, name: &str, schedule: &str, phase: &str, begun: &str) -> Result<()> {
+/// Creates a Velero Backup that belongs to a schedule.
+pub async fn create_velero_backup(
+    kube: &Kube,
+    name: &str,
+    schedule: &str,
+    phase: &str,
+    started_at: &str,
+) -> Result<()> {
     let backup = json!({
         "apiVersion": "velero.io/v1", "kind": "Backup",
         "metadata": { "name": name, "namespace": "velero", "labels": { "velero.io/schedule-name": schedule } },
-        "spec": {}, "status": { "phase": phase, "startTimestamp": begun },
+        "spec": {}, "status": { "phase": phase, "startTimestamp": started_at },
     });
     kubectl(kube, "create -f -", &backup.to_string()).await.map(drop)
 }
 
-/// The Backups that were restored, sorted.
-pub async fn restored(kube: &Kube) -> Result<Vec<String>> {
-    let names = shows(kube, "-n velero get restores.velero.io", ".items[*].spec.backupName").await?;
+/// Returns the sorted names of the Backups that were restored.
+pub async fn restored_backups(kube: &Kube) -> Result<Vec<String>> {
+    let names = jsonpath(kube, "-n velero get restores.velero.io", ".items[*].spec.backupName").await?;
     let mut names: Vec<String> = names.split_whitespace().map(str::to_owned).collect();
     names.sort();
     Ok(names)
 }
 
-/// A CronJob, and a stand-in for the container of its Jobs: `work` is what it does, and it succeeds.
-pub async fn cron_job(
+/// Creates a CronJob and starts a test double of its Jobs' container, which runs `work` and reports the result.
+pub async fn start_cron_job(
     kube: &Kube,
     namespace: &str,
     name: &str,
     work: impl Fn() -> Result<()> + Send + 'static,
-) -> Result<Beside> {
-    // 1.20 serves CronJobs as a beta only; the step finds that out by itself.
+) -> Result<BackgroundTask> {
+    // Kubernetes 1.20 serves CronJobs only as a beta API. The step discovers the version itself.
     let api_version = kube.api_version("batch", "cronjobs").await?;
     let cron_job = json!({
         "apiVersion": api_version, "kind": "CronJob", "metadata": { "name": name, "namespace": namespace },
@@ -230,27 +236,27 @@ pub async fn cron_job(
     });
     kubectl(kube, "create -f -", &cron_job.to_string()).await?;
     let pods: Api<Pod> = Api::namespaced(kube.client(BACKUP_CONTEXT).await?, namespace);
-    Ok(Beside(tokio::spawn(async move {
+    Ok(BackgroundTask(tokio::spawn(async move {
         loop {
-            let of_jobs = ListParams::default().labels("job-name").fields("status.phase=Running");
-            for pod in pods.list(&of_jobs).await.map(|list| list.items).unwrap_or_default() {
+            let job_pods = ListParams::default().labels("job-name").fields("status.phase=Running");
+            for pod in pods.list(&job_pods).await.map(|list| list.items).unwrap_or_default() {
                 let phase = if work().is_ok() { "Succeeded" } else { "Failed" };
                 let done = Patch::Merge(json!({ "status": { "phase": phase } }));
                 let name = pod.metadata.name.as_deref().unwrap_or_default();
                 let _ = pods.patch_status(name, &PatchParams::default(), &done).await;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     })))
 }
 
-/// The first thing that is told as JSON at a place, of each of these requests.
-pub fn told(app: &crate::fleet::http_app::LocalApp, key: &str) -> Result<Vec<String>> {
-    let seen = app.seen();
-    let bodies = seen.iter().filter(|seen| !seen.body.is_empty());
+/// Returns the string at `key` in the JSON body of each request that `app` received.
+pub fn received_values(app: &crate::fleet::http_app::LocalApp, key: &str) -> Result<Vec<String>> {
+    let requests = app.recorded_requests();
+    let bodies = requests.iter().filter(|requests| !requests.body.is_empty());
     bodies
-        .map(|seen| {
-            let body: Value = serde_json::from_str(&seen.body)?;
+        .map(|requests| {
+            let body: Value = serde_json::from_str(&requests.body)?;
             Ok(body[key].as_str().with_context(|| format!("no {key} in {body}"))?.to_owned())
         })
         .collect()

@@ -1,14 +1,15 @@
-//! Asking a person: until when, bound to what, and what follows from the answer or from none.
+//! Approval requests: their deadline, their binding to a plan and epoch, and the effect of a response or of none.
 
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
-use crate::desk::Desk;
+use crate::desk::Harness;
 use crate::settings::*;
 
-/// RTO 120 s and a plan of 30 s × 120 %: the last moment to decide is 84 s after the outage began.
-fn asking(on_no_answer: OnNoAnswer) -> Settings {
-    with(|s| {
+/// Returns settings with an RTO of 120 s and a plan of 30 s × 120 %, so the decision deadline is 84 s after the outage
+/// starts.
+fn approval_settings(on_no_answer: OnNoAnswer) -> Settings {
+    settings_with(|s| {
         s.scenarios[0].mode = Mode::Approve;
         s.scenarios[0].on_no_answer = on_no_answer;
         s.scenarios[0].rto = HumanDuration::secs(120);
@@ -19,104 +20,107 @@ fn asking(on_no_answer: OnNoAnswer) -> Settings {
     })
 }
 
-fn approve(desk: &Desk) -> Command {
-    Command::Approve { incident: desk.incident(), plan_hash: None, epoch: None, allow_data_loss: None }
+fn approve(harness: &Harness) -> Command {
+    Command::Approve { incident: harness.incident(), plan_hash: None, epoch: None, allow_data_loss: None }
 }
 
 #[test]
-fn nobody_answers_and_it_fails_over_at_the_last_moment_to_decide() {
-    let mut desk = Desk::in_outage(asking(OnNoAnswer::Failover), 20);
-    assert_eq!(desk.decision(), "ask_approval");
-    assert_eq!(desk.notices_of(NoticeKind::ApprovalAsked).len(), 1);
-    desk.run_for(63);
-    assert!(desk.runs().is_empty(), "83 s after the outage began");
-    desk.run_for(3);
-    assert_eq!(desk.run().trigger, Trigger::NoAnswer);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    assert_eq!(desk.notices_of(NoticeKind::ApprovalAsked).len(), 1, "asked once");
+fn unanswered_request_fails_over_at_decision_deadline() {
+    let mut harness = Harness::in_outage(approval_settings(OnNoAnswer::Failover), 20);
+    assert_eq!(harness.decision(), "ask_approval");
+    assert_eq!(harness.notices_of(NoticeKind::ApprovalAsked).len(), 1);
+    harness.run_for(63);
+    assert!(harness.runs().is_empty(), "83 s after the outage began");
+    harness.run_for(3);
+    assert_eq!(harness.latest_run().trigger, Trigger::NoAnswer);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    assert_eq!(harness.notices_of(NoticeKind::ApprovalAsked).len(), 1, "asked once");
 }
 
 #[test]
-fn nobody_answers_and_it_holds_until_somebody_does() {
-    let mut desk = Desk::in_outage(asking(OnNoAnswer::Hold), 100);
-    assert_eq!(desk.decision(), "hold:no_answer");
-    desk.run_for(60);
-    assert!(desk.runs().is_empty());
-    desk.command(approve(&desk)).unwrap();
-    desk.run_for(1);
-    assert_eq!(desk.run().trigger, Trigger::Approved { by: "ann".into(), allow_data_loss: None, without_quorum: None });
-    assert_eq!(desk.result(), Some(RunResult::Done));
+fn unanswered_request_holds_until_approved() {
+    let mut harness = Harness::in_outage(approval_settings(OnNoAnswer::Hold), 100);
+    assert_eq!(harness.decision(), "hold:no_answer");
+    harness.run_for(60);
+    assert!(harness.runs().is_empty());
+    harness.command(approve(&harness)).unwrap();
+    harness.run_for(1);
+    assert_eq!(
+        harness.latest_run().trigger,
+        Trigger::Approved { by: "ann".into(), allow_data_loss: None, without_quorum: None }
+    );
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn an_approval_is_acted_upon_at_once() {
-    let mut desk = Desk::in_outage(asking(OnNoAnswer::Hold), 20);
-    let answer = desk.command(approve(&desk)).unwrap();
-    assert_eq!(answer.run.as_ref(), Some(&desk.run().id));
-    assert_eq!(desk.result(), Some(RunResult::Done));
+fn approval_starts_run_immediately() {
+    let mut harness = Harness::in_outage(approval_settings(OnNoAnswer::Hold), 20);
+    let answer = harness.command(approve(&harness)).unwrap();
+    assert_eq!(answer.run.as_ref(), Some(&harness.latest_run().id));
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn an_approval_before_the_confirmation_waits_for_it() {
-    let mut desk = Desk::in_outage(asking(OnNoAnswer::Hold), 5);
-    let answer = desk.command(approve(&desk)).unwrap();
+fn early_approval_waits_for_confirmation() {
+    let mut harness = Harness::in_outage(approval_settings(OnNoAnswer::Hold), 5);
+    let answer = harness.command(approve(&harness)).unwrap();
     assert!(answer.run.is_none() && answer.text.contains("confirming"), "{}", answer.text);
-    desk.run_for(5);
-    assert!(desk.runs().is_empty());
-    desk.run_for(6);
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    harness.run_for(5);
+    assert!(harness.runs().is_empty());
+    harness.run_for(6);
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn denied_until_approved_after_all() {
+fn denial_holds_until_later_approval() {
     for mode in [Mode::Approve, Mode::Auto] {
-        let mut settings = asking(OnNoAnswer::Failover);
+        let mut settings = approval_settings(OnNoAnswer::Failover);
         settings.scenarios[0].mode = mode;
-        let mut desk = Desk::in_outage(settings, 8);
-        desk.command(Command::Deny { incident: desk.incident() }).unwrap();
-        desk.run_for(200);
-        assert_eq!(desk.decision(), "hold:denied", "{mode}");
-        assert!(desk.runs().is_empty(), "{mode}");
-        desk.command(approve(&desk)).unwrap();
-        desk.run_for(1);
-        assert_eq!(desk.result(), Some(RunResult::Done), "{mode}");
+        let mut harness = Harness::in_outage(settings, 8);
+        harness.command(Command::Deny { incident: harness.incident() }).unwrap();
+        harness.run_for(200);
+        assert_eq!(harness.decision(), "hold:denied", "{mode}");
+        assert!(harness.runs().is_empty(), "{mode}");
+        harness.command(approve(&harness)).unwrap();
+        harness.run_for(1);
+        assert_eq!(harness.result(), Some(RunResult::Done), "{mode}");
     }
 }
 
 #[test]
-fn an_approval_of_another_plan_is_refused() {
-    let mut desk = Desk::in_outage(asking(OnNoAnswer::Hold), 20);
-    let shown = small_plan("regional", "other", EffectKind::Call).hash();
+fn approval_with_wrong_plan_hash_is_refused() {
+    let mut harness = Harness::in_outage(approval_settings(OnNoAnswer::Hold), 20);
+    let other_hash = small_plan("regional", "other", EffectKind::Call).hash();
     let approve = |hash| Command::Approve {
-        incident: desk.incident(),
+        incident: harness.incident(),
         plan_hash: Some(hash),
         epoch: None,
         allow_data_loss: None,
     };
-    let (wrong, right) = (approve(shown), approve(desk.brain.settings().plans[0].hash()));
-    assert_eq!(desk.command(wrong).unwrap_err().code, "guard");
-    assert!(desk.runs().is_empty());
-    desk.command(right).unwrap();
-    assert_eq!(desk.runs().len(), 1);
+    let (mismatched, matching) = (approve(other_hash), approve(harness.engine.settings().plans[0].hash()));
+    assert_eq!(harness.command(mismatched).unwrap_err().code, "guard");
+    assert!(harness.runs().is_empty());
+    harness.command(matching).unwrap();
+    assert_eq!(harness.runs().len(), 1);
 }
 
 #[test]
-fn an_approval_is_worth_nothing_once_the_plan_is_another_one() {
-    let mut desk = Desk::in_outage(asking(OnNoAnswer::Hold), 5);
-    desk.command(approve(&desk)).unwrap();
-    let mut changed = asking(OnNoAnswer::Hold);
+fn plan_change_invalidates_approval() {
+    let mut harness = Harness::in_outage(approval_settings(OnNoAnswer::Hold), 5);
+    harness.command(approve(&harness)).unwrap();
+    let mut changed = approval_settings(OnNoAnswer::Hold);
     changed.plans[0].steps.pop();
-    desk.reload(changed);
-    desk.run_for(30);
-    assert!(desk.runs().is_empty(), "the answer was given for another plan");
-    assert_eq!(desk.decision(), "ask_approval");
-    assert_eq!(desk.notices_of(NoticeKind::ApprovalAsked).len(), 1, "and so it is asked for the new one");
+    harness.reload(changed);
+    harness.run_for(30);
+    assert!(harness.runs().is_empty(), "the answer was given for another plan");
+    assert_eq!(harness.decision(), "ask_approval");
+    assert_eq!(harness.notices_of(NoticeKind::ApprovalAsked).len(), 1, "and so it is asked for the new one");
 }
 
-/// The same, and another scenario that changes nothing of this one but the epoch.
-fn asking_beside_another() -> Settings {
-    with(|s| {
-        *s = asking(OnNoAnswer::Hold);
+/// Adds a second scenario whose runs affect the first only by advancing the epoch.
+fn settings_with_second_scenario() -> Settings {
+    settings_with(|s| {
+        *s = approval_settings(OnNoAnswer::Hold);
         s.cool_down = HumanDuration::ZERO;
         s.scenarios.push(scenario("other", down("standby"), "other"));
         s.scenarios[1].requires.clear();
@@ -124,175 +128,187 @@ fn asking_beside_another() -> Settings {
     })
 }
 
-fn the_other_runs(desk: &mut Desk) {
-    desk.command(Command::Failover { scenario: "other".into(), allow_data_loss: Some(HumanDuration::secs(9)) })
+fn run_second_scenario(harness: &mut Harness) {
+    harness
+        .command(Command::Failover { scenario: "other".into(), allow_data_loss: Some(HumanDuration::secs(9)) })
         .unwrap();
-    assert_eq!(desk.run().scenario.as_str(), "other");
+    assert_eq!(harness.latest_run().scenario.as_str(), "other");
 }
 
 #[test]
-fn who_is_asked_is_asked_again_once_it_is_for_something_else() {
-    let mut another_plan = asking_beside_another();
+fn request_is_resent_when_plan_or_epoch_changes() {
+    let mut another_plan = settings_with_second_scenario();
     another_plan.plans[0].steps.pop();
-    for plan in [true, false] {
-        let mut desk = Desk::in_outage(asking_beside_another(), 20);
-        let asked = |desk: &Desk| desk.notices_of(NoticeKind::ApprovalAsked).len();
-        assert_eq!((desk.decision().as_str(), asked(&desk)), ("ask_approval", 1));
-        if plan {
-            desk.reload(another_plan.clone());
+    for change_plan in [true, false] {
+        let mut harness = Harness::in_outage(settings_with_second_scenario(), 20);
+        let request_count = |harness: &Harness| harness.notices_of(NoticeKind::ApprovalAsked).len();
+        assert_eq!((harness.decision().as_str(), request_count(&harness)), ("ask_approval", 1));
+        if change_plan {
+            harness.reload(another_plan.clone());
         } else {
-            the_other_runs(&mut desk);
+            run_second_scenario(&mut harness);
         }
-        desk.run_for(5);
-        assert_eq!((desk.decision().as_str(), asked(&desk)), ("ask_approval", 2), "another plan: {plan}, else epoch");
-        // The run of another scenario is no answer to this question.
-        desk.command(approve(&desk)).unwrap();
+        harness.run_for(5);
+        assert_eq!(
+            (harness.decision().as_str(), request_count(&harness)),
+            ("ask_approval", 2),
+            "another plan: {change_plan}, else epoch"
+        );
+        // A run of another scenario does not resolve this approval request.
+        harness.command(approve(&harness)).unwrap();
     }
 }
 
 #[test]
-fn the_question_names_the_plan_and_what_comes_of_no_answer() {
-    for (otherwise, said) in [
+fn request_names_plan_and_timeout_behavior() {
+    for (on_no_answer, expected_suffix) in [
         (OnNoAnswer::Failover, "No answer: the plan is carried out."),
         (OnNoAnswer::Hold, "No answer: nothing is done."),
     ] {
-        let desk = Desk::in_outage(asking(otherwise), 20);
-        let asked = &desk.notices_of(NoticeKind::ApprovalAsked)[0];
-        let (subject, body) = (&asked.subject, &asked.body);
+        let harness = Harness::in_outage(approval_settings(on_no_answer), 20);
+        let request = &harness.notices_of(NoticeKind::ApprovalAsked)[0];
+        let (subject, body) = (&request.subject, &request.body);
         assert!(
-            subject.contains(" down since ") && subject.contains("? Answer by ") && subject.ends_with(said),
+            subject.contains(" down since ") && subject.contains("? Answer by ") && subject.ends_with(expected_suffix),
             "{subject}"
         );
         assert!(body.contains("\nplan regional ("), "{body}");
     }
 }
 
-/// A report shows what was foreseen when something could be done about it; a hold foresees nothing.
+/// Reports show the forecast from the time when an action was possible. A hold has no forecast.
 #[test]
-fn only_a_decision_to_do_something_is_written_down_with_what_it_foresees() {
-    let desk = Desk::in_outage(asking(OnNoAnswer::Failover), 100);
-    let decided = desk.durable.iter().filter_map(|record| match &record.entry {
+fn hold_decisions_are_journaled_without_forecast() {
+    let harness = Harness::in_outage(approval_settings(OnNoAnswer::Failover), 100);
+    let decisions = harness.durable.iter().filter_map(|record| match &record.entry {
         Entry::Decided { decision, outlook, .. } => Some((decision, outlook)),
         _ => None,
     });
-    let (holds, others): (Vec<_>, Vec<_>) = decided.partition(|(decision, _)| matches!(decision, Decision::Hold(_)));
+    let (holds, others): (Vec<_>, Vec<_>) = decisions.partition(|(decision, _)| matches!(decision, Decision::Hold(_)));
     assert!(!holds.is_empty() && holds.iter().all(|(_, outlook)| outlook.is_none()), "{holds:?}");
     assert!(others.len() == 2 && others.iter().all(|(_, outlook)| outlook.is_some()), "{others:?}");
 }
 
 #[test]
-fn an_approval_is_worth_nothing_under_another_epoch() {
-    let mut desk = Desk::in_outage(asking_beside_another(), 5);
-    desk.command(approve(&desk)).unwrap();
-    the_other_runs(&mut desk);
-    desk.run_for(30);
-    assert_eq!((desk.decision().as_str(), desk.runs().len()), ("ask_approval", 1));
+fn epoch_change_invalidates_approval() {
+    let mut harness = Harness::in_outage(settings_with_second_scenario(), 5);
+    harness.command(approve(&harness)).unwrap();
+    run_second_scenario(&mut harness);
+    harness.run_for(30);
+    assert_eq!((harness.decision().as_str(), harness.runs().len()), ("ask_approval", 1));
 }
 
 #[test]
-fn an_old_approval_is_not_valid_any_more() {
-    let mut desk = Desk::settled(with(|s| {
-        *s = asking(OnNoAnswer::Hold);
+fn approval_expires() {
+    let mut harness = Harness::settled(settings_with(|s| {
+        *s = approval_settings(OnNoAnswer::Hold);
         s.scenarios[0].rto = HumanDuration::secs(3600);
     }));
-    desk.outage();
-    desk.see("standby", bad());
-    desk.run_for(20);
-    desk.command(approve(&desk)).unwrap();
-    desk.run_for(601);
-    desk.see("standby", cut_off());
-    desk.run_for(10);
-    assert_eq!((desk.decision().as_str(), desk.runs().len()), ("ask_approval", 0));
+    harness.start_outage();
+    harness.set_observation("standby", failing_probe());
+    harness.run_for(20);
+    harness.command(approve(&harness)).unwrap();
+    harness.run_for(601);
+    harness.set_observation("standby", disconnected_standby());
+    harness.run_for(10);
+    assert_eq!((harness.decision().as_str(), harness.runs().len()), ("ask_approval", 0));
 }
 
 #[test]
-fn no_answer_is_taken_while_the_run_that_it_asks_for_is_active() {
-    let mut desk = Desk::settled(asking(OnNoAnswer::Hold));
-    desk.answers_now = false;
-    desk.outage();
-    desk.run_for(20);
-    desk.command(approve(&desk)).unwrap();
-    assert_eq!(desk.runs().len(), 1);
-    let refusal = desk.command(Command::Deny { incident: desk.incident() }).unwrap_err();
+fn denial_is_refused_while_approved_run_is_active() {
+    let mut harness = Harness::settled(approval_settings(OnNoAnswer::Hold));
+    harness.serves_probe_now = false;
+    harness.start_outage();
+    harness.run_for(20);
+    harness.command(approve(&harness)).unwrap();
+    assert_eq!(harness.runs().len(), 1);
+    let refusal = harness.command(Command::Deny { incident: harness.incident() }).unwrap_err();
     assert!(refusal.message.contains("abort"), "{refusal}");
 }
 
 #[test]
-fn what_is_not_open_cannot_be_answered() {
-    let mut desk = Desk::in_outage(asking(OnNoAnswer::Hold), 20);
-    let incident = desk.incident();
+fn response_to_unknown_or_closed_incident_is_refused() {
+    let mut harness = Harness::in_outage(approval_settings(OnNoAnswer::Hold), 20);
+    let incident = harness.incident();
     let unknown = Command::Deny { incident: "INC-20200101-001".into() };
-    assert_eq!(desk.command(unknown).unwrap_err().code, "not_found");
-    desk.recovery();
-    desk.run_for(10);
+    assert_eq!(harness.command(unknown).unwrap_err().code, "not_found");
+    harness.end_outage();
+    harness.run_for(10);
     let late = Command::Approve { incident, plan_hash: None, epoch: None, allow_data_loss: None };
-    assert_eq!(desk.command(late).unwrap_err().code, "not_now");
-    assert!(desk.runs().is_empty());
+    assert_eq!(harness.command(late).unwrap_err().code, "not_now");
+    assert!(harness.runs().is_empty());
 }
 
-/// RTO and the plan's time are lengths: a clock that is set moves no last moment.
+/// The RTO and the plan's time budget are durations, so a wall-clock jump does not move the deadline.
 #[test]
-fn a_clock_that_is_set_moves_neither_the_last_moment_to_decide_nor_the_age_of_an_answer() {
+fn clock_jump_changes_neither_deadline_nor_approval_age() {
     for jump in [-7_200_000, 7_200_000] {
-        let mut desk = Desk::in_outage(asking(OnNoAnswer::Failover), 20);
-        desk.clock_set += jump;
-        desk.run_for(63);
-        assert!(desk.runs().is_empty(), "83 s after the outage began, {jump} ms");
-        desk.run_for(3);
-        assert_eq!(desk.runs().len(), 1, "86 s after the outage began, {jump} ms");
+        let mut harness = Harness::in_outage(approval_settings(OnNoAnswer::Failover), 20);
+        harness.clock_offset_ms += jump;
+        harness.run_for(63);
+        assert!(harness.runs().is_empty(), "83 s after the outage began, {jump} ms");
+        harness.run_for(3);
+        assert_eq!(harness.runs().len(), 1, "86 s after the outage began, {jump} ms");
     }
-    let mut desk = Desk::settled(with(|s| {
-        *s = asking(OnNoAnswer::Hold);
+    let mut harness = Harness::settled(settings_with(|s| {
+        *s = approval_settings(OnNoAnswer::Hold);
         s.scenarios[0].rto = HumanDuration::secs(3600);
     }));
-    desk.outage();
-    desk.see("standby", bad());
-    desk.run_for(20);
-    desk.command(approve(&desk)).unwrap();
-    desk.clock_set -= 7_200_000;
-    desk.run_for(601);
-    desk.see("standby", cut_off());
-    desk.run_for(10);
-    assert_eq!((desk.decision().as_str(), desk.runs().len()), ("ask_approval", 0), "the answer is old all the same");
+    harness.start_outage();
+    harness.set_observation("standby", failing_probe());
+    harness.run_for(20);
+    harness.command(approve(&harness)).unwrap();
+    harness.clock_offset_ms -= 7_200_000;
+    harness.run_for(601);
+    harness.set_observation("standby", disconnected_standby());
+    harness.run_for(10);
+    assert_eq!(
+        (harness.decision().as_str(), harness.runs().len()),
+        ("ask_approval", 0),
+        "the answer is old all the same"
+    );
 }
 
 #[test]
-fn an_open_question_keeps_reminding_although_it_was_acknowledged() {
-    let mut settings = asking(OnNoAnswer::Hold);
+fn reminders_continue_after_acknowledgement() {
+    let mut settings = approval_settings(OnNoAnswer::Hold);
     settings.scenarios[0].rto = HumanDuration::secs(900);
-    let mut desk = Desk::in_outage(settings, 20);
-    desk.command(Command::Ack { incident: desk.incident() }).unwrap();
-    desk.run_for(600);
-    let asked = desk.notices_of(NoticeKind::ApprovalAsked);
-    assert_eq!(asked.len(), 3, "the question, and 10 and 5 minutes before its deadline");
-    assert!(asked[2].subject.starts_with("Reminder: ") && asked[2].approval == asked[0].approval, "{asked:?}");
-    desk.command(Command::Deny { incident: desk.incident() }).unwrap();
-    desk.run_for(300);
-    assert_eq!(desk.notices_of(NoticeKind::ApprovalAsked).len(), 3, "an answer ends it");
+    let mut harness = Harness::in_outage(settings, 20);
+    harness.command(Command::Ack { incident: harness.incident() }).unwrap();
+    harness.run_for(600);
+    let requests = harness.notices_of(NoticeKind::ApprovalAsked);
+    assert_eq!(requests.len(), 3, "the question, and 10 and 5 minutes before its deadline");
+    assert!(
+        requests[2].subject.starts_with("Reminder: ") && requests[2].approval == requests[0].approval,
+        "{requests:?}"
+    );
+    harness.command(Command::Deny { incident: harness.incident() }).unwrap();
+    harness.run_for(300);
+    assert_eq!(harness.notices_of(NoticeKind::ApprovalAsked).len(), 3, "an answer ends it");
 }
 
 #[test]
-fn one_person_is_one_whichever_way_they_come_and_a_foreign_name_gives_no_right() {
-    let mut settings = asking(OnNoAnswer::Hold);
+fn approver_counts_once_and_oidc_name_grants_no_permission() {
+    let mut settings = approval_settings(OnNoAnswer::Hold);
     settings.scenarios[0].approvals = 2;
     settings.approvers = Some(vec!["ann".into(), "root".into(), "oidc:sre".into()]);
-    let mut desk = Desk::in_outage(settings, 20);
+    let mut harness = Harness::in_outage(settings, 20);
     for by in ["ann (uid 7)", "ann (token ci, uid 7)", "ann@shop.example (oidc:sre)", "root (oidc:guests)"] {
-        desk.command_of(by, approve(&desk)).unwrap();
-        assert!(desk.runs().is_empty(), "{by}");
+        harness.command_by(by, approve(&harness)).unwrap();
+        assert!(harness.runs().is_empty(), "{by}");
     }
-    desk.command_of("bob@shop.example (oidc:sre)", approve(&desk)).unwrap();
-    assert_eq!(desk.runs().len(), 1);
+    harness.command_by("bob@shop.example (oidc:sre)", approve(&harness)).unwrap();
+    assert_eq!(harness.runs().len(), 1);
 }
 
 #[test]
-fn each_of_many_answers_is_bound_to_what_was_shown() {
-    let mut desk = Desk::in_outage(asking(OnNoAnswer::Hold), 20);
-    let asked = desk.notices_of(NoticeKind::ApprovalAsked)[0].approval.clone().unwrap();
-    let outdated = (desk.incident(), PlanHash::from("other"), asked.epoch);
-    desk.command(Command::AnswerMany { approve: true, questions: vec![outdated.clone()] }).unwrap_err();
-    assert!(desk.runs().is_empty());
-    let questions = vec![outdated, (desk.incident(), asked.plan_hash, asked.epoch)];
-    let told = desk.command(Command::AnswerMany { approve: true, questions }).unwrap_err();
-    assert!(told.message.starts_with("1 approved, 1 runs started; 1 refused"), "{told}");
+fn bulk_approval_checks_each_plan_hash() {
+    let mut harness = Harness::in_outage(approval_settings(OnNoAnswer::Hold), 20);
+    let request = harness.notices_of(NoticeKind::ApprovalAsked)[0].approval.clone().unwrap();
+    let outdated = (harness.incident(), PlanHash::from("other"), request.epoch);
+    harness.command(Command::AnswerMany { approve: true, questions: vec![outdated.clone()] }).unwrap_err();
+    assert!(harness.runs().is_empty());
+    let questions = vec![outdated, (harness.incident(), request.plan_hash, request.epoch)];
+    let refusal = harness.command(Command::AnswerMany { approve: true, questions }).unwrap_err();
+    assert!(refusal.message.starts_with("1 approved, 1 runs started; 1 refused"), "{refusal}");
 }

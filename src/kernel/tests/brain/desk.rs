@@ -1,5 +1,5 @@
-//! The desk that a brain is tested on: virtual time, probes that see what a test says, targets that
-//! take what they are told unless a test says otherwise, and a journal in memory.
+//! The engine test harness: virtual time, scripted probes, targets that accept every call unless scripted otherwise,
+//! and an in-memory journal.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -7,207 +7,209 @@ use std::time::Duration;
 use failoverd_kernel::journal::ledger::Ledger;
 use failoverd_kernel::journal::run::{RunLedger, StepState};
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Answer, Brain, Command, Effect, Event, Refusal, Resigned};
+use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal, StepDownReason};
 
 use crate::settings::*;
 
-/// What a target does with a call.
+/// A target's scripted response to a call.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// This, and nothing happens.
-    Say(CallOutcome),
-    /// It happens, and then this.
-    DoAndSay(CallOutcome),
-    /// Nothing ever comes back.
-    Silence,
+    /// Returns the outcome without changing the target.
+    Return(CallOutcome),
+    /// Performs the call, then returns the outcome.
+    PerformAndReturn(CallOutcome),
+    /// Never responds.
+    Hang,
 }
 
-pub struct Desk {
-    pub brain: Brain,
+pub struct Harness {
+    pub engine: Engine,
     pub now: Now,
     pub durable: Vec<Record>,
     pub notices: Vec<Notice>,
     pub effects: Vec<Effect>,
     /// Every call that was made, in order.
     pub calls: Vec<StepCall>,
-    /// The steps whose change stands.
-    pub done: BTreeSet<StepName>,
-    /// Does `Effect::ProbeNow` lead to an attempt?
-    pub answers_now: bool,
-    /// How far the wall clock was set forward, in milliseconds.
-    pub clock_set: i64,
-    under_way: VecDeque<Effect>,
+    /// The steps whose change is currently applied.
+    pub applied_steps: BTreeSet<StepName>,
+    /// True if `Effect::ProbeNow` triggers a probe attempt.
+    pub serves_probe_now: bool,
+    /// Offset of the wall clock, in milliseconds. Positive is forward.
+    pub clock_offset_ms: i64,
+    pending: VecDeque<Effect>,
     bad_since: BTreeMap<(VantageId, ProbeName), MonoTime>,
-    busy: bool,
-    sees: BTreeMap<ProbeName, Observation>,
+    dispatching: bool,
+    observations: BTreeMap<ProbeName, Observation>,
     script: BTreeMap<(StepName, Phase), VecDeque<Reply>>,
     settings: Settings,
 }
 
 /// 2026-01-05T00:00:00Z
-const START: i64 = 1_767_571_200_000;
+const START_WALL_MS: i64 = 1_767_571_200_000;
 
-impl Desk {
-    /// A daemon that has just begun; everything is up, and the standby is 100 ms behind.
+impl Harness {
+    /// Creates a newly started daemon. All probes are up, and the standby lags by 100 ms.
     pub fn new(settings: Settings) -> Self {
-        let now = Now { mono: MonoTime(1_000_000_000), wall: WallTime(START) };
-        let brain = Brain::new(settings.clone(), &[], now).unwrap();
-        let sees = settings.probes.iter().map(|probe| (probe.name.clone(), up())).collect();
-        let mut desk = Self {
-            brain,
+        let now = Now { mono: MonoTime(1_000_000_000), wall: WallTime(START_WALL_MS) };
+        let engine = Engine::new(settings.clone(), &[], now).unwrap();
+        let observations = settings.probes.iter().map(|probe| (probe.name.clone(), up())).collect();
+        let mut harness = Self {
+            engine,
             now,
             durable: Vec::new(),
             notices: Vec::new(),
             effects: Vec::new(),
             calls: Vec::new(),
-            done: BTreeSet::new(),
-            answers_now: true,
-            clock_set: 0,
-            under_way: VecDeque::new(),
+            applied_steps: BTreeSet::new(),
+            serves_probe_now: true,
+            clock_offset_ms: 0,
+            pending: VecDeque::new(),
             bad_since: BTreeMap::new(),
-            busy: false,
-            sees,
+            dispatching: false,
+            observations,
             script: BTreeMap::new(),
             settings,
         };
-        desk.see("standby", lagging(Duration::from_millis(100)));
-        let effects = desk.brain.begin(now, "test");
-        desk.carry_out(effects);
-        desk
+        harness.set_observation("standby", lagging(Duration::from_millis(100)));
+        let effects = harness.engine.begin(now, "test");
+        harness.dispatch(effects);
+        harness
     }
 
-    /// One of several that does not lead.
-    pub fn following(settings: Settings) -> Self {
-        let mut desk = Self::new(settings.clone());
-        desk.brain = Brain::new(settings, &[], desk.now).unwrap();
-        desk.durable.clear();
-        desk.effects.clear();
-        desk.notices.clear();
-        desk.brain.join();
-        let effects = desk.brain.begin(desk.now, "test");
-        desk.carry_out(effects);
-        desk
+    /// Creates a cluster member that is not the leader.
+    pub fn follower(settings: Settings) -> Self {
+        let mut harness = Self::new(settings.clone());
+        harness.engine = Engine::new(settings, &[], harness.now).unwrap();
+        harness.durable.clear();
+        harness.effects.clear();
+        harness.notices.clear();
+        harness.engine.join();
+        let effects = harness.engine.begin(harness.now, "test");
+        harness.dispatch(effects);
+        harness
     }
 
-    /// It leads no more; what is durable ends at record `kept`.
-    pub fn step_down(&mut self, kept: usize) {
-        self.durable.truncate(kept);
+    /// Gives up leadership, keeping only the first `durable_len` journal records.
+    pub fn step_down(&mut self, durable_len: usize) {
+        self.durable.truncate(durable_len);
         let ledger = Ledger::replay(&self.durable).unwrap();
-        let effects =
-            self.brain.step_down(self.now, ledger, &Resigned::Lost { why: "the lease was not renewed in time".into() });
-        self.under_way.clear();
-        self.carry_out(effects);
+        let effects = self.engine.step_down(
+            self.now,
+            ledger,
+            &StepDownReason::Lost { why: "the lease was not renewed in time".into() },
+        );
+        self.pending.clear();
+        self.dispatch(effects);
     }
 
-    /// The records of another leader have come.
+    /// Delivers records replicated from another leader.
     pub fn replicate(&mut self, records: &[Record]) {
         self.durable.extend(records.iter().cloned());
-        self.event(Event::Replicated { records: records.to_vec(), within: None });
+        self.send_event(Event::Replicated { records: records.to_vec(), within: None });
     }
 
-    /// The same, after twenty quiet seconds.
+    /// Creates a daemon and runs it for twenty healthy seconds.
     pub fn settled(settings: Settings) -> Self {
-        let mut desk = Self::new(settings);
-        desk.run_for(20);
-        desk
+        let mut harness = Self::new(settings);
+        harness.run_for(20);
+        harness
     }
 
-    /// The same, with the region down for so long.
+    /// Creates a settled daemon whose primary region has been down for `seconds`.
     pub fn in_outage(settings: Settings, seconds: u64) -> Self {
-        let mut desk = Self::settled(settings);
-        desk.outage();
-        desk.run_for(seconds);
-        desk
+        let mut harness = Self::settled(settings);
+        harness.start_outage();
+        harness.run_for(seconds);
+        harness
     }
 
-    /// The daemon ends and comes back with what is durable; or with the first `records` of it.
+    /// Restarts the daemon from at most the first `records` durable records.
     pub fn restart(&mut self, records: usize) {
         self.durable.truncate(records);
-        self.brain = Brain::new(self.settings.clone(), &self.durable, self.now).unwrap();
-        let effects = self.brain.begin(self.now, "test");
-        self.carry_out(effects);
+        self.engine = Engine::new(self.settings.clone(), &self.durable, self.now).unwrap();
+        let effects = self.engine.begin(self.now, "test");
+        self.dispatch(effects);
     }
 
-    /// The configuration of the next life has none.
-    pub fn forget_scenarios(&mut self) {
+    /// Removes all scenarios from the configuration that the next restart uses.
+    pub fn clear_scenarios(&mut self) {
         self.settings.scenarios.clear();
     }
 
-    pub fn see(&mut self, probe: &str, observation: Observation) {
-        self.sees.insert(probe.into(), observation);
+    pub fn set_observation(&mut self, probe: &str, observation: Observation) {
+        self.observations.insert(probe.into(), observation);
     }
 
-    /// The primary region is gone; the standby has nobody to follow.
-    pub fn outage(&mut self) {
+    /// Takes the primary region down and disconnects the standby from it.
+    pub fn start_outage(&mut self) {
         for probe in ["api", "db", "cache"] {
-            self.see(probe, bad());
+            self.set_observation(probe, failing_probe());
         }
-        self.see("standby", cut_off());
+        self.set_observation("standby", disconnected_standby());
     }
 
-    pub fn recovery(&mut self) {
+    pub fn end_outage(&mut self) {
         for probe in ["api", "db", "cache"] {
-            self.see(probe, up());
+            self.set_observation(probe, up());
         }
-        self.see("standby", lagging(Duration::ZERO));
+        self.set_observation("standby", lagging(Duration::ZERO));
     }
 
-    /// What the target of a step answers next, before it answers as usual again.
-    pub fn answer(&mut self, step: &str, phase: Phase, replies: impl IntoIterator<Item = Reply>) {
+    /// Queues replies for a step's target. Default behavior resumes once they are used up.
+    pub fn script_replies(&mut self, step: &str, phase: Phase, replies: impl IntoIterator<Item = Reply>) {
         self.script.entry((step.into(), phase)).or_default().extend(replies);
     }
 
-    /// Always the same answer.
-    pub fn answer_always(&mut self, step: &str, phase: Phase, reply: &Reply) {
-        self.answer(step, phase, std::iter::repeat_n(reply.clone(), 200));
+    /// Scripts the same reply for the next 200 calls.
+    pub fn script_always(&mut self, step: &str, phase: Phase, reply: &Reply) {
+        self.script_replies(step, phase, std::iter::repeat_n(reply.clone(), 200));
     }
 
-    pub fn as_usual(&mut self, step: &str, phase: Phase) {
+    pub fn clear_script(&mut self, step: &str, phase: Phase) {
         self.script.remove(&(step.into(), phase));
     }
 
-    /// Lets time pass: every probe looks once a second, and the brain is woken when it asks for it.
+    /// Advances time. Each probe runs once a second, and the engine is woken when it requests it.
     pub fn run_for(&mut self, seconds: u64) {
         let end = self.now.mono + Duration::from_secs(seconds);
         while self.now.mono < end {
-            self.go_on();
+            self.advance();
         }
     }
 
-    /// To the next full second, so that several desks keep the same time.
-    pub fn next_second(&mut self) {
+    /// Advances to the next full second, so that several harnesses stay in step.
+    pub fn advance_to_next_second(&mut self) {
         let second = self.now.mono.0 / 1_000_000_000;
         while self.now.mono.0 / 1_000_000_000 == second {
-            self.go_on();
+            self.advance();
         }
     }
 
-    /// To the next second with its round of probes, or to what the brain wants to be woken for.
-    pub fn go_on(&mut self) {
+    /// Advances to the next second's probe round, or to the engine's next wake-up if that is earlier.
+    pub fn advance(&mut self) {
         let second = MonoTime((self.now.mono.0 / 1_000_000_000 + 1) * 1_000_000_000);
-        match self.brain.next_wake().filter(|wake| *wake < second && *wake > self.now.mono) {
+        match self.engine.next_wake().filter(|wake| *wake < second && *wake > self.now.mono) {
             Some(wake) => {
-                self.move_to(wake);
-                self.event(Event::Tick);
+                self.set_time(wake);
+                self.send_event(Event::Tick);
             }
             None => {
-                self.move_to(second);
-                // Attempts end a little after they began; what was under way is no answer to a
-                // question that arises now.
+                self.set_time(second);
+                // An attempt takes a little time, so one that was in flight cannot satisfy a probe request made now.
                 let started = self.now.mono.minus(Duration::from_millis(5));
                 for probe in self.settings.probes.clone() {
-                    self.attempt(&probe.name, started);
+                    self.run_probe(&probe.name, started);
                 }
-                if self.brain.next_wake().is_some_and(|wake| wake <= self.now.mono) {
-                    self.event(Event::Tick);
+                if self.engine.next_wake().is_some_and(|wake| wake <= self.now.mono) {
+                    self.send_event(Event::Tick);
                 }
             }
         }
     }
 
-    fn attempt(&mut self, probe: &ProbeName, started: MonoTime) {
-        let observation = self.sees[probe].clone();
-        self.event(Event::Observed { probe: probe.clone(), started, observation });
+    fn run_probe(&mut self, probe: &ProbeName, started: MonoTime) {
+        let observation = self.observations[probe].clone();
+        self.send_event(Event::Observed { probe: probe.clone(), started, observation });
     }
 
     pub fn vote(&mut self, vantage: &str, domain: &str, probe: &str, health: Health) {
@@ -219,7 +221,7 @@ impl Desk {
                 None
             }
         };
-        self.event(Event::PeerVote {
+        self.send_event(Event::PeerVote {
             vantage: vantage.into(),
             domain: domain.into(),
             probe: probe.into(),
@@ -231,111 +233,111 @@ impl Desk {
         });
     }
 
-    pub fn move_to(&mut self, mono: MonoTime) {
-        let by = mono.since(self.now.mono);
+    pub fn set_time(&mut self, mono: MonoTime) {
+        let jump = mono.since(self.now.mono);
         self.now.mono = mono;
-        self.now.wall = WallTime(START + (mono.0 / 1_000_000) as i64 - 1000 + self.clock_set);
-        assert!(by < Duration::from_secs(1000), "a jump by {by:?}");
+        self.now.wall = WallTime(START_WALL_MS + (mono.0 / 1_000_000) as i64 - 1000 + self.clock_offset_ms);
+        assert!(jump < Duration::from_secs(1000), "a jump by {jump:?}");
     }
 
-    pub fn event(&mut self, event: Event) {
-        let effects = self.brain.handle(self.now, event);
-        self.carry_out(effects);
+    pub fn send_event(&mut self, event: Event) {
+        let effects = self.engine.handle(self.now, event);
+        self.dispatch(effects);
     }
 
     pub fn reload(&mut self, settings: Settings) {
         for probe in &settings.probes {
-            self.sees.entry(probe.name.clone()).or_insert_with(up);
+            self.observations.entry(probe.name.clone()).or_insert_with(up);
         }
         self.settings = settings.clone();
-        self.event(Event::Reload(Box::new(settings)));
+        self.send_event(Event::Reload(Box::new(settings)));
     }
 
     pub fn command(&mut self, command: Command) -> Result<Answer, Refusal> {
-        self.command_of("ann", command)
+        self.command_by("ann", command)
     }
 
-    pub fn command_of(&mut self, by: &str, command: Command) -> Result<Answer, Refusal> {
+    pub fn command_by(&mut self, by: &str, command: Command) -> Result<Answer, Refusal> {
         self.command_as(by, access::Role::Approver, command)
     }
 
     pub fn command_as(&mut self, by: &str, role: access::Role, command: Command) -> Result<Answer, Refusal> {
-        let effects = self.brain.handle(self.now, Event::Command { by: by.into(), role, command });
+        let effects = self.engine.handle(self.now, Event::Command { by: by.into(), role, command });
         let reply = effects.iter().find_map(|effect| match effect {
             Effect::Reply(reply) => Some(reply.clone()),
             _ => None,
         });
-        self.carry_out(effects);
+        self.dispatch(effects);
         reply.expect("a reply to every command")
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    fn dispatch(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             self.effects.push(effect.clone());
             match effect {
                 Effect::Journal(records) => self.durable.extend(records),
                 Effect::Notify(notice) => self.notices.push(notice),
-                Effect::ProbeNow(_) | Effect::Call(_) => self.under_way.push_back(effect),
+                Effect::ProbeNow(_) | Effect::Call(_) => self.pending.push_back(effect),
                 Effect::Cancel(_) | Effect::Pace { .. } | Effect::Reply(_) | Effect::HandOver { .. } => {}
             }
         }
-        assert_eq!(self.durable.len() as u64, self.brain.ledger().seq, "a record that was not handed out");
-        if std::mem::replace(&mut self.busy, true) {
+        assert_eq!(self.durable.len() as u64, self.engine.ledger().seq, "a record that was not handed out");
+        if std::mem::replace(&mut self.dispatching, true) {
             return;
         }
-        while let Some(effect) = self.under_way.pop_front() {
+        while let Some(effect) = self.pending.pop_front() {
             match effect {
-                Effect::Call(call) => self.carry_out_call(*call),
-                Effect::ProbeNow(probe) if self.answers_now => {
+                Effect::Call(call) => self.dispatch_call(*call),
+                Effect::ProbeNow(probe) if self.serves_probe_now => {
                     let started = self.now.mono;
-                    self.move_to(started + Duration::from_millis(1));
-                    self.attempt(&probe, started);
+                    self.set_time(started + Duration::from_millis(1));
+                    self.run_probe(&probe, started);
                 }
                 _ => {}
             }
         }
-        self.busy = false;
+        self.dispatching = false;
     }
 
-    fn carry_out_call(&mut self, call: StepCall) {
+    fn dispatch_call(&mut self, call: StepCall) {
         self.calls.push(call.clone());
         let scripted = self.script.get_mut(&(call.step.clone(), call.phase)).and_then(VecDeque::pop_front);
         let outcome = match scripted {
-            Some(Reply::Silence) => return,
-            Some(Reply::Say(outcome)) => outcome,
-            Some(Reply::DoAndSay(outcome)) => {
-                self.act(&call);
+            Some(Reply::Hang) => return,
+            Some(Reply::Return(outcome)) => outcome,
+            Some(Reply::PerformAndReturn(outcome)) => {
+                self.perform(&call);
                 outcome
             }
-            None => self.act(&call),
+            None => self.perform(&call),
         };
-        self.event(Event::Outcome { call: call.call, outcome });
+        self.send_event(Event::Outcome { call: call.call, outcome });
     }
 
-    /// An honest target.
-    fn act(&mut self, call: &StepCall) -> CallOutcome {
+    /// Performs the call as a well-behaved target would.
+    fn perform(&mut self, call: &StepCall) -> CallOutcome {
         let evidence = format!("{} of {}", call.phase_name(), call.step);
-        let place = place_of(call);
+        let key = change_key(call);
         match call.phase {
-            Phase::Observe if self.done.contains(&place) => CallOutcome::Observed(Observed::Done { evidence }),
+            Phase::Observe if self.applied_steps.contains(&key) => CallOutcome::Observed(Observed::Done { evidence }),
             Phase::Observe => not_done(),
             Phase::Verify => CallOutcome::Verified(Verified::yes(evidence)),
             Phase::Apply => {
-                self.done.insert(place);
+                self.applied_steps.insert(key);
                 CallOutcome::Applied(Applied::Accepted { evidence })
             }
             Phase::Compensate => {
-                self.done.remove(&place);
+                self.applied_steps.remove(&key);
                 CallOutcome::Applied(Applied::Accepted { evidence })
             }
         }
     }
 }
 
-/// Where a change stands: what a drill changes is not what a run changes.
-fn place_of(call: &StepCall) -> StepName {
-    match call.spec.target.strip_prefix(STAND_IN) {
-        Some(_) => format!("{STAND_IN}{}", call.step).into(),
+/// Returns the key under which a change is tracked. Drill changes are tracked separately from real ones.
+fn change_key(call: &StepCall) -> StepName {
+    match call.spec.target.strip_prefix(SUBSTITUTE_PREFIX) {
+        Some(_) => format!("{SUBSTITUTE_PREFIX}{}", call.step).into(),
         None => call.step.clone(),
     }
 }
@@ -350,15 +352,15 @@ impl PhaseName for StepCall {
     }
 }
 
-/// What a test asks of a desk.
-impl Desk {
+/// Queries for assertions.
+impl Harness {
     /// `hold:confirming`, `ask_approval`, `act`, `alert`, or `none` without an open incident.
     pub fn decision(&self) -> String {
         self.decision_of(REGIONAL)
     }
 
     pub fn decision_of(&self, scenario: &str) -> String {
-        let status = self.brain.status(self.now);
+        let status = self.engine.status(self.now);
         let view = status.scenarios.into_iter().find(|view| view.name.as_str() == scenario).expect("a scenario");
         match view.decision {
             None => "none".into(),
@@ -370,40 +372,40 @@ impl Desk {
     }
 
     pub fn incident(&self) -> IncidentId {
-        let open = self.brain.ledger().incidents.values().rev().find(|incident| incident.closed.is_none());
+        let open = self.engine.ledger().incidents.values().rev().find(|incident| incident.closed.is_none());
         open.expect("an open incident").id.clone()
     }
 
     pub fn runs(&self) -> Vec<&RunLedger> {
-        self.brain.ledger().runs.values().collect()
+        self.engine.ledger().runs.values().collect()
     }
 
-    /// The newest run.
-    pub fn run(&self) -> &RunLedger {
-        self.brain.ledger().runs.values().next_back().expect("a run")
+    /// Returns the latest run.
+    pub fn latest_run(&self) -> &RunLedger {
+        self.engine.ledger().runs.values().next_back().expect("a run")
     }
 
-    /// The newest run's result.
+    /// Returns the result of the latest run.
     pub fn result(&self) -> Option<RunResult> {
-        self.run().ended.map(|(result, _)| result)
+        self.latest_run().ended.map(|(result, _)| result)
     }
 
-    pub fn state(&self, step: &str) -> &StepState {
-        let run = self.run();
+    pub fn step_state(&self, step: &str) -> &StepState {
+        let run = self.latest_run();
         &run.steps[run.index(&step.into()).expect("a step")].state
     }
 
-    pub fn is_parked(&self, step: &str) -> bool {
-        matches!(self.state(step), StepState::Parked { .. })
+    pub fn is_stopped(&self, step: &str) -> bool {
+        matches!(self.step_state(step), StepState::Parked { .. })
     }
 
-    /// The phases that were called of a step: `observe apply verify`.
+    /// Returns the phases called for a step, such as `observe apply verify`.
     pub fn phases(&self, step: &str) -> String {
         let calls = self.calls.iter().filter(|call| call.step.as_str() == step);
         calls.map(PhaseName::phase_name).collect::<Vec<_>>().join(" ")
     }
 
-    /// The steps that were changed, in order: `fence promote`, with `-` before what was undone.
+    /// Returns the applied steps in order, such as `fence promote`. An undone step is prefixed with `-`.
     pub fn changes(&self) -> String {
         let changes = self.calls.iter().filter_map(|call| match call.phase {
             Phase::Apply => Some(call.step.to_string()),
@@ -417,7 +419,7 @@ impl Desk {
         self.notices.iter().filter(|notice| notice.kind == kind).collect()
     }
 
-    pub fn entries(&self, wanted: impl Fn(&Entry) -> bool) -> usize {
-        self.durable.iter().filter(|record| wanted(&record.entry)).count()
+    pub fn count_entries(&self, predicate: impl Fn(&Entry) -> bool) -> usize {
+        self.durable.iter().filter(|record| predicate(&record.entry)).count()
     }
 }

@@ -1,13 +1,13 @@
-//! How far an outage reaches: services, a zone, the region.
+//! The extent of an outage: individual services, a zone or the whole region.
 
 use failoverd_kernel::model::*;
 
-use crate::desk::Desk;
+use crate::desk::Harness;
 use crate::settings::*;
 
-/// `api` and `db` in zone a, `cache` and `queue` in zone b of the primary region.
-fn placed() -> Settings {
-    with(|s| {
+/// Places `api` and `db` in zone a, and `cache` and `queue` in zone b of the primary region.
+fn zoned_settings() -> Settings {
+    settings_with(|s| {
         s.probes.push(probe("queue"));
         for probe in &mut s.probes {
             let zone = match probe.name.as_str() {
@@ -22,74 +22,77 @@ fn placed() -> Settings {
     })
 }
 
-fn seen(settings: Settings, down: &[&str], blinded: &[&str]) -> (Desk, String) {
-    let mut desk = Desk::settled(settings);
-    down.iter().for_each(|probe| desk.see(probe, bad()));
-    blinded.iter().for_each(|probe| desk.see(probe, blind()));
-    desk.run_for(10);
-    let extent = desk.brain.status(desk.now).scenarios[0].extent.as_ref().map(ToString::to_string);
-    (desk, extent.unwrap_or_default())
+fn observe_extent(settings: Settings, down: &[&str], unobservable: &[&str]) -> (Harness, String) {
+    let mut harness = Harness::settled(settings);
+    down.iter().for_each(|probe| harness.set_observation(probe, failing_probe()));
+    unobservable.iter().for_each(|probe| harness.set_observation(probe, unknown_probe()));
+    harness.run_for(10);
+    let extent = harness.engine.status(harness.now).scenarios[0].extent.as_ref().map(ToString::to_string);
+    (harness, extent.unwrap_or_default())
 }
 
 #[test]
-fn services_zone_and_region_are_told_apart() {
-    for (down, told) in [
+fn extent_distinguishes_services_zone_and_region() {
+    for (down, expected) in [
         (&["db"][..], "db down"),
         (&["db", "cache"], "db, cache down"),
         (&["api", "db"], "zone east-a down (api, db)"),
         (&["api", "db", "cache"], "api, db, cache down"),
         (&["api", "db", "cache", "queue"], "region east down (api, db, cache, queue)"),
     ] {
-        let (desk, extent) = seen(placed(), down, &[]);
-        assert_eq!(extent, told);
-        let incident = &desk.brain.incidents()[0];
-        assert_eq!(incident.extent.as_ref().unwrap().to_string(), told);
-        assert!(incident.timeline.iter().any(|line| line.text == format!("extent: {told}")), "{incident:?}");
-        let replayed = failoverd_kernel::journal::ledger::Ledger::replay(&desk.durable).unwrap();
-        assert_eq!(&replayed, desk.brain.ledger());
+        let (harness, extent) = observe_extent(zoned_settings(), down, &[]);
+        assert_eq!(extent, expected);
+        let incident = &harness.engine.incidents()[0];
+        assert_eq!(incident.extent.as_ref().unwrap().to_string(), expected);
+        assert!(incident.timeline.iter().any(|line| line.text == format!("extent: {expected}")), "{incident:?}");
+        let replayed = failoverd_kernel::journal::ledger::Ledger::replay(&harness.durable).unwrap();
+        assert_eq!(&replayed, harness.engine.ledger());
     }
 }
 
 #[test]
-fn what_has_no_verdict_makes_nothing_down_and_is_told() {
-    let told = seen(placed(), &["api", "db", "cache"], &["queue"]).1;
-    assert_eq!(told, "region east down (api, db, cache); cannot tell queue");
-    let told = seen(placed(), &["db"], &["queue", "api"]).1;
-    assert_eq!(told, "db down; cannot tell api, queue", "one is no region");
-    let mut settings = placed();
+fn probe_without_verdict_is_reported_but_not_counted_as_down() {
+    let extent = observe_extent(zoned_settings(), &["api", "db", "cache"], &["queue"]).1;
+    assert_eq!(extent, "region east down (api, db, cache); cannot tell queue");
+    let extent = observe_extent(zoned_settings(), &["db"], &["queue", "api"]).1;
+    assert_eq!(extent, "db down; cannot tell api, queue", "one is no region");
+    let mut settings = zoned_settings();
     settings.probes.iter_mut().for_each(|probe| probe.zone = None);
-    let told = seen(settings, &["api", "db"], &["queue", "cache"]).1;
-    assert_eq!(told, "api, db down; cannot tell cache, queue", "no more than cannot be told");
+    let extent = observe_extent(settings, &["api", "db"], &["queue", "cache"]).1;
+    assert_eq!(extent, "api, db down; cannot tell cache, queue", "no more than cannot be told");
 }
 
 #[test]
-fn a_region_that_is_seen_in_one_zone_only_is_that_zone() {
-    let mut settings = placed();
+fn region_probed_in_one_zone_is_reported_as_zone() {
+    let mut settings = zoned_settings();
     settings.probes.iter_mut().filter(|probe| probe.zone.is_some()).for_each(|probe| probe.zone = Some("a".into()));
-    assert_eq!(seen(settings, &["api", "db", "cache", "queue"], &[]).1, "zone a down (api, db, cache, queue)");
+    assert_eq!(
+        observe_extent(settings, &["api", "db", "cache", "queue"], &[]).1,
+        "zone a down (api, db, cache, queue)"
+    );
 }
 
 #[test]
-fn it_grows_and_does_not_shrink_and_a_target_that_flaps_does_not_fill_the_journal() {
-    let (mut desk, _) = seen(placed(), &["api", "db"], &[]);
-    let grown = |desk: &Desk| desk.entries(|entry| matches!(entry, Entry::ExtentSeen { .. }));
-    let opened = desk.notices_of(NoticeKind::IncidentOpened)[0].subject.clone();
+fn extent_only_grows_and_flapping_does_not_fill_journal() {
+    let (mut harness, _) = observe_extent(zoned_settings(), &["api", "db"], &[]);
+    let extent_records = |harness: &Harness| harness.count_entries(|entry| matches!(entry, Entry::ExtentSeen { .. }));
+    let opened = harness.notices_of(NoticeKind::IncidentOpened)[0].subject.clone();
     assert!(opened.contains("; ") && opened.contains("down"), "{opened}");
-    let before = grown(&desk);
+    let before = extent_records(&harness);
     for _ in 0..20 {
-        desk.see("cache", bad());
-        desk.run_for(5);
-        desk.see("cache", up());
-        desk.run_for(5);
+        harness.set_observation("cache", failing_probe());
+        harness.run_for(5);
+        harness.set_observation("cache", up());
+        harness.run_for(5);
     }
-    assert_eq!(grown(&desk), before + 1, "another probe, once");
-    desk.see("cache", bad());
-    desk.see("queue", bad());
-    desk.run_for(5);
-    let extent = |desk: &Desk| desk.brain.incidents()[0].extent.as_ref().map(Extent::brief);
-    assert_eq!((grown(&desk), extent(&desk).as_deref()), (before + 2, Some("region east")));
-    desk.see("cache", up());
-    desk.see("queue", up());
-    desk.run_for(10);
-    assert_eq!((grown(&desk), extent(&desk).as_deref()), (before + 2, Some("region east")));
+    assert_eq!(extent_records(&harness), before + 1, "another probe, once");
+    harness.set_observation("cache", failing_probe());
+    harness.set_observation("queue", failing_probe());
+    harness.run_for(5);
+    let extent = |harness: &Harness| harness.engine.incidents()[0].extent.as_ref().map(Extent::brief);
+    assert_eq!((extent_records(&harness), extent(&harness).as_deref()), (before + 2, Some("region east")));
+    harness.set_observation("cache", up());
+    harness.set_observation("queue", up());
+    harness.run_for(10);
+    assert_eq!((extent_records(&harness), extent(&harness).as_deref()), (before + 2, Some("region east")));
 }

@@ -1,19 +1,19 @@
-//! Two regions without a third vantage: the region that fell took its witness along, and a person is asked in
-//! place of its vote.
+//! Two regions without a third vantage: the witness fails with its region, and an operator's approval replaces its
+//! vote.
 
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
 
-use crate::desk::Desk;
+use crate::desk::Harness;
 use crate::settings::*;
 
-const PRIMARY: [&str; 3] = ["api", "db", "cache"];
+const PRIMARY_PROBES: [&str; 3] = ["api", "db", "cache"];
 
-/// A daemon in the backup region and a witness in the primary's, of which both have to agree.
+/// Returns settings for a daemon in the backup region and a witness in the primary region. The quorum needs both.
 fn two_regions(change: impl FnOnce(&mut Settings)) -> Settings {
-    with(|s| {
+    settings_with(|s| {
         s.quorum = 2;
         s.witnesses = vec![WitnessSettings { name: "east".into(), domain: "us-east-1".into() }];
         s.probes[..3].iter_mut().for_each(|probe| probe.region = Some("us-east-1".into()));
@@ -27,71 +27,71 @@ fn two_regions(change: impl FnOnce(&mut Settings)) -> Settings {
     })
 }
 
-fn run_with(desk: &mut Desk, seconds: u64, witness: &str, domain: &str, health: Health) {
+fn run_with_witness(harness: &mut Harness, seconds: u64, witness: &str, domain: &str, health: Health) {
     for _ in 0..seconds {
-        for probe in PRIMARY {
-            desk.vote(witness, domain, probe, health);
+        for probe in PRIMARY_PROBES {
+            harness.vote(witness, domain, probe, health);
         }
-        desk.vote(witness, domain, "standby", Health::Up);
-        desk.run_for(1);
+        harness.vote(witness, domain, "standby", Health::Up);
+        harness.run_for(1);
     }
 }
 
-/// The region is gone, and its witness with it.
-fn fallen(settings: Settings, seconds: u64) -> Desk {
-    let mut desk = Desk::settled(settings);
-    run_with(&mut desk, 5, "east", "us-east-1", Health::Up);
-    desk.notices.clear();
-    desk.outage();
-    desk.run_for(seconds);
-    desk
+/// Takes down the primary region and its witness for `seconds`.
+fn region_lost(settings: Settings, seconds: u64) -> Harness {
+    let mut harness = Harness::settled(settings);
+    run_with_witness(&mut harness, 5, "east", "us-east-1", Health::Up);
+    harness.notices.clear();
+    harness.start_outage();
+    harness.run_for(seconds);
+    harness
 }
 
-fn approve(desk: &Desk) -> Command {
-    Command::Approve { incident: desk.incident(), plan_hash: None, epoch: None, allow_data_loss: None }
+fn approve(harness: &Harness) -> Command {
+    Command::Approve { incident: harness.incident(), plan_hash: None, epoch: None, allow_data_loss: None }
 }
 
 #[test]
-fn a_person_is_asked_and_nothing_is_done_without_an_answer() {
-    for (mode, otherwise) in [(Mode::Auto, OnNoAnswer::Failover), (Mode::Approve, OnNoAnswer::Failover)] {
-        let mut desk = fallen(
+fn lost_witness_requires_explicit_approval() {
+    for (mode, on_no_answer) in [(Mode::Auto, OnNoAnswer::Failover), (Mode::Approve, OnNoAnswer::Failover)] {
+        let mut harness = region_lost(
             two_regions(|s| {
                 s.mode = mode;
-                s.scenarios[0].on_no_answer = otherwise;
+                s.scenarios[0].on_no_answer = on_no_answer;
             }),
             40,
         );
-        assert_eq!(desk.decision(), "ask_approval", "{mode}");
-        let asked = desk.notices_of(NoticeKind::ApprovalAsked);
-        assert_eq!((asked.len(), asked[0].importance), (1, Importance::Page));
+        assert_eq!(harness.decision(), "ask_approval", "{mode}");
+        let requests = harness.notices_of(NoticeKind::ApprovalAsked);
+        assert_eq!((requests.len(), requests[0].importance), (1, Importance::Page));
         assert!(
-            asked[0].subject.contains("east in us-east-1 does not answer")
-                && asked[0].subject.contains("No answer: nothing is done")
+            requests[0].subject.contains("east in us-east-1 does not answer")
+                && requests[0].subject.contains("No answer: nothing is done")
         );
-        let guards = desk.brain.status(desk.now).scenarios.remove(0).guards;
+        let guards = harness.engine.status(harness.now).scenarios.remove(0).guards;
         assert!(guards.iter().any(|guard| guard.name == "quorum" && !guard.passes), "{guards:?}");
-        desk.run_for(600);
-        assert_eq!((desk.decision().as_str(), desk.runs().len()), ("hold:no_quorum", 0), "{mode}");
-        desk.command(approve(&desk)).unwrap();
-        desk.run_for(2);
-        assert_eq!(desk.result(), Some(RunResult::Done), "{mode}");
-        let Trigger::Approved { without_quorum: Some(why), .. } = &desk.run().trigger else {
-            panic!("{:?}", desk.run().trigger)
+        harness.run_for(600);
+        assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:no_quorum", 0), "{mode}");
+        harness.command(approve(&harness)).unwrap();
+        harness.run_for(2);
+        assert_eq!(harness.result(), Some(RunResult::Done), "{mode}");
+        let Trigger::Approved { without_quorum: Some(reason), .. } = &harness.latest_run().trigger else {
+            panic!("{:?}", harness.latest_run().trigger)
         };
-        assert!(why.contains("may have gone down with it"));
+        assert!(reason.contains("may have gone down with it"));
     }
 }
 
 #[test]
-fn the_loss_is_counted_from_when_it_fell() {
-    let desk = fallen(two_regions(|_| {}), 100);
-    let view = desk.brain.status(desk.now).scenarios.remove(0);
+fn predicted_loss_is_taken_at_outage_start() {
+    let harness = region_lost(two_regions(|_| {}), 100);
+    let view = harness.engine.status(harness.now).scenarios.remove(0);
     assert!(view.predicted_loss.is_some_and(|loss| loss < HumanDuration::secs(5)), "{:?}", view.predicted_loss);
 }
 
-/// Each of these takes one condition of the rule away.
+/// Each case removes one condition of the fallback rule.
 #[test]
-fn nobody_is_asked_where_it_may_be_us_or_somebody_sees_otherwise() {
+fn no_approval_request_unless_all_fallback_conditions_are_met() {
     let cases: [(&str, Settings); 6] = [
         ("no anchors", two_regions(|s| (s.anchors, s.anchors_at_least) = (vec![], 0))),
         ("hold", two_regions(|s| s.on_silent_witnesses = OnSilentWitnesses::Hold)),
@@ -105,114 +105,119 @@ fn nobody_is_asked_where_it_may_be_us_or_somebody_sees_otherwise() {
         ),
         ("one more would be no quorum either", two_regions(|s| s.quorum = 3)),
     ];
-    for (what, settings) in cases {
-        let desk = fallen(settings, 60);
-        assert_eq!(desk.decision(), "none", "{what}");
+    for (case, settings) in cases {
+        let harness = region_lost(settings, 60);
+        assert_eq!(harness.decision(), "none", "{case}");
     }
-    // It is we who are cut off.
-    let mut desk = Desk::settled(two_regions(|_| {}));
-    desk.outage();
-    desk.see("dns", bad());
-    desk.run_for(60);
-    assert_eq!(desk.decision(), "none");
+    // The daemon itself is isolated.
+    let mut harness = Harness::settled(two_regions(|_| {}));
+    harness.start_outage();
+    harness.set_observation("dns", failing_probe());
+    harness.run_for(60);
+    assert_eq!(harness.decision(), "none");
 }
 
 #[test]
-fn a_witness_that_is_there_and_sees_something_else_is_a_split() {
+fn disagreeing_witness_makes_verdict_inconclusive() {
     for health in [Health::Up, Health::Unknown] {
-        let mut desk = fallen(two_regions(|_| {}), 30);
-        assert_eq!(desk.decision(), "ask_approval");
-        run_with(&mut desk, 3, "east", "us-east-1", health);
-        assert_eq!((desk.decision().as_str(), desk.runs().len()), ("hold:inconclusive", 0), "{health}");
-        // A word given before that is none for now.
-        desk.command(approve(&desk)).unwrap();
-        run_with(&mut desk, 3, "east", "us-east-1", health);
-        assert!(desk.runs().is_empty(), "{health}");
+        let mut harness = region_lost(two_regions(|_| {}), 30);
+        assert_eq!(harness.decision(), "ask_approval");
+        run_with_witness(&mut harness, 3, "east", "us-east-1", health);
+        assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:inconclusive", 0), "{health}");
+        // An approval of the earlier request no longer applies.
+        harness.command(approve(&harness)).unwrap();
+        run_with_witness(&mut harness, 3, "east", "us-east-1", health);
+        assert!(harness.runs().is_empty(), "{health}");
     }
-    // A third one that abstains is not silent.
+    // A third vantage that abstains does not count as silent.
     let mut settings = two_regions(|_| {});
     settings.witnesses.push(WitnessSettings { name: "eu".into(), domain: "eu".into() });
-    let mut desk = Desk::settled(settings);
-    desk.outage();
-    run_with(&mut desk, 40, "eu", "eu", Health::Unknown);
-    assert_eq!(desk.decision(), "none");
+    let mut harness = Harness::settled(settings);
+    harness.start_outage();
+    run_with_witness(&mut harness, 40, "eu", "eu", Health::Unknown);
+    assert_eq!(harness.decision(), "none");
 }
 
 #[test]
-fn an_isolation_that_comes_later_takes_the_question_back() {
-    let mut desk = fallen(two_regions(|_| {}), 30);
-    assert_eq!(desk.decision(), "ask_approval");
-    desk.see("dns", bad());
-    desk.run_for(5);
-    assert_eq!(desk.decision(), "hold:inconclusive");
-    desk.command(approve(&desk)).unwrap();
-    desk.run_for(30);
-    assert!(desk.runs().is_empty());
+fn later_isolation_withdraws_approval_request() {
+    let mut harness = region_lost(two_regions(|_| {}), 30);
+    assert_eq!(harness.decision(), "ask_approval");
+    harness.set_observation("dns", failing_probe());
+    harness.run_for(5);
+    assert_eq!(harness.decision(), "hold:inconclusive");
+    harness.command(approve(&harness)).unwrap();
+    harness.run_for(30);
+    assert!(harness.runs().is_empty());
 }
 
-/// The witness is heard again between the approval and the first change.
+/// The witness reappears between the approval and the first change.
 #[test]
-fn the_last_look_is_by_the_same_rule() {
-    let mut desk = fallen(two_regions(|_| {}), 30);
-    desk.answers_now = false;
-    desk.command(approve(&desk)).unwrap();
-    assert_eq!((desk.runs().len(), desk.changes().as_str()), (1, ""), "it looks");
-    for probe in PRIMARY {
-        desk.vote("east", "us-east-1", probe, Health::Up);
+fn precheck_applies_fallback_rule() {
+    let mut harness = region_lost(two_regions(|_| {}), 30);
+    harness.serves_probe_now = false;
+    harness.command(approve(&harness)).unwrap();
+    assert_eq!((harness.runs().len(), harness.changes().as_str()), (1, ""), "it looks");
+    for probe in PRIMARY_PROBES {
+        harness.vote("east", "us-east-1", probe, Health::Up);
     }
-    let started = desk.now.mono + Duration::from_millis(1);
-    desk.move_to(started + Duration::from_millis(1));
-    for (probe, observation) in [("dns", up()), ("api", bad()), ("db", bad()), ("cache", bad())] {
-        desk.event(Event::Observed { probe: probe.into(), started, observation });
+    let started = harness.now.mono + Duration::from_millis(1);
+    harness.set_time(started + Duration::from_millis(1));
+    for (probe, observation) in
+        [("dns", up()), ("api", failing_probe()), ("db", failing_probe()), ("cache", failing_probe())]
+    {
+        harness.send_event(Event::Observed { probe: probe.into(), started, observation });
     }
-    assert_eq!(desk.changes(), "");
-    desk.run_for(5);
-    assert_eq!((desk.run().ended.map(|(result, _)| result), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
+    assert_eq!(harness.changes(), "");
+    harness.run_for(5);
+    assert_eq!(
+        (harness.latest_run().ended.map(|(result, _)| result), harness.changes().as_str()),
+        (Some(RunResult::Aborted), "")
+    );
 }
 
-/// What was confirmed by half of a quorum is not confirmed by one.
+/// Confirmation time accrued without a quorum does not carry over to the quorum.
 #[test]
-fn a_quorum_that_comes_back_confirms_anew_and_acts_by_itself() {
-    let mut desk = fallen(two_regions(|_| {}), 40);
-    run_with(&mut desk, 5, "east", "us-east-1", Health::Down);
-    assert_eq!((desk.decision().as_str(), desk.runs().len()), ("hold:confirming", 0));
-    run_with(&mut desk, 10, "east", "us-east-1", Health::Down);
-    assert_eq!((desk.result(), &desk.run().trigger), (Some(RunResult::Done), &Trigger::Automatic));
-}
-
-#[test]
-fn alert_only_asks_nobody() {
-    let desk = fallen(two_regions(|s| s.mode = Mode::AlertOnly), 40);
-    assert_eq!((desk.decision().as_str(), desk.notices_of(NoticeKind::ApprovalAsked).len()), ("alert", 0));
-}
-
-/// By hand too, what is left of the vantages is enough to see that the backup is healthy; and that it is not.
-#[test]
-fn by_hand_the_backup_is_judged_by_those_that_are_left() {
-    let by_hand = || Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
-    let mut desk = fallen(two_regions(|s| s.witnesses[0].domain = "us-east-1".into()), 30);
-    desk.command(by_hand()).unwrap();
-    desk.run_for(1);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    let mut desk = fallen(two_regions(|_| {}), 30);
-    desk.see("standby", bad());
-    desk.run_for(5);
-    assert_eq!(desk.command(by_hand()).unwrap_err().code, "guard");
-    assert_eq!(desk.decision(), "hold:vetoed");
+fn restored_quorum_reconfirms_and_acts_automatically() {
+    let mut harness = region_lost(two_regions(|_| {}), 40);
+    run_with_witness(&mut harness, 5, "east", "us-east-1", Health::Down);
+    assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:confirming", 0));
+    run_with_witness(&mut harness, 10, "east", "us-east-1", Health::Down);
+    assert_eq!((harness.result(), &harness.latest_run().trigger), (Some(RunResult::Done), &Trigger::Automatic));
 }
 
 #[test]
-fn the_status_names_the_vantages_and_who_is_silent() {
-    let mut desk = Desk::settled(two_regions(|s| (s.anchors, s.anchors_at_least) = (vec![], 0)));
-    run_with(&mut desk, 5, "east", "us-east-1", Health::Up);
-    let view = desk.brain.status(desk.now);
-    let said: Vec<_> = view.vantages.iter().map(|v| (v.name.as_str(), v.silent, v.up, v.down, v.unknown)).collect();
-    assert_eq!(said, [("here", false, 5, 0, 0), ("east", false, 4, 0, 0)]);
+fn alert_only_requests_no_approval() {
+    let harness = region_lost(two_regions(|s| s.mode = Mode::AlertOnly), 40);
+    assert_eq!((harness.decision().as_str(), harness.notices_of(NoticeKind::ApprovalAsked).len()), ("alert", 0));
+}
+
+/// For a manual failover too, the remaining vantages decide if the backup is healthy.
+#[test]
+fn manual_failover_checks_backup_with_remaining_vantages() {
+    let manual_failover = || Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
+    let mut harness = region_lost(two_regions(|s| s.witnesses[0].domain = "us-east-1".into()), 30);
+    harness.command(manual_failover()).unwrap();
+    harness.run_for(1);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    let mut harness = region_lost(two_regions(|_| {}), 30);
+    harness.set_observation("standby", failing_probe());
+    harness.run_for(5);
+    assert_eq!(harness.command(manual_failover()).unwrap_err().code, "guard");
+    assert_eq!(harness.decision(), "hold:vetoed");
+}
+
+#[test]
+fn status_lists_vantages_and_marks_silent_ones() {
+    let mut harness = Harness::settled(two_regions(|s| (s.anchors, s.anchors_at_least) = (vec![], 0)));
+    run_with_witness(&mut harness, 5, "east", "us-east-1", Health::Up);
+    let view = harness.engine.status(harness.now);
+    let vantages: Vec<_> = view.vantages.iter().map(|v| (v.name.as_str(), v.silent, v.up, v.down, v.unknown)).collect();
+    assert_eq!(vantages, [("here", false, 5, 0, 0), ("east", false, 4, 0, 0)]);
     assert!(view.vantages[0].own && view.vantages[1].domain.as_str() == "us-east-1");
-    desk.outage();
-    desk.run_for(10);
-    let view = desk.brain.status(desk.now);
-    assert!(view.vantages[1].silent && view.vantages[1].heard.is_some_and(|at| at < desk.now.wall));
+    harness.start_outage();
+    harness.run_for(10);
+    let view = harness.engine.status(harness.now);
+    assert!(view.vantages[1].silent && view.vantages[1].heard.is_some_and(|at| at < harness.now.wall));
     assert_eq!(view.vantages[0].down, 0, "without anchors a vote that no witness answers does not count");
     assert!(view.probes[0].why.starts_with("no witness answers; no answer of east"), "{}", view.probes[0].why);
     assert!(view.probes[3].why.contains("too few votes; no answer of east"), "{}", view.probes[3].why);
@@ -222,118 +227,118 @@ fn witness(name: &str, domain: &str) -> WitnessSettings {
     WitnessSettings { name: name.into(), domain: domain.into() }
 }
 
-/// Most vantages are lost, each somewhere else: whoever is left can still carry out what a person orders, and only that.
+/// Most vantages are lost, in different domains. The remaining one can still execute a manual failover, but nothing
+/// else.
 #[test]
-fn by_hand_the_last_vantage_is_enough() {
-    let lost = || two_regions(|s| s.witnesses.push(witness("eu", "eu")));
-    let by_hand = || Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
-    let mut desk = fallen(lost(), 40);
-    assert_eq!((desk.decision().as_str(), desk.notices_of(NoticeKind::ApprovalAsked).len()), ("none", 0));
-    desk.command(by_hand()).unwrap();
-    desk.run_for(1);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    let mut desk = fallen(lost(), 40);
-    desk.see("standby", bad());
-    desk.run_for(5);
-    assert_eq!(desk.command(by_hand()).unwrap_err().code, "guard", "the backup is down");
+fn manual_failover_works_with_one_vantage_left() {
+    let two_lost_witnesses = || two_regions(|s| s.witnesses.push(witness("eu", "eu")));
+    let manual_failover = || Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
+    let mut harness = region_lost(two_lost_witnesses(), 40);
+    assert_eq!((harness.decision().as_str(), harness.notices_of(NoticeKind::ApprovalAsked).len()), ("none", 0));
+    harness.command(manual_failover()).unwrap();
+    harness.run_for(1);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    let mut harness = region_lost(two_lost_witnesses(), 40);
+    harness.set_observation("standby", failing_probe());
+    harness.run_for(5);
+    assert_eq!(harness.command(manual_failover()).unwrap_err().code, "guard", "the backup is down");
 }
 
-/// Only whoever is silent is done without: not one that answers, and does not see it up.
+/// Only silent vantages are excluded. One that responds without voting Up still counts.
 #[test]
-fn by_hand_the_backup_is_judged_by_all_that_answer() {
+fn manual_failover_counts_every_responding_vantage() {
     let cases = [
         ("half of it", two_regions(|s| s.witnesses.push(witness("east2", "us-east-1"))), Some("east2")),
         ("nobody fell", two_regions(|_| {}), Some("east")),
     ];
-    for (what, settings, there) in cases {
-        let mut desk = fallen(settings, 10);
+    for (case, settings, responder) in cases {
+        let mut harness = region_lost(settings, 10);
         for _ in 0..10 {
-            if let Some(vantage) = there {
-                desk.vote(vantage, "us-east-1", "standby", Health::Unknown);
+            if let Some(vantage) = responder {
+                harness.vote(vantage, "us-east-1", "standby", Health::Unknown);
             }
-            desk.run_for(1);
+            harness.run_for(1);
         }
-        let by_hand = Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
-        assert_eq!(desk.command(by_hand).unwrap_err().code, "guard", "{what}");
+        let manual_failover = Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
+        assert_eq!(harness.command(manual_failover).unwrap_err().code, "guard", "{case}");
     }
 }
 
-/// A region that fell takes one along, and no other may be missing: also where a quorum but for one is there without
-/// it.
+/// Only the failed region's witness may be missing, even if the other votes are just one short of the quorum.
 #[test]
-fn whoever_is_left_has_to_vote() {
-    for (votes, quorum, decision) in [(true, 5, "ask_approval"), (false, 4, "none")] {
-        let mut desk = Desk::settled(two_regions(|s| {
+fn all_remaining_vantages_must_vote() {
+    for (all_vote, quorum, decision) in [(true, 5, "ask_approval"), (false, 4, "none")] {
+        let mut harness = Harness::settled(two_regions(|s| {
             s.quorum = quorum;
             s.witnesses.extend([witness("eu", "eu"), witness("sa", "sa"), witness("ap", "ap")]);
         }));
-        run_with(&mut desk, 5, "east", "us-east-1", Health::Up);
-        desk.outage();
+        run_with_witness(&mut harness, 5, "east", "us-east-1", Health::Up);
+        harness.start_outage();
         for _ in 0..40 {
-            let last = if votes { &PRIMARY[..] } else { &[] };
-            for (vantage, probes) in [("eu", &PRIMARY[..]), ("sa", &PRIMARY[..]), ("ap", last)] {
-                probes.iter().for_each(|probe| desk.vote(vantage, vantage, probe, Health::Down));
-                desk.vote(vantage, vantage, "standby", Health::Up);
+            let ap_probes = if all_vote { &PRIMARY_PROBES[..] } else { &[] };
+            for (vantage, probes) in [("eu", &PRIMARY_PROBES[..]), ("sa", &PRIMARY_PROBES[..]), ("ap", ap_probes)] {
+                probes.iter().for_each(|probe| harness.vote(vantage, vantage, probe, Health::Down));
+                harness.vote(vantage, vantage, "standby", Health::Up);
             }
-            desk.run_for(1);
+            harness.run_for(1);
         }
-        assert_eq!(desk.decision(), decision, "all vote: {votes}");
+        assert_eq!(harness.decision(), decision, "all vote: {all_vote}");
     }
 }
 
-/// A first bad answer is none yet, and an old one none any more.
+/// Neither too few failed observations nor stale ones count as a Down vote.
 #[test]
-fn what_is_left_has_to_have_seen_it_down_and_now() {
-    let mut desk = Desk::settled(two_regions(|_| {}));
-    run_with(&mut desk, 5, "east", "us-east-1", Health::Up);
-    desk.run_for(10);
-    desk.outage();
-    desk.run_for(2);
-    assert_eq!(desk.decision(), "none", "two bad answers of three");
-    desk.run_for(20);
-    assert_eq!(desk.decision(), "ask_approval");
+fn remaining_vantages_need_fresh_down_votes() {
+    let mut harness = Harness::settled(two_regions(|_| {}));
+    run_with_witness(&mut harness, 5, "east", "us-east-1", Health::Up);
+    harness.run_for(10);
+    harness.start_outage();
+    harness.run_for(2);
+    assert_eq!(harness.decision(), "none", "two bad answers of three");
+    harness.run_for(20);
+    assert_eq!(harness.decision(), "ask_approval");
     for _ in 0..8 {
-        desk.move_to(desk.now.mono + Duration::from_secs(1));
-        let started = desk.now.mono;
-        desk.event(Event::Observed { probe: "dns".into(), started, observation: up() });
+        harness.set_time(harness.now.mono + Duration::from_secs(1));
+        let started = harness.now.mono;
+        harness.send_event(Event::Observed { probe: "dns".into(), started, observation: up() });
     }
-    assert_eq!(desk.decision(), "hold:inconclusive");
+    assert_eq!(harness.decision(), "hold:inconclusive");
 }
 
 #[test]
-fn after_a_stall_nobody_is_asked_until_it_is_known_that_time_goes_on() {
-    let mut desk = fallen(two_regions(|_| {}), 30);
-    assert_eq!(desk.decision(), "ask_approval");
-    desk.event(Event::Stalled { by: Duration::from_secs(30) });
-    let until = desk.brain.status(desk.now).tilt_until.expect("a tilt");
-    while desk.now.wall < until {
-        assert_eq!(desk.decision(), "hold:tilt");
-        desk.go_on();
+fn no_approval_request_during_tilt() {
+    let mut harness = region_lost(two_regions(|_| {}), 30);
+    assert_eq!(harness.decision(), "ask_approval");
+    harness.send_event(Event::Stalled { by: Duration::from_secs(30) });
+    let tilt_end = harness.engine.status(harness.now).tilt_until.expect("a tilt");
+    while harness.now.wall < tilt_end {
+        assert_eq!(harness.decision(), "hold:tilt");
+        harness.advance();
     }
-    desk.run_for(30);
-    assert_eq!(desk.decision(), "ask_approval");
+    harness.run_for(30);
+    assert_eq!(harness.decision(), "ask_approval");
 }
 
-/// The condition itself may ask for the backup.
+/// The scenario's condition may itself refer to the backup.
 #[test]
-fn a_condition_on_the_backup_is_judged_by_those_that_are_left() {
-    let desk = fallen(
+fn backup_condition_uses_remaining_vantages() {
+    let harness = region_lost(
         two_regions(|s| {
             let when = s.scenarios[0].when.clone();
-            s.scenarios[0].when = Condition::All(vec![when, is("standby", Health::Up)]);
+            s.scenarios[0].when = Condition::All(vec![when, probe_is("standby", Health::Up)]);
         }),
         40,
     );
-    assert_eq!(desk.decision(), "ask_approval");
+    assert_eq!(harness.decision(), "ask_approval");
 }
 
 #[test]
-fn a_witness_is_silent_once_its_last_word_is_older_than_a_vote_may_be() {
-    let mut desk = Desk::settled(two_regions(|_| {}));
-    desk.vote("east", "us-east-1", "standby", Health::Up);
-    let silent = |desk: &Desk| desk.brain.status(desk.now).vantages[1].silent;
-    desk.move_to(desk.now.mono + settings().probes[0].max_age.get());
-    assert!(!silent(&desk));
-    desk.move_to(desk.now.mono + Duration::from_millis(1));
-    assert!(silent(&desk));
+fn witness_is_silent_after_max_vote_age() {
+    let mut harness = Harness::settled(two_regions(|_| {}));
+    harness.vote("east", "us-east-1", "standby", Health::Up);
+    let silent = |harness: &Harness| harness.engine.status(harness.now).vantages[1].silent;
+    harness.set_time(harness.now.mono + settings().probes[0].max_age.get());
+    assert!(!silent(&harness));
+    harness.set_time(harness.now.mono + Duration::from_millis(1));
+    assert!(silent(&harness));
 }

@@ -1,183 +1,190 @@
-//! Where a service runs: after a failover its old home's faults are no outage of it, and those of the new place are.
+//! The active region of a service: after a failover, failures in the new region are outages and failures in the old one
+//! are not.
 
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
-use failoverd_kernel::plan::with_new_homes;
+use failoverd_kernel::plan::with_target_scenarios;
 
-use crate::desk::Desk;
+use crate::desk::Harness;
 use crate::settings::*;
 
-const NEW: &str = "regional@west";
+const BACKUP_SCENARIO: &str = "regional@west";
 
-/// A shop with a probe of the backup's own API, and a way back.
-fn shop(failback: bool) -> Settings {
-    with_new_homes(with(|s| {
-        let near = |name| ProbeSettings { region: Some("east".into()), ..probe(name) };
-        let far = |name| ProbeSettings { region: Some("west".into()), ..probe(name) };
-        s.probes = vec![near("api"), near("db"), near("cache"), far("backup-api")];
+/// Returns settings with a probe of the backup region's API and, optionally, a failback plan.
+fn two_region_settings(failback: bool) -> Settings {
+    with_target_scenarios(settings_with(|s| {
+        let east_probe = |name| ProbeSettings { region: Some("east".into()), ..probe(name) };
+        let west_probe = |name| ProbeSettings { region: Some("west".into()), ..probe(name) };
+        s.probes = vec![east_probe("api"), east_probe("db"), east_probe("cache"), west_probe("backup-api")];
         s.cool_down = HumanDuration::secs(1);
         let scenario = &mut s.scenarios[0];
-        (scenario.requires, scenario.replication, scenario.rpo) = (vec![is("backup-api", Health::Up)], vec![], None);
+        (scenario.requires, scenario.replication, scenario.rpo) =
+            (vec![probe_is("backup-api", Health::Up)], vec![], None);
         scenario.failback = failback.then(|| "back".into());
         s.plans.push(small_plan("back", "return", EffectKind::Route));
     }))
 }
 
-fn set(desk: &mut Desk, probes: &[&str], health: Health) {
+fn set_health(harness: &mut Harness, probes: &[&str], health: Health) {
     for probe in probes {
         match health {
-            Health::Up => desk.see(probe, up()),
-            _ => desk.see(probe, bad()),
+            Health::Up => harness.set_observation(probe, up()),
+            _ => harness.set_observation(probe, failing_probe()),
         }
     }
 }
 
-const OLD: &[&str] = &["api", "db", "cache"];
+const HOME_PROBES: &[&str] = &["api", "db", "cache"];
 
-/// Failed over, and the old region is well again.
-fn failed_over(failback: bool) -> Desk {
-    let mut desk = Desk::settled(shop(failback));
-    set(&mut desk, OLD, Health::Down);
-    desk.run_for(40);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    set(&mut desk, OLD, Health::Up);
-    desk.run_for(10);
-    assert!(desk.brain.status(desk.now).scenarios.iter().all(|scenario| scenario.incident.is_none()));
-    desk.notices.clear();
-    desk
+/// Fails over, then lets the old region recover.
+fn failed_over(failback: bool) -> Harness {
+    let mut harness = Harness::settled(two_region_settings(failback));
+    set_health(&mut harness, HOME_PROBES, Health::Down);
+    harness.run_for(40);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    set_health(&mut harness, HOME_PROBES, Health::Up);
+    harness.run_for(10);
+    assert!(harness.engine.status(harness.now).scenarios.iter().all(|scenario| scenario.incident.is_none()));
+    harness.notices.clear();
+    harness
 }
 
-/// What was told of openings: the subject, and whether it is for everybody.
-fn openings(desk: &Desk) -> Vec<(String, bool)> {
-    let opened = desk.notices.iter().filter(|notice| notice.kind == NoticeKind::IncidentOpened);
+/// Returns the subject of each incident-opened notice, and true if that notice is public.
+fn opened_notices(harness: &Harness) -> Vec<(String, bool)> {
+    let opened = harness.notices.iter().filter(|notice| notice.kind == NoticeKind::IncidentOpened);
     let is_public = |notice: &Notice| !notice.situation.as_ref().expect("of an incident").is_internal;
     opened.map(|notice| (notice.subject.clone(), is_public(notice))).collect()
 }
 
 #[test]
-fn the_new_place_is_watched_while_the_service_is_there() {
-    let mut desk = Desk::settled(shop(true));
-    let names =
-        |desk: &Desk| desk.brain.status(desk.now).scenarios.iter().map(|s| s.name.to_string()).collect::<Vec<_>>();
-    assert_eq!(names(&desk), [REGIONAL], "asleep");
-    set(&mut desk, &["backup-api"], Health::Down);
-    desk.run_for(20);
-    assert!(openings(&desk).is_empty(), "nobody uses it yet");
+fn backup_region_is_monitored_while_active() {
+    let mut harness = Harness::settled(two_region_settings(true));
+    let names = |harness: &Harness| {
+        harness.engine.status(harness.now).scenarios.iter().map(|s| s.name.to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(names(&harness), [REGIONAL], "asleep");
+    set_health(&mut harness, &["backup-api"], Health::Down);
+    harness.run_for(20);
+    assert!(opened_notices(&harness).is_empty(), "nobody uses it yet");
 
-    let mut desk = failed_over(true);
-    assert_eq!(names(&desk), [REGIONAL, NEW]);
-    let status = desk.brain.status(desk.now);
+    let mut harness = failed_over(true);
+    assert_eq!(names(&harness), [REGIONAL, BACKUP_SCENARIO]);
+    let status = harness.engine.status(harness.now);
     let moved = &status.moved[0];
     assert_eq!((moved.service.as_str(), moved.region.as_ref().map(RegionName::as_str)), ("shop", Some("west")));
-    set(&mut desk, &["backup-api"], Health::Down);
-    desk.run_for(20);
+    set_health(&mut harness, &["backup-api"], Health::Down);
+    harness.run_for(20);
     let subject = "P0 regional@west: backup-api is down; backup-api down; shop runs there since RUN-20260105-001; to \
                    move it back: `failoverd failback regional`";
-    assert_eq!(openings(&desk), [(subject.to_owned(), true)]);
+    assert_eq!(opened_notices(&harness), [(subject.to_owned(), true)]);
 
-    // The incident stays open for the next life.
-    let (all, seen) = (desk.durable.len(), openings(&desk).len());
-    desk.restart(all);
-    desk.run_for(20);
-    let incident = desk.brain.incidents()[0].clone();
-    assert_eq!((incident.scenario.as_str(), incident.closed, openings(&desk).len()), (NEW, None, seen));
-    set(&mut desk, &["backup-api"], Health::Up);
-    desk.run_for(10);
-    assert!(desk.brain.incidents()[0].closed.is_some());
+    // The incident stays open across a restart.
+    let (record_count, opened_before) = (harness.durable.len(), opened_notices(&harness).len());
+    harness.restart(record_count);
+    harness.run_for(20);
+    let incident = harness.engine.incidents()[0].clone();
+    assert_eq!(
+        (incident.scenario.as_str(), incident.closed, opened_notices(&harness).len()),
+        (BACKUP_SCENARIO, None, opened_before)
+    );
+    set_health(&mut harness, &["backup-api"], Health::Up);
+    harness.run_for(10);
+    assert!(harness.engine.incidents()[0].closed.is_some());
 
-    desk.command(Command::Failback { scenario: REGIONAL.into(), discard: false }).unwrap();
-    desk.run_for(10);
-    assert_eq!(names(&desk), [REGIONAL], "it is at home again");
-    assert!(desk.brain.status(desk.now).moved.is_empty());
+    harness.command(Command::Failback { scenario: REGIONAL.into(), discard: false }).unwrap();
+    harness.run_for(10);
+    assert_eq!(names(&harness), [REGIONAL], "it is at home again");
+    assert!(harness.engine.status(harness.now).moved.is_empty());
 }
 
 #[test]
-fn a_fault_of_the_place_that_was_left_is_no_outage_to_anybody_outside() {
+fn failure_in_inactive_region_is_not_public() {
     for failback in [true, false] {
-        let mut desk = failed_over(failback);
-        set(&mut desk, OLD, Health::Down);
-        desk.run_for(40);
-        let opened = openings(&desk);
+        let mut harness = failed_over(failback);
+        set_health(&mut harness, HOME_PROBES, Health::Down);
+        harness.run_for(40);
+        let opened = opened_notices(&harness);
         assert!(opened.len() == 1 && !opened[0].1 && opened[0].0.contains("was failed over by RUN-"), "{opened:?}");
-        let public = desk.notices.iter().filter(|notice| notice.situation.as_ref().is_some_and(|s| !s.is_internal));
+        let public = harness.notices.iter().filter(|notice| notice.situation.as_ref().is_some_and(|s| !s.is_internal));
         assert_eq!(public.count(), 0);
-        // Where the way back does not lead through us it may have been taken: the plan looks before each step.
-        assert_eq!(desk.runs().len(), if failback { 1 } else { 2 });
+        // Without a failback plan the service may have been moved back externally, so the plan runs again and observes
+        // before each step.
+        assert_eq!(harness.runs().len(), if failback { 1 } else { 2 });
         if failback {
-            assert_eq!(desk.decision(), "hold:already_run");
-            desk.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+            assert_eq!(harness.decision(), "hold:already_run");
+            harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
         }
     }
 }
 
 #[test]
-fn a_repair_in_place_moves_nothing_and_the_next_fault_is_an_outage() {
-    let mut settings = shop(false);
+fn in_place_repair_keeps_active_region() {
+    let mut settings = two_region_settings(false);
     settings.plans = vec![small_plan("regional", "restart", EffectKind::Scale)];
-    let mut desk = Desk::settled(settings);
+    let mut harness = Harness::settled(settings);
     for runs in 1..=2 {
-        desk.notices.clear();
-        set(&mut desk, OLD, Health::Down);
-        desk.run_for(40);
-        assert!(openings(&desk).iter().any(|(_, public)| *public), "{:?}", openings(&desk));
-        assert_eq!((desk.runs().len(), desk.result()), (runs, Some(RunResult::Done)));
-        set(&mut desk, OLD, Health::Up);
-        desk.run_for(60);
+        harness.notices.clear();
+        set_health(&mut harness, HOME_PROBES, Health::Down);
+        harness.run_for(40);
+        assert!(opened_notices(&harness).iter().any(|(_, public)| *public), "{:?}", opened_notices(&harness));
+        assert_eq!((harness.runs().len(), harness.result()), (runs, Some(RunResult::Done)));
+        set_health(&mut harness, HOME_PROBES, Health::Up);
+        harness.run_for(60);
     }
-    assert!(desk.brain.status(desk.now).moved.is_empty());
+    assert!(harness.engine.status(harness.now).moved.is_empty());
 }
 
 #[test]
-fn what_another_scenario_sees_of_the_region_that_was_left_is_no_outage() {
-    let mut settings = shop(true);
+fn other_scenario_in_inactive_region_is_not_public() {
+    let mut settings = two_region_settings(true);
     settings.scenarios.push(ScenarioSettings { plan: None, ..scenario("db-only", down("db"), "regional") });
-    let mut desk = Desk::settled(settings);
-    set(&mut desk, OLD, Health::Down);
-    desk.run_for(40);
-    set(&mut desk, OLD, Health::Up);
-    desk.run_for(10);
-    desk.notices.clear();
-    set(&mut desk, &["db"], Health::Down);
-    desk.run_for(20);
-    let opened = openings(&desk);
+    let mut harness = Harness::settled(settings);
+    set_health(&mut harness, HOME_PROBES, Health::Down);
+    harness.run_for(40);
+    set_health(&mut harness, HOME_PROBES, Health::Up);
+    harness.run_for(10);
+    harness.notices.clear();
+    set_health(&mut harness, &["db"], Health::Down);
+    harness.run_for(20);
+    let opened = opened_notices(&harness);
     assert!(opened.len() == 1 && !opened[0].1 && opened[0].0.contains("was failed over by RUN-"), "{opened:?}");
 }
 
-/// The database falls first: what only that is about holds no longer when the rest follows.
+/// The database fails first. The database-only condition is no longer met once the other probes fail too.
 #[test]
-fn an_outage_that_grows_into_another_scenarios_has_not_ended_in_between() {
-    let mut settings = shop(true);
-    let alone = Condition::All(vec![down("db"), is("api", Health::Up)]);
-    settings.scenarios.insert(0, ScenarioSettings { plan: None, ..scenario("db-only", alone, "regional") });
-    let mut desk = Desk::settled(settings);
-    set(&mut desk, &["db"], Health::Down);
-    desk.run_for(10);
-    set(&mut desk, &["api", "cache"], Health::Down);
-    desk.run_for(10);
-    assert_eq!(desk.brain.incidents().len(), 2);
-    let told = desk.notices.iter().filter(|notice| notice.is_for(Audience::Executives));
-    let kinds: Vec<_> = told.map(|notice| notice.kind).collect();
+fn outage_spreading_to_another_scenario_is_not_reported_as_resolved() {
+    let mut settings = two_region_settings(true);
+    let db_only = Condition::All(vec![down("db"), probe_is("api", Health::Up)]);
+    settings.scenarios.insert(0, ScenarioSettings { plan: None, ..scenario("db-only", db_only, "regional") });
+    let mut harness = Harness::settled(settings);
+    set_health(&mut harness, &["db"], Health::Down);
+    harness.run_for(10);
+    set_health(&mut harness, &["api", "cache"], Health::Down);
+    harness.run_for(10);
+    assert_eq!(harness.engine.incidents().len(), 2);
+    let notices = harness.notices.iter().filter(|notice| notice.is_for(Audience::Executives));
+    let kinds: Vec<_> = notices.map(|notice| notice.kind).collect();
     assert!(kinds.starts_with(&[NoticeKind::IncidentOpened]), "{kinds:?}");
     assert!(!kinds[1..].contains(&NoticeKind::IncidentOpened), "{kinds:?}");
     assert!(!kinds.contains(&NoticeKind::IncidentClosed), "{kinds:?}");
 }
 
 #[test]
-fn two_scenarios_that_see_one_outage_are_one_to_those_outside() {
-    let mut desk = Desk::settled(with(|s| {
+fn two_scenarios_for_one_outage_send_one_public_notice() {
+    let mut harness = Harness::settled(settings_with(|s| {
         s.scenarios.push(scenario("api-only", down("api"), "regional"));
     }));
-    desk.outage();
-    desk.run_for(8);
-    let opened = openings(&desk);
+    harness.start_outage();
+    harness.run_for(8);
+    let opened = opened_notices(&harness);
     assert_eq!(opened.iter().filter(|(_, public)| *public).count(), 1, "{opened:?}");
 }
 
-/// Three services of a region, the last one less severe.
-fn region() -> Settings {
-    with(|s| {
-        let near = |name| ProbeSettings { region: Some("east".into()), ..probe(name) };
-        s.probes = vec![near("api"), near("db"), near("cache"), probe("standby")];
+/// Returns settings for three services in one region. The last has a lower severity.
+fn region_settings() -> Settings {
+    settings_with(|s| {
+        let east_probe = |name| ProbeSettings { region: Some("east".into()), ..probe(name) };
+        s.probes = vec![east_probe("api"), east_probe("db"), east_probe("cache"), probe("standby")];
         s.scenarios = [("auth", "api", "P0"), ("pay", "db", "P0"), ("shop", "cache", "P1")]
             .map(|(name, probe, severity)| ScenarioSettings {
                 service: name.into(),
@@ -191,27 +198,31 @@ fn region() -> Settings {
 }
 
 #[test]
-fn services_that_fall_together_are_one_event_which_what_is_worse_does_not_join() {
-    let mut desk = Desk::settled(region());
-    set(&mut desk, &["db", "cache"], Health::Down);
-    desk.run_for(6);
-    let status = desk.brain.status(desk.now);
+fn simultaneous_failures_form_one_event_unless_severity_rises() {
+    let mut harness = Harness::settled(region_settings());
+    set_health(&mut harness, &["db", "cache"], Health::Down);
+    harness.run_for(6);
+    let status = harness.engine.status(harness.now);
     let event = &status.events[0];
     assert_eq!((event.services.len(), event.incidents.len(), status.events.len()), (2, 2, 1), "{status:?}");
     assert_eq!(event.region.as_ref().map(RegionName::as_str), Some("east"));
-    let situations = |desk: &Desk| -> Vec<Situation> {
-        let opened = desk.notices.iter().filter(|notice| notice.kind == NoticeKind::IncidentOpened);
+    let situations = |harness: &Harness| -> Vec<Situation> {
+        let opened = harness.notices.iter().filter(|notice| notice.kind == NoticeKind::IncidentOpened);
         opened.filter_map(|notice| notice.situation.as_deref().cloned()).collect()
     };
-    assert!(situations(&desk).iter().all(|one| one.region.is_some()));
+    assert!(situations(&harness).iter().all(|situation| situation.region.is_some()));
 
-    // The P1 alone, and then what is more severe.
-    let mut desk = Desk::settled(region());
-    set(&mut desk, &["cache"], Health::Down);
-    desk.run_for(6);
-    set(&mut desk, &["api"], Health::Down);
-    desk.run_for(6);
-    let told = situations(&desk);
-    assert_eq!(told.iter().filter(|one| one.event.is_none()).count(), 2, "whoever has seen the P1 is woken: {told:?}");
-    assert_eq!(told.iter().filter(|one| !one.is_internal).count(), 1, "outside it is one disruption");
+    // The P1 service fails alone, followed by a more severe one.
+    let mut harness = Harness::settled(region_settings());
+    set_health(&mut harness, &["cache"], Health::Down);
+    harness.run_for(6);
+    set_health(&mut harness, &["api"], Health::Down);
+    harness.run_for(6);
+    let reported = situations(&harness);
+    assert_eq!(
+        reported.iter().filter(|situation| situation.event.is_none()).count(),
+        2,
+        "whoever has seen the P1 is woken: {reported:?}"
+    );
+    assert_eq!(reported.iter().filter(|situation| !situation.is_internal).count(), 1, "outside it is one disruption");
 }

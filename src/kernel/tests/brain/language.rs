@@ -1,5 +1,4 @@
-//! The plan language: parameters, values handed on, conditions of steps, groups, tasks, and what comes
-//! after the recovery.
+//! The plan language: parameters, step outputs, step conditions, groups, tasks and post-recovery steps.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +8,13 @@ use failoverd_kernel::report::view::StepStateView;
 use failoverd_kernel::{ActionFacts, Command};
 use serde_json::json;
 
-use crate::desk::{Desk, Reply};
+use crate::desk::{Harness, Reply};
 use crate::settings::*;
 
 const HOUR: u64 = 3600;
 
-/// A step that calls something with these parameters.
-fn calls(name: &str, after: &[&str], params: serde_json::Value) -> Step {
+/// Returns a call step with the given parameters.
+fn call_step(name: &str, after: &[&str], params: serde_json::Value) -> Step {
     let mut step = step(name, after, EffectKind::Call);
     if let Work::Action(spec) = &mut step.work {
         spec.params = params;
@@ -24,30 +23,30 @@ fn calls(name: &str, after: &[&str], params: serde_json::Value) -> Step {
     step
 }
 
-fn hands_on(outputs: &[(&str, &str)]) -> Reply {
+fn reply_with_outputs(outputs: &[(&str, &str)]) -> Reply {
     let outputs = outputs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    Reply::Say(CallOutcome::Verified(Verified::Yes { evidence: "well".into(), outputs }))
+    Reply::Return(CallOutcome::Verified(Verified::Yes { evidence: "well".into(), outputs }))
 }
 
 fn parameter(name: &str, kind: ParameterKind, value: Option<serde_json::Value>) -> Parameter {
     Parameter { name: name.into(), kind, one_of: Vec::new(), description: "what for".into(), value }
 }
 
-/// A plan that no scenario names.
-fn by_hand(steps: Vec<Step>, parameters: Vec<Parameter>) -> Settings {
-    with(|s| {
+/// Returns settings with a plan that no scenario refers to.
+fn with_manual_plan(steps: Vec<Step>, parameters: Vec<Parameter>) -> Settings {
+    settings_with(|s| {
         let plan = Plan { name: "restore".into(), steps, point_of_no_return: None, parameters, rto: None };
         s.plans.push(plan);
     })
 }
 
 fn execute(
-    desk: &mut Desk,
-    given: &[(&str, &str)],
+    harness: &mut Harness,
+    arguments: &[(&str, &str)],
     kind: RunKind,
 ) -> Result<failoverd_kernel::Answer, failoverd_kernel::Refusal> {
-    let parameters = given.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
-    desk.command(Command::Execute {
+    let parameters = arguments.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
+    harness.command(Command::Execute {
         plan: "restore".into(),
         parameters,
         kind,
@@ -57,395 +56,418 @@ fn execute(
     })
 }
 
-/// The parameters that the step's last call had.
-fn given_to(desk: &Desk, step: &str) -> serde_json::Value {
-    desk.calls.iter().rfind(|call| call.step.as_str() == step).expect("it was called").spec.params.clone()
+/// Returns the parameters of the step's last call.
+fn last_params(harness: &Harness, step: &str) -> serde_json::Value {
+    harness.calls.iter().rfind(|call| call.step.as_str() == step).expect("it was called").spec.params.clone()
 }
 
-fn skipped(desk: &Desk, step: &str) -> Option<String> {
-    match desk.state(step) {
+fn skip_reason(harness: &Harness, step: &str) -> Option<String> {
+    match harness.step_state(step) {
         StepState::Ended(StepEnd::Skipped { by }) => Some(by.clone()),
         _ => None,
     }
 }
 
 #[test]
-fn a_plan_is_carried_out_with_its_parameters_and_pinned_with_them() {
+fn plan_is_executed_and_pinned_with_its_parameters() {
     let parameters =
         vec![parameter("at", ParameterKind::Time, None), parameter("many", ParameterKind::Integer, Some(2.into()))];
     let params = json!({ "at": { "param": "at" }, "n": { "param": "many" }, "message": "to {{ param.at }}" });
-    let mut desk = Desk::settled(by_hand(vec![calls("pitr", &[], params)], parameters));
-    let missing = execute(&mut desk, &[], RunKind::Ungraceful).unwrap_err();
+    let mut harness = Harness::settled(with_manual_plan(vec![call_step("pitr", &[], params)], parameters));
+    let missing = execute(&mut harness, &[], RunKind::Ungraceful).unwrap_err();
     assert!(missing.code == "bad_parameters" && missing.message.contains("--set at="), "{missing:?}");
-    for (wrong, says) in
+    for (argument, expected) in
         [(("at", "noon"), "RFC 3339"), (("many", "two"), "whole number"), (("when", "x"), "it has at, many")]
     {
-        let refused = execute(&mut desk, &[wrong], RunKind::Ungraceful).unwrap_err();
-        assert!(refused.message.contains(says), "{refused:?}");
+        let refusal = execute(&mut harness, &[argument], RunKind::Ungraceful).unwrap_err();
+        assert!(refusal.message.contains(expected), "{refusal:?}");
     }
-    assert!(desk.runs().is_empty());
-    execute(&mut desk, &[("at", "2026-01-15T03:30:00Z"), ("many", "5")], RunKind::Ungraceful).unwrap();
-    desk.run_for(5);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    let given = given_to(&desk, "pitr");
-    assert_eq!(given, json!({ "at": "2026-01-15T03:30:00Z", "n": 5, "message": "to 2026-01-15T03:30:00Z" }));
-    assert_eq!(desk.run().plan.parameters[1].value, Some(5.into()));
-    assert_eq!(desk.run().plan_hash, desk.run().plan.hash());
+    assert!(harness.runs().is_empty());
+    execute(&mut harness, &[("at", "2026-01-15T03:30:00Z"), ("many", "5")], RunKind::Ungraceful).unwrap();
+    harness.run_for(5);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    let actual = last_params(&harness, "pitr");
+    assert_eq!(actual, json!({ "at": "2026-01-15T03:30:00Z", "n": 5, "message": "to 2026-01-15T03:30:00Z" }));
+    assert_eq!(harness.latest_run().plan.parameters[1].value, Some(5.into()));
+    assert_eq!(harness.latest_run().plan_hash, harness.latest_run().plan.hash());
 }
 
 #[test]
-fn what_a_step_hands_on_reaches_the_next_ones_also_after_a_crash() {
-    let open = json!({ "host": { "step": "create", "output": "endpoint" },
+fn step_outputs_reach_later_steps_across_restart() {
+    let template = json!({ "host": { "step": "create", "output": "endpoint" },
         "url": { "join": ["https://", { "step": "create", "output": "endpoint" }, "/"] }, "message": "{{ step.create.endpoint }}" });
-    let steps = vec![calls("create", &[], json!({})), calls("use", &["create"], open)];
-    let mut desk = Desk::settled(by_hand(steps, vec![]));
-    desk.answer("create", Phase::Verify, [hands_on(&[("endpoint", "db.example")])]);
-    desk.answer("use", Phase::Observe, [Reply::Silence]);
-    execute(&mut desk, &[], RunKind::Ungraceful).unwrap();
-    desk.run_for(3);
-    let wanted = json!({ "host": "db.example", "url": "https://db.example/", "message": "db.example" });
-    assert_eq!(given_to(&desk, "use"), wanted);
-    desk.calls.clear();
-    desk.restart(desk.durable.len());
-    desk.run_for(5);
-    assert_eq!((given_to(&desk, "use"), desk.result()), (wanted, Some(RunResult::Done)));
+    let steps = vec![call_step("create", &[], json!({})), call_step("use", &["create"], template)];
+    let mut harness = Harness::settled(with_manual_plan(steps, vec![]));
+    harness.script_replies("create", Phase::Verify, [reply_with_outputs(&[("endpoint", "db.example")])]);
+    harness.script_replies("use", Phase::Observe, [Reply::Hang]);
+    execute(&mut harness, &[], RunKind::Ungraceful).unwrap();
+    harness.run_for(3);
+    let expected = json!({ "host": "db.example", "url": "https://db.example/", "message": "db.example" });
+    assert_eq!(last_params(&harness, "use"), expected);
+    harness.calls.clear();
+    harness.restart(harness.durable.len());
+    harness.run_for(5);
+    assert_eq!((last_params(&harness, "use"), harness.result()), (expected, Some(RunResult::Done)));
 }
 
 #[test]
-fn a_value_of_a_step_that_was_left_out_parks_with_one_clear_reason() {
-    let mut create = calls("create", &[], json!({}));
+fn missing_output_of_skipped_step_stops_run() {
+    let mut create = call_step("create", &[], json!({}));
     create.terms.only_in = Some(RunKind::Graceful);
-    let open = json!({ "host": { "step": "create", "output": "endpoint" } });
-    let mut desk = Desk::settled(by_hand(vec![create, calls("use", &["create"], open)], vec![]));
-    execute(&mut desk, &[], RunKind::Ungraceful).unwrap();
-    desk.run_for(5);
-    let StepState::Parked { reason } = desk.state("use") else { panic!("{:?}", desk.state("use")) };
+    let template = json!({ "host": { "step": "create", "output": "endpoint" } });
+    let mut harness = Harness::settled(with_manual_plan(vec![create, call_step("use", &["create"], template)], vec![]));
+    execute(&mut harness, &[], RunKind::Ungraceful).unwrap();
+    harness.run_for(5);
+    let StepState::Parked { reason } = harness.step_state("use") else { panic!("{:?}", harness.step_state("use")) };
     assert_eq!(reason, "the value `endpoint` is not there: step create was left out");
-    assert_eq!(desk.phases("use"), "");
+    assert_eq!(harness.phases("use"), "");
 }
 
 #[test]
-fn of_several_steps_the_one_that_was_done_hands_on() {
-    let guard =
-        |is: &str| StepGuard::Parameter { value: json!({ "param": "from" }), name: "from".into(), is: vec![is.into()] };
-    let mut snapshot = calls("snapshot", &[], json!({}));
+fn output_comes_from_the_alternative_that_ran() {
+    let guard = |expected: &str| StepGuard::Parameter {
+        value: json!({ "param": "from" }),
+        name: "from".into(),
+        is: vec![expected.into()],
+    };
+    let mut snapshot = call_step("snapshot", &[], json!({}));
     snapshot.terms.when.push(guard("snapshot"));
-    let mut pitr = calls("pitr", &[], json!({}));
+    let mut pitr = call_step("pitr", &[], json!({}));
     pitr.terms.when.push(guard("time"));
-    let open = json!({ "host": { "step": ["snapshot", "pitr"], "output": "endpoint" } });
-    let steps = vec![snapshot, pitr, calls("use", &["snapshot", "pitr"], open)];
-    let mut desk = Desk::settled(by_hand(steps, vec![parameter("from", ParameterKind::Text, Some("snapshot".into()))]));
-    desk.answer("pitr", Phase::Verify, [hands_on(&[("endpoint", "new.example")])]);
-    execute(&mut desk, &[("from", "time")], RunKind::Ungraceful).unwrap();
-    desk.run_for(5);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    assert_eq!(given_to(&desk, "use"), json!({ "host": "new.example" }));
-    assert_eq!(skipped(&desk, "snapshot").as_deref(), Some("the plan: from is snapshot does not hold"));
-    assert_eq!(desk.phases("snapshot"), "");
+    let template = json!({ "host": { "step": ["snapshot", "pitr"], "output": "endpoint" } });
+    let steps = vec![snapshot, pitr, call_step("use", &["snapshot", "pitr"], template)];
+    let mut harness = Harness::settled(with_manual_plan(
+        steps,
+        vec![parameter("from", ParameterKind::Text, Some("snapshot".into()))],
+    ));
+    harness.script_replies("pitr", Phase::Verify, [reply_with_outputs(&[("endpoint", "new.example")])]);
+    execute(&mut harness, &[("from", "time")], RunKind::Ungraceful).unwrap();
+    harness.run_for(5);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    assert_eq!(last_params(&harness, "use"), json!({ "host": "new.example" }));
+    assert_eq!(skip_reason(&harness, "snapshot").as_deref(), Some("the plan: from is snapshot does not hold"));
+    assert_eq!(harness.phases("snapshot"), "");
 }
 
 #[test]
-fn graceful_steps_are_left_out_of_a_run_that_is_not() {
+fn ungraceful_run_skips_graceful_steps() {
     for (kind, drained) in [(RunKind::Graceful, true), (RunKind::Ungraceful, false)] {
         let mut drain = step("drain", &[], EffectKind::Call);
         drain.terms.only_in = Some(RunKind::Graceful);
-        let mut desk = Desk::settled(by_hand(vec![drain, step("move", &["drain"], EffectKind::Call)], vec![]));
-        execute(&mut desk, &[], kind).unwrap();
-        desk.run_for(5);
-        assert_eq!(desk.result(), Some(RunResult::Done));
-        assert_eq!(desk.changes(), if drained { "drain move" } else { "move" });
+        let mut harness =
+            Harness::settled(with_manual_plan(vec![drain, step("move", &["drain"], EffectKind::Call)], vec![]));
+        execute(&mut harness, &[], kind).unwrap();
+        harness.run_for(5);
+        assert_eq!(harness.result(), Some(RunResult::Done));
+        assert_eq!(harness.changes(), if drained { "drain move" } else { "move" });
     }
 }
 
 #[test]
-fn a_step_can_depend_on_how_another_ended_and_on_verdicts() {
+fn step_condition_can_use_step_results_and_verdicts() {
     let mut fallback = step("fallback", &["first"], EffectKind::Call);
-    fallback.terms.when.push(StepGuard::Step { step: "first".into(), ended: Ended::Failed });
+    fallback.terms.when.push(StepGuard::Step { step: "first".into(), ended: StepEndKind::Failed });
     let mut first = step("first", &[], EffectKind::Call);
     first.on_error = OnError::Continue;
     let mut if_down = step("if-down", &[], EffectKind::Call);
-    if_down.terms.when.push(StepGuard::Holds(is("db", Health::Down)));
-    let settings = by_hand(vec![first, fallback, if_down], vec![]);
-    let mut well = Desk::settled(settings.clone());
-    execute(&mut well, &[], RunKind::Ungraceful).unwrap();
-    well.run_for(5);
-    assert_eq!((well.result(), well.changes().as_str()), (Some(RunResult::Done), "first"));
-    let mut ill = Desk::settled(settings);
+    if_down.terms.when.push(StepGuard::Holds(probe_is("db", Health::Down)));
+    let settings = with_manual_plan(vec![first, fallback, if_down], vec![]);
+    let mut healthy = Harness::settled(settings.clone());
+    execute(&mut healthy, &[], RunKind::Ungraceful).unwrap();
+    healthy.run_for(5);
+    assert_eq!((healthy.result(), healthy.changes().as_str()), (Some(RunResult::Done), "first"));
+    let mut failing = Harness::settled(settings);
     let impossible = Observed::Impossible { reason: "not there".into() };
-    ill.answer("first", Phase::Observe, [Reply::Say(CallOutcome::Observed(impossible))]);
-    execute(&mut ill, &[], RunKind::Ungraceful).unwrap();
-    ill.run_for(5);
-    assert_eq!((ill.result(), ill.changes().as_str()), (Some(RunResult::Done), "fallback"));
+    failing.script_replies("first", Phase::Observe, [Reply::Return(CallOutcome::Observed(impossible))]);
+    execute(&mut failing, &[], RunKind::Ungraceful).unwrap();
+    failing.run_for(5);
+    assert_eq!((failing.result(), failing.changes().as_str()), (Some(RunResult::Done), "fallback"));
 }
 
-/// What a step would stumble over is said before the run.
+/// An invalid step parameter is reported before the run starts.
 #[test]
-fn what_makes_no_sense_in_a_step_is_refused_before_the_run() {
+fn invalid_step_parameter_is_refused_before_run() {
     let deployment = || vec![parameter("deployment", ParameterKind::Text, None)];
     let params = json!({ "where": { "deployment": { "join": ["shop/", { "param": "deployment" }] } } });
     let later =
         json!({ "where": { "deployment": { "param": "deployment" }, "host": { "step": "scale", "output": "host" } } });
-    let mut left_out = calls("left-out", &[], json!({ "where": { "deployment": { "param": "deployment" } } }));
-    let open = json!({ "param": "deployment" });
-    left_out.terms.when.push(StepGuard::Parameter { value: open, name: "deployment".into(), is: vec!["api".into()] });
-    let steps = vec![calls("scale", &[], params), calls("later", &["scale"], later), left_out];
-    let mut desk = Desk::settled(by_hand(steps, deployment()));
-    let wrong = |spec: &ActionSpec| {
+    let mut skipped_step = call_step("left-out", &[], json!({ "where": { "deployment": { "param": "deployment" } } }));
+    let template = json!({ "param": "deployment" });
+    skipped_step.terms.when.push(StepGuard::Parameter {
+        value: template,
+        name: "deployment".into(),
+        is: vec!["api".into()],
+    });
+    let steps = vec![call_step("scale", &[], params), call_step("later", &["scale"], later), skipped_step];
+    let mut harness = Harness::settled(with_manual_plan(steps, deployment()));
+    let validate = |spec: &ActionSpec| {
         let deployment = spec.params["where"]["deployment"].as_str().unwrap_or_default();
-        let wrong = WrongValue { pointer: "/where/deployment".into(), why: format!("{deployment} is no Deployment") };
-        if deployment.contains('_') { vec![wrong] } else { vec![] }
+        let invalid =
+            InvalidValue { pointer: "/where/deployment".into(), why: format!("{deployment} is no Deployment") };
+        if deployment.contains('_') { vec![invalid] } else { vec![] }
     };
-    desk.brain.set_action_facts(ActionFacts::new(wrong, |_, _| BTreeSet::new()));
-    let refused = execute(&mut desk, &[("deployment", "Bad_Name")], RunKind::Ungraceful).unwrap_err();
-    assert_eq!(refused.code, "bad_parameters");
+    harness.engine.set_action_facts(ActionFacts::new(validate, |_, _| BTreeSet::new()));
+    let refusal = execute(&mut harness, &[("deployment", "Bad_Name")], RunKind::Ungraceful).unwrap_err();
+    assert_eq!(refusal.code, "bad_parameters");
     assert_eq!(
-        refused.message, "step scale, parameter `deployment` = `Bad_Name`: shop/Bad_Name is no Deployment",
+        refusal.message, "step scale, parameter `deployment` = `Bad_Name`: shop/Bad_Name is no Deployment",
         "of the others one waits for a value, and one is left out"
     );
-    assert!(desk.runs().is_empty());
-    execute(&mut desk, &[("deployment", "api")], RunKind::Ungraceful).unwrap();
+    assert!(harness.runs().is_empty());
+    execute(&mut harness, &[("deployment", "api")], RunKind::Ungraceful).unwrap();
 }
 
-/// A run of one step, 20 s long, that hangs on a probe of which nothing is known yet.
-fn unsure() -> Desk {
-    let mut unsure = step("unsure", &[], EffectKind::Call);
-    unsure.terms.when.push(StepGuard::Holds(is("never-seen", Health::Down)));
-    unsure.timeout = HumanDuration::secs(20);
-    let mut desk = Desk::settled(with(|s| {
+/// Starts a one-step run with a 20 s timeout. The step's condition depends on a probe that has no verdict yet.
+fn start_run_awaiting_verdict() -> Harness {
+    let mut guarded = step("unsure", &[], EffectKind::Call);
+    guarded.terms.when.push(StepGuard::Holds(probe_is("never-seen", Health::Down)));
+    guarded.timeout = HumanDuration::secs(20);
+    let mut harness = Harness::settled(settings_with(|s| {
         s.probes.push(probe("never-seen"));
         s.plans.push(Plan {
             name: "restore".into(),
-            steps: vec![unsure],
+            steps: vec![guarded],
             point_of_no_return: None,
             parameters: vec![],
             rto: None,
         });
     }));
-    desk.see("never-seen", blind());
-    desk.run_for(30);
-    execute(&mut desk, &[], RunKind::Ungraceful).unwrap();
-    desk
+    harness.set_observation("never-seen", unknown_probe());
+    harness.run_for(30);
+    execute(&mut harness, &[], RunKind::Ungraceful).unwrap();
+    harness
 }
 
 #[test]
-fn what_cannot_be_told_is_waited_for_and_then_parks() {
-    let mut desk = unsure();
-    desk.run_for(18);
-    assert!(!desk.is_parked("unsure"), "a verdict may still come");
-    let view = desk.brain.runs(desk.now).remove(0).steps.remove(0);
+fn unknown_step_condition_waits_then_stops_run() {
+    let mut harness = start_run_awaiting_verdict();
+    harness.run_for(18);
+    assert!(!harness.is_stopped("unsure"), "a verdict may still come");
+    let view = harness.engine.runs(harness.now).remove(0).steps.remove(0);
     assert_eq!(
         (view.state, view.detail.as_str()),
         (StepStateView::Waiting, "it cannot be told whether never-seen is down")
     );
-    desk.run_for(4);
-    let StepState::Parked { reason } = desk.state("unsure") else { panic!("{:?}", desk.state("unsure")) };
+    harness.run_for(4);
+    let StepState::Parked { reason } = harness.step_state("unsure") else {
+        panic!("{:?}", harness.step_state("unsure"))
+    };
     assert!(reason.contains("it cannot be told whether never-seen is down"), "{reason}");
-    assert!(desk.changes().is_empty(), "it leaves nothing out and does nothing");
-    // Tried again, it waits again.
-    desk.command(Command::StepRetry { run: None, all: false, step: "unsure".into() }).unwrap();
-    desk.run_for(10);
-    assert!(!desk.is_parked("unsure"));
-    desk.see("never-seen", bad());
-    desk.run_for(10);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Done), "unsure"));
+    assert!(harness.changes().is_empty(), "it leaves nothing out and does nothing");
+    // After a retry the step waits again.
+    harness.command(Command::StepRetry { run: None, all: false, step: "unsure".into() }).unwrap();
+    harness.run_for(10);
+    assert!(!harness.is_stopped("unsure"));
+    harness.set_observation("never-seen", failing_probe());
+    harness.run_for(10);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Done), "unsure"));
 }
 
 #[test]
-fn a_verdict_that_comes_late_decides() {
-    for (seen, changes) in [(bad(), "unsure"), (up(), "")] {
-        let mut desk = unsure();
-        // Its time begins when its turn has come: what it does may take as long as it says.
-        desk.run_for(15);
-        desk.see("never-seen", seen);
-        desk.run_for(10);
-        assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Done), changes));
+fn late_verdict_decides_step_condition() {
+    for (observation, changes) in [(failing_probe(), "unsure"), (up(), "")] {
+        let mut harness = start_run_awaiting_verdict();
+        // The step's timeout starts when it becomes runnable, so the action still gets its full time.
+        harness.run_for(15);
+        harness.set_observation("never-seen", observation);
+        harness.run_for(10);
+        assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Done), changes));
     }
 }
 
-/// Nothing times out in a pause.
+/// Timeouts are suspended during a pause.
 #[test]
-fn a_pause_gives_the_time_back_to_who_waits_for_a_verdict() {
-    let mut desk = unsure();
-    desk.run_for(10);
-    desk.command(Command::Pause).unwrap();
-    desk.run_for(60);
-    desk.command(Command::Resume).unwrap();
-    desk.run_for(15);
-    assert!(!desk.is_parked("unsure"));
-    desk.run_for(10);
-    assert!(desk.is_parked("unsure"));
+fn resume_restarts_timeout_of_step_awaiting_verdict() {
+    let mut harness = start_run_awaiting_verdict();
+    harness.run_for(10);
+    harness.command(Command::Pause).unwrap();
+    harness.run_for(60);
+    harness.command(Command::Resume).unwrap();
+    harness.run_for(15);
+    assert!(!harness.is_stopped("unsure"));
+    harness.run_for(10);
+    assert!(harness.is_stopped("unsure"));
 }
 
 #[test]
-fn enough_of_a_group_is_enough() {
+fn group_succeeds_when_minimum_is_met() {
     let group = |minimum| {
         let mut steps: Vec<Step> = ["a", "b", "c"].iter().map(|name| step(name, &[], EffectKind::Scale)).collect();
         steps.iter_mut().for_each(|step| step.on_error = OnError::Continue);
-        let of = vec!["a".into(), "b".into(), "c".into()];
-        steps.push(step_of("all", &["a", "b", "c"], Work::Gather { of, minimum }));
+        let members = vec!["a".into(), "b".into(), "c".into()];
+        steps.push(step_with_work("all", &["a", "b", "c"], Work::Gather { of: members, minimum }));
         steps.push(step("next", &["all"], EffectKind::Call));
         steps
     };
-    for (minimum, goes_on) in [(2, true), (3, false)] {
-        let mut desk = Desk::settled(by_hand(group(minimum), vec![]));
+    for (minimum, completes) in [(2, true), (3, false)] {
+        let mut harness = Harness::settled(with_manual_plan(group(minimum), vec![]));
         let impossible = Observed::Impossible { reason: "not there".into() };
-        desk.answer("b", Phase::Observe, [Reply::Say(CallOutcome::Observed(impossible))]);
-        execute(&mut desk, &[], RunKind::Ungraceful).unwrap();
-        desk.run_for(5);
-        assert_eq!(desk.result() == Some(RunResult::Done), goes_on);
-        if !goes_on {
-            let StepState::Parked { reason } = desk.state("all") else { panic!("{:?}", desk.state("all")) };
+        harness.script_replies("b", Phase::Observe, [Reply::Return(CallOutcome::Observed(impossible))]);
+        execute(&mut harness, &[], RunKind::Ungraceful).unwrap();
+        harness.run_for(5);
+        assert_eq!(harness.result() == Some(RunResult::Done), completes);
+        if !completes {
+            let StepState::Parked { reason } = harness.step_state("all") else {
+                panic!("{:?}", harness.step_state("all"))
+            };
             assert_eq!(reason, "2 of 3 done, and 3 are needed; not done: b");
         }
     }
 }
 
 #[test]
-fn what_comes_after_the_recovery_waits_for_it_and_does_not_count() {
+fn post_recovery_step_waits_and_is_excluded_from_budget() {
     let mut audit = step("audit", &[], EffectKind::Call);
     audit.terms.post_recovery = true;
     audit.estimate = HumanDuration::secs(3600);
-    let wait = step_of("settle", &[], Work::Wait { duration: HumanDuration::secs(10) });
-    let settings = by_hand(vec![audit, wait], vec![]);
+    let wait = step_with_work("settle", &[], Work::Wait { duration: HumanDuration::secs(10) });
+    let settings = with_manual_plan(vec![audit, wait], vec![]);
     let budget =
         failoverd_kernel::plan::critical_path(&settings.plans[settings.plans.len() - 1], |step| step.estimate.get());
     assert_eq!(budget.total.as_secs(), 10);
-    let mut desk = Desk::settled(settings);
-    desk.answer("audit", Phase::Verify, [Reply::Silence]);
-    execute(&mut desk, &[], RunKind::Ungraceful).unwrap();
-    desk.run_for(5);
-    assert_eq!(desk.changes(), "");
-    assert!(desk.notices_of(NoticeKind::RunRecovered).is_empty());
-    desk.run_for(10);
-    assert_eq!(desk.changes(), "audit");
-    let told = desk.notices_of(NoticeKind::RunRecovered);
-    assert!(told.len() == 1 && told[0].subject.contains("has recovered, 10 s"), "{told:?}");
+    let mut harness = Harness::settled(settings);
+    harness.script_replies("audit", Phase::Verify, [Reply::Hang]);
+    execute(&mut harness, &[], RunKind::Ungraceful).unwrap();
+    harness.run_for(5);
+    assert_eq!(harness.changes(), "");
+    assert!(harness.notices_of(NoticeKind::RunRecovered).is_empty());
+    harness.run_for(10);
+    assert_eq!(harness.changes(), "audit");
+    let notices = harness.notices_of(NoticeKind::RunRecovered);
+    assert!(notices.len() == 1 && notices[0].subject.contains("has recovered, 10 s"), "{notices:?}");
 }
 
 fn with_task(post_recovery: bool) -> Settings {
     let message = "call the privacy officer about {{ run.id }}".into();
-    let mut task = step_of("officer", &[], Work::Task { message, remind: Some(HumanDuration::secs(3600)) });
+    let mut task = step_with_work("officer", &[], Work::Task { message, remind: Some(HumanDuration::secs(3600)) });
     task.timeout = HumanDuration::secs(3 * HOUR);
     task.terms.post_recovery = post_recovery;
-    by_hand(vec![step("rotate", &[], EffectKind::Call), task], vec![])
+    with_manual_plan(vec![step("rotate", &[], EffectKind::Call), task], vec![])
 }
 
 #[test]
-fn a_task_is_told_again_until_it_is_done() {
-    let mut desk = Desk::settled(with_task(false));
-    execute(&mut desk, &[], RunKind::Ungraceful).unwrap();
-    desk.run_for(3);
-    let asked = desk.notices_of(NoticeKind::ApprovalAsked);
-    assert!(asked.len() == 1 && asked[0].subject.contains("privacy officer about RUN-"), "{asked:?}");
-    desk.run_for(3700);
-    assert_eq!(desk.notices_of(NoticeKind::ApprovalAsked).len(), 2);
-    assert_eq!(desk.result(), None);
-    desk.command(Command::StepDone { run: None, step: "officer".into(), note: Some("mail sent".into()) }).unwrap();
-    desk.run_for(2);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    let StepState::Ended(StepEnd::Done { evidence, .. }) = desk.state("officer") else { panic!() };
+fn task_reminders_repeat_until_done() {
+    let mut harness = Harness::settled(with_task(false));
+    execute(&mut harness, &[], RunKind::Ungraceful).unwrap();
+    harness.run_for(3);
+    let requests = harness.notices_of(NoticeKind::ApprovalAsked);
+    assert!(requests.len() == 1 && requests[0].subject.contains("privacy officer about RUN-"), "{requests:?}");
+    harness.run_for(3700);
+    assert_eq!(harness.notices_of(NoticeKind::ApprovalAsked).len(), 2);
+    assert_eq!(harness.result(), None);
+    harness.command(Command::StepDone { run: None, step: "officer".into(), note: Some("mail sent".into()) }).unwrap();
+    harness.run_for(2);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    let StepState::Ended(StepEnd::Done { evidence, .. }) = harness.step_state("officer") else { panic!() };
     assert!(evidence.starts_with("done by ") && evidence.ends_with(": mail sent"), "{evidence}");
 }
 
 #[test]
-fn a_task_after_the_recovery_holds_no_run_open_and_is_not_forgotten_by_a_restart() {
-    let mut desk = Desk::settled(with_task(true));
-    execute(&mut desk, &[], RunKind::Ungraceful).unwrap();
-    desk.run_for(5);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    let now = desk.now;
-    assert_eq!(desk.brain.status(now).tasks.len(), 1);
-    desk.restart(desk.durable.len());
-    desk.run_for(3700);
-    let told = desk.notices_of(NoticeKind::TaskOpen);
-    assert!(!told.is_empty() && told[0].subject.contains("step done officer --run RUN-"), "{told:?}");
-    // It is overdue after three hours, and said so at once in a new life.
-    desk.run_for(3 * HOUR);
-    desk.restart(desk.durable.len());
-    desk.run_for(2);
-    assert!(desk.notices_of(NoticeKind::TaskOpen).iter().any(|notice| notice.subject.contains("OVERDUE")));
-    desk.command(Command::StepDone { run: None, step: "officer".into(), note: None }).unwrap();
-    let now = desk.now;
-    assert!(desk.brain.status(now).tasks.is_empty());
-    let again = desk.command(Command::StepDone { run: None, step: "officer".into(), note: None }).unwrap_err();
-    assert_eq!(again.code, "not_found");
+fn post_recovery_task_outlives_run_and_restart() {
+    let mut harness = Harness::settled(with_task(true));
+    execute(&mut harness, &[], RunKind::Ungraceful).unwrap();
+    harness.run_for(5);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    let now = harness.now;
+    assert_eq!(harness.engine.status(now).tasks.len(), 1);
+    harness.restart(harness.durable.len());
+    harness.run_for(3700);
+    let notices = harness.notices_of(NoticeKind::TaskOpen);
+    assert!(!notices.is_empty() && notices[0].subject.contains("step done officer --run RUN-"), "{notices:?}");
+    // The task is overdue after three hours, and a restarted daemon reports that immediately.
+    harness.run_for(3 * HOUR);
+    harness.restart(harness.durable.len());
+    harness.run_for(2);
+    assert!(harness.notices_of(NoticeKind::TaskOpen).iter().any(|notice| notice.subject.contains("OVERDUE")));
+    harness.command(Command::StepDone { run: None, step: "officer".into(), note: None }).unwrap();
+    let now = harness.now;
+    assert!(harness.engine.status(now).tasks.is_empty());
+    let repeated = harness.command(Command::StepDone { run: None, step: "officer".into(), note: None }).unwrap_err();
+    assert_eq!(repeated.code, "not_found");
 }
 
 #[test]
-fn a_plan_of_a_scenario_keeps_that_scenarios_guards() {
-    let mut desk = Desk::settled(settings());
-    desk.see("standby", bad());
-    desk.run_for(30);
-    let plan = desk.brain.settings().plans[0].name.clone();
+fn executing_scenario_plan_applies_scenario_guards() {
+    let mut harness = Harness::settled(settings());
+    harness.set_observation("standby", failing_probe());
+    harness.run_for(30);
+    let plan = harness.engine.settings().plans[0].name.clone();
     let command = Command::Execute {
         plan,
-        parameters: Given::new(),
+        parameters: Arguments::new(),
         kind: RunKind::Graceful,
         allow_data_loss: None,
         incident: None,
         anyway: false,
     };
-    let refused = desk.command(command).unwrap_err();
-    assert_eq!(refused.code, "guard", "{refused:?}");
+    let refusal = harness.command(command).unwrap_err();
+    assert_eq!(refusal.code, "guard", "{refusal:?}");
     assert!(
-        desk.command(Command::Execute {
-            plan: "nothing".into(),
-            parameters: Given::new(),
-            kind: RunKind::Graceful,
-            allow_data_loss: None,
-            incident: None,
-            anyway: false,
-        })
-        .unwrap_err()
-        .message
-        .contains("there are:")
+        harness
+            .command(Command::Execute {
+                plan: "nothing".into(),
+                parameters: Arguments::new(),
+                kind: RunKind::Graceful,
+                allow_data_loss: None,
+                incident: None,
+                anyway: false,
+            })
+            .unwrap_err()
+            .message
+            .contains("there are:")
     );
 }
 
-/// A child plan whose steps are left out, or may fail by their own `on_error`, holds nobody up.
+/// Steps of a child plan that are skipped, or that may fail under their own `on_error`, do not block the group.
 #[test]
-fn a_group_hands_on_what_its_steps_do_and_misses_none_that_was_left_out() {
-    let mut left_out = calls("c.drain", &[], json!({}));
-    left_out.terms.only_in = Some(RunKind::Graceful);
-    let mut told = calls("c.tell", &[], json!({}));
-    told.on_error = OnError::Continue;
-    let of = || vec!["c.drain".into(), "c.create".into(), "c.tell".into()];
-    for (minimum, goes_on) in [(0, true), (1, true), (2, false)] {
-        let group = step_of("c", &["c.drain", "c.create", "c.tell"], Work::Gather { of: of(), minimum });
-        let open = json!({ "host": { "step": "c", "output": "endpoint" } });
-        let steps =
-            vec![left_out.clone(), calls("c.create", &[], json!({})), told.clone(), group, calls("use", &["c"], open)];
-        let mut desk = Desk::settled(by_hand(steps, vec![]));
-        desk.answer("c.create", Phase::Verify, [hands_on(&[("endpoint", "db.example")])]);
+fn group_forwards_outputs_and_ignores_skipped_steps() {
+    let mut skipped_step = call_step("c.drain", &[], json!({}));
+    skipped_step.terms.only_in = Some(RunKind::Graceful);
+    let mut notify_step = call_step("c.tell", &[], json!({}));
+    notify_step.on_error = OnError::Continue;
+    let members = || vec!["c.drain".into(), "c.create".into(), "c.tell".into()];
+    for (minimum, completes) in [(0, true), (1, true), (2, false)] {
+        let group = step_with_work("c", &["c.drain", "c.create", "c.tell"], Work::Gather { of: members(), minimum });
+        let template = json!({ "host": { "step": "c", "output": "endpoint" } });
+        let steps = vec![
+            skipped_step.clone(),
+            call_step("c.create", &[], json!({})),
+            notify_step.clone(),
+            group,
+            call_step("use", &["c"], template),
+        ];
+        let mut harness = Harness::settled(with_manual_plan(steps, vec![]));
+        harness.script_replies("c.create", Phase::Verify, [reply_with_outputs(&[("endpoint", "db.example")])]);
         let impossible = Observed::Impossible { reason: "not there".into() };
-        desk.answer("c.tell", Phase::Observe, [Reply::Say(CallOutcome::Observed(impossible))]);
-        execute(&mut desk, &[], RunKind::Ungraceful).unwrap();
-        desk.run_for(5);
-        assert_eq!(desk.result() == Some(RunResult::Done), goes_on, "{minimum}: {:?}", desk.state("c"));
-        if goes_on {
-            assert_eq!(given_to(&desk, "use"), json!({ "host": "db.example" }));
+        harness.script_replies("c.tell", Phase::Observe, [Reply::Return(CallOutcome::Observed(impossible))]);
+        execute(&mut harness, &[], RunKind::Ungraceful).unwrap();
+        harness.run_for(5);
+        assert_eq!(harness.result() == Some(RunResult::Done), completes, "{minimum}: {:?}", harness.step_state("c"));
+        if completes {
+            assert_eq!(last_params(&harness, "use"), json!({ "host": "db.example" }));
         }
     }
 }
 
-/// S5: by hand too, nobody promotes what nobody knows the lag of.
+/// S5: even a manual run does not promote a server whose lag is unknown.
 #[test]
-fn a_promotion_that_no_scenario_guards_needs_the_loss_to_be_accepted() {
-    let mut desk = Desk::settled(by_hand(vec![step("promote-it", &[], EffectKind::Promote)], vec![]));
-    let refused = execute(&mut desk, &[], RunKind::Ungraceful).unwrap_err();
-    assert!(refused.code == "guard" && refused.message.contains("--allow-data-loss"), "{refused:?}");
-    assert!(desk.runs().is_empty());
+fn unguarded_promotion_requires_accepted_data_loss() {
+    let mut harness = Harness::settled(with_manual_plan(vec![step("promote-it", &[], EffectKind::Promote)], vec![]));
+    let refusal = execute(&mut harness, &[], RunKind::Ungraceful).unwrap_err();
+    assert!(refusal.code == "guard" && refusal.message.contains("--allow-data-loss"), "{refusal:?}");
+    assert!(harness.runs().is_empty());
     let allow_data_loss = Some(HumanDuration::secs(60));
-    let (parameters, kind) = (Given::new(), RunKind::Ungraceful);
-    desk.command(Command::Execute {
-        plan: "restore".into(),
-        parameters,
-        kind,
-        allow_data_loss,
-        incident: None,
-        anyway: false,
-    })
-    .unwrap();
-    desk.run_for(5);
-    assert_eq!(desk.changes(), "promote-it");
+    let (parameters, kind) = (Arguments::new(), RunKind::Ungraceful);
+    harness
+        .command(Command::Execute {
+            plan: "restore".into(),
+            parameters,
+            kind,
+            allow_data_loss,
+            incident: None,
+            anyway: false,
+        })
+        .unwrap();
+    harness.run_for(5);
+    assert_eq!(harness.changes(), "promote-it");
 }

@@ -1,506 +1,507 @@
-//! The last look before the first change.
+//! The precheck: a last probe of the primary before a run makes its first change.
 
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
 
-use crate::desk::{Desk, Reply};
+use crate::desk::{Harness, Reply};
 use crate::settings::*;
 
-const PRIMARY: [&str; 3] = ["api", "db", "cache"];
+const PRIMARY_PROBES: [&str; 3] = ["api", "db", "cache"];
 
-/// A desk whose last look is answered by hand, with the run just started.
-fn at_the_look(settings: Settings) -> Desk {
-    let mut desk = Desk::settled(settings);
-    desk.answers_now = false;
-    desk.outage();
-    while desk.runs().is_empty() {
-        desk.go_on();
+/// Returns a harness whose run has just started and is waiting for the test to supply the precheck results.
+fn start_precheck(settings: Settings) -> Harness {
+    let mut harness = Harness::settled(settings);
+    harness.serves_probe_now = false;
+    harness.start_outage();
+    while harness.runs().is_empty() {
+        harness.advance();
     }
-    desk
+    harness
 }
 
-fn by(desk: &Desk) -> &str {
-    desk.run().aborting.as_ref().map_or("", |(by, _)| by)
-}
-
-#[test]
-fn the_primary_answers_and_nothing_is_touched() {
-    let mut desk = at_the_look(settings());
-    assert!(desk.brain.status(desk.now).run.unwrap().last_look);
-    assert_eq!(desk.changes(), "");
-    desk.recovery();
-    desk.run_for(2);
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
-    assert!(by(&desk).contains("answered"), "{}", by(&desk));
-    assert_eq!(desk.changes(), "");
-    // It was no failover: neither cool-down nor "already run" hold the next one.
-    desk.run_for(10);
-    desk.outage();
-    desk.run_for(20);
-    assert_eq!(desk.runs().len(), 2);
-    assert_eq!(desk.result(), Some(RunResult::Done));
+fn abort_reason(harness: &Harness) -> &str {
+    harness.latest_run().aborting.as_ref().map_or("", |(by, _)| by)
 }
 
 #[test]
-fn one_answer_is_enough_although_it_does_not_make_the_vote_up() {
-    let mut desk = at_the_look(settings());
-    desk.recovery();
-    desk.run_for(1);
-    desk.outage();
-    desk.run_for(1);
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
-    let ended = desk.now.mono;
-    desk.run_for(8);
-    assert_eq!(desk.decision(), "hold:confirming");
-    assert_eq!(desk.runs().len(), 1, "confirmed again for as long as at first");
-    desk.run_for(5);
-    assert_eq!(desk.runs().len(), 2, "{:?}", desk.now.mono.since(ended));
+fn recovered_primary_aborts_run_without_changes() {
+    let mut harness = start_precheck(settings());
+    assert!(harness.engine.status(harness.now).run.unwrap().last_look);
+    assert_eq!(harness.changes(), "");
+    harness.end_outage();
+    harness.run_for(2);
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
+    assert!(abort_reason(&harness).contains("answered"), "{}", abort_reason(&harness));
+    assert_eq!(harness.changes(), "");
+    // The aborted run was not a failover, so neither the cool-down nor `already_run` blocks the next one.
+    harness.run_for(10);
+    harness.start_outage();
+    harness.run_for(20);
+    assert_eq!(harness.runs().len(), 2);
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn looks_that_were_begun_before_the_question_do_not_count() {
-    let mut desk = at_the_look(settings());
+fn single_healthy_response_fails_precheck() {
+    let mut harness = start_precheck(settings());
+    harness.end_outage();
+    harness.run_for(1);
+    harness.start_outage();
+    harness.run_for(1);
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
+    let ended = harness.now.mono;
+    harness.run_for(8);
+    assert_eq!(harness.decision(), "hold:confirming");
+    assert_eq!(harness.runs().len(), 1, "confirmed again for as long as at first");
+    harness.run_for(5);
+    assert_eq!(harness.runs().len(), 2, "{:?}", harness.now.mono.since(ended));
+}
+
+#[test]
+fn attempts_started_before_precheck_are_ignored() {
+    let mut harness = start_precheck(settings());
     for probe in ["api", "db", "cache"] {
-        let started = desk.now.mono.minus(Duration::from_millis(1));
-        desk.event(Event::Observed { probe: probe.into(), started, observation: bad() });
+        let started = harness.now.mono.minus(Duration::from_millis(1));
+        harness.send_event(Event::Observed { probe: probe.into(), started, observation: failing_probe() });
     }
-    assert_eq!(desk.changes(), "");
-    desk.run_for(2);
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    assert_eq!(harness.changes(), "");
+    harness.run_for(2);
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn a_look_that_cannot_tell_changes_nothing() {
-    let mut desk = at_the_look(settings());
+fn inconclusive_precheck_aborts_run() {
+    let mut harness = start_precheck(settings());
     for probe in ["api", "db", "cache"] {
-        desk.see(probe, blind());
+        harness.set_observation(probe, unknown_probe());
     }
-    desk.run_for(4);
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
-    assert!(by(&desk).contains("could not confirm"), "{}", by(&desk));
-    assert_eq!(desk.changes(), "");
+    harness.run_for(4);
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
+    assert!(abort_reason(&harness).contains("could not confirm"), "{}", abort_reason(&harness));
+    assert_eq!(harness.changes(), "");
 }
 
 #[test]
-fn no_look_at_all_changes_nothing() {
-    let mut desk = at_the_look(settings());
+fn precheck_without_observations_aborts_run() {
+    let mut harness = start_precheck(settings());
     for _ in 0..8 {
-        desk.move_to(desk.now.mono + Duration::from_millis(400));
-        desk.event(Event::Tick);
+        harness.set_time(harness.now.mono + Duration::from_millis(400));
+        harness.send_event(Event::Tick);
     }
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
 #[test]
-fn a_look_while_the_anchors_are_silent_is_no_look() {
-    let mut desk = at_the_look(with(|s| {
+fn precheck_fails_while_anchors_are_down() {
+    let mut harness = start_precheck(settings_with(|s| {
         s.probes.push(probe("dns"));
         s.anchors = vec!["dns".into()];
         s.anchors_at_least = 1;
     }));
-    desk.see("dns", bad());
-    desk.run_for(4);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
+    harness.set_observation("dns", failing_probe());
+    harness.run_for(4);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
 #[test]
-fn a_stall_at_the_look_gives_it_up() {
-    let mut desk = at_the_look(settings());
-    desk.event(Event::Stalled { by: Duration::from_secs(30) });
-    desk.run_for(5);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
+fn stall_during_precheck_aborts_run() {
+    let mut harness = start_precheck(settings());
+    harness.send_event(Event::Stalled { by: Duration::from_secs(30) });
+    harness.run_for(5);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
 #[test]
-fn what_a_person_starts_is_not_looked_at_again() {
-    let mut desk = Desk::settled(settings());
-    desk.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
-    assert_eq!(desk.result(), Some(RunResult::Done), "although everything is up");
+fn manual_run_skips_precheck() {
+    let mut harness = Harness::settled(settings());
+    harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+    assert_eq!(harness.result(), Some(RunResult::Done), "although everything is up");
 }
 
 #[test]
-fn a_pause_before_the_first_change_makes_the_look_an_old_one() {
-    let mut desk = Desk::settled(settings());
+fn pause_before_first_change_expires_precheck() {
+    let mut harness = Harness::settled(settings());
     for step in ["fence", "scale"] {
-        desk.answer(step, Phase::Observe, [Reply::Silence]);
+        harness.script_replies(step, Phase::Observe, [Reply::Hang]);
     }
-    desk.outage();
-    desk.run_for(14);
-    desk.command(Command::Pause).unwrap();
-    desk.run_for(60);
-    desk.recovery();
-    desk.run_for(3);
-    desk.command(Command::Resume).unwrap();
-    desk.run_for(5);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
+    harness.start_outage();
+    harness.run_for(14);
+    harness.command(Command::Pause).unwrap();
+    harness.run_for(60);
+    harness.end_outage();
+    harness.run_for(3);
+    harness.command(Command::Resume).unwrap();
+    harness.run_for(5);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
 #[test]
-fn an_approval_step_before_the_first_change_makes_the_look_an_old_one() {
-    let ask = step_of("ask", &[], Work::Approval { message: "really?".into() });
-    let steps = vec![ask, step("promote", &["ask"], EffectKind::Promote)];
-    for (back, changes) in [(true, ""), (false, "promote")] {
-        let mut desk = Desk::in_outage(with_steps(steps.clone()), 45);
-        if back {
-            desk.recovery();
+fn approval_step_before_first_change_expires_precheck() {
+    let approval = step_with_work("ask", &[], Work::Approval { message: "really?".into() });
+    let steps = vec![approval, step("promote", &["ask"], EffectKind::Promote)];
+    for (recovered, changes) in [(true, ""), (false, "promote")] {
+        let mut harness = Harness::in_outage(with_steps(steps.clone()), 45);
+        if recovered {
+            harness.end_outage();
         }
-        desk.run_for(3);
-        desk.command(Command::StepApprove { run: None, step: "ask".into() }).unwrap();
-        desk.run_for(5);
-        assert_eq!(desk.changes(), changes, "the primary is back: {back}");
+        harness.run_for(3);
+        harness.command(Command::StepApprove { run: None, step: "ask".into() }).unwrap();
+        harness.run_for(5);
+        assert_eq!(harness.changes(), changes, "the primary is back: {recovered}");
     }
 }
 
 #[test]
-fn a_message_to_people_is_not_a_change() {
-    let ask = step_of("ask", &["tell"], Work::Approval { message: "really?".into() });
-    let tell = step("tell", &[], EffectKind::Notify);
-    let mut desk = Desk::in_outage(with_steps(vec![tell, ask, step("promote", &["ask"], EffectKind::Promote)]), 45);
-    desk.recovery();
-    desk.run_for(3);
-    desk.command(Command::StepApprove { run: None, step: "ask".into() }).unwrap();
-    desk.run_for(5);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), "tell"));
-    // Nor was it a failover: neither cool-down nor "already run" hold the next one.
-    desk.run_for(10);
-    desk.outage();
-    desk.run_for(20);
-    assert_eq!(desk.runs().len(), 2, "{}", desk.decision());
+fn notify_step_is_not_a_change() {
+    let approval = step_with_work("ask", &["tell"], Work::Approval { message: "really?".into() });
+    let notify = step("tell", &[], EffectKind::Notify);
+    let mut harness =
+        Harness::in_outage(with_steps(vec![notify, approval, step("promote", &["ask"], EffectKind::Promote)]), 45);
+    harness.end_outage();
+    harness.run_for(3);
+    harness.command(Command::StepApprove { run: None, step: "ask".into() }).unwrap();
+    harness.run_for(5);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), "tell"));
+    // The aborted run was not a failover, so neither the cool-down nor `already_run` blocks the next one.
+    harness.run_for(10);
+    harness.start_outage();
+    harness.run_for(20);
+    assert_eq!(harness.runs().len(), 2, "{}", harness.decision());
 }
 
 #[test]
-fn a_reload_at_the_look_does_not_mix_up_the_probes() {
-    let mut desk = at_the_look(settings());
-    let mut turned = settings();
-    turned.probes.reverse();
-    desk.reload(turned);
-    desk.run_for(2);
-    assert_eq!(desk.result(), Some(RunResult::Done));
+fn reload_during_precheck_does_not_mix_up_probes() {
+    let mut harness = start_precheck(settings());
+    let mut reversed = settings();
+    reversed.probes.reverse();
+    harness.reload(reversed);
+    harness.run_for(2);
+    assert_eq!(harness.result(), Some(RunResult::Done));
 
-    // The scenario, the plan and its probes are gone: the run is pinned and cannot be confirmed.
-    let mut desk = at_the_look(settings());
-    desk.reload(with(|s| {
+    // The reload removes the scenario, the plan and their probes. The run is pinned, but its precheck cannot pass.
+    let mut harness = start_precheck(settings());
+    harness.reload(settings_with(|s| {
         s.scenarios.clear();
         s.plans.clear();
         s.probes.retain(|probe| probe.name.as_str() == "standby");
     }));
-    desk.run_for(5);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
+    harness.run_for(5);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
-/// Waits for the next run; its last look is answered by one of the primary's probes too many. How long
-/// it took.
-fn one_in_vain(desk: &mut Desk) -> u64 {
-    let (from, runs) = (desk.now.mono, desk.runs().len());
-    while desk.runs().len() == runs {
-        desk.go_on();
-        assert!(desk.now.mono.since(from) < Duration::from_secs(200), "{}", desk.decision());
+/// Waits for the next run and fails its precheck with a brief recovery of the primary. Returns the seconds waited.
+fn fail_next_precheck(harness: &mut Harness) -> u64 {
+    let (start, runs) = (harness.now.mono, harness.runs().len());
+    while harness.runs().len() == runs {
+        harness.advance();
+        assert!(harness.now.mono.since(start) < Duration::from_secs(200), "{}", harness.decision());
     }
-    let took = desk.now.mono.since(from).as_secs();
-    desk.recovery();
-    desk.run_for(1);
-    desk.outage();
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
-    took
+    let waited = harness.now.mono.since(start).as_secs();
+    harness.end_outage();
+    harness.run_for(1);
+    harness.start_outage();
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
+    waited
 }
 
-fn pages(desk: &Desk, kind: NoticeKind) -> usize {
-    desk.notices_of(kind).iter().filter(|notice| notice.importance == Importance::Page).count()
-}
-
-#[test]
-fn looks_in_vain_become_rarer_and_page_no_more() {
-    let mut desk = Desk::settled(settings());
-    desk.answers_now = false;
-    desk.outage();
-    let took: Vec<u64> = (0..7).map(|_| one_in_vain(&mut desk)).collect();
-    assert!(took[0] <= 13 && took[1] <= 11, "{took:?}");
-    assert!((18..=20).contains(&took[2]) && (38..=40).contains(&took[3]), "each one doubles the wait: {took:?}");
-    assert!(took[4..].iter().all(|took| (58..=60).contains(took)), "at most a minute: {took:?}");
-    assert_eq!((pages(&desk, NoticeKind::RunStarted), pages(&desk, NoticeKind::RunEnded)), (1, 1));
-    assert_eq!(desk.notices_of(NoticeKind::RunEnded).len(), 7, "who wants to know is told");
-    desk.run_for(1);
-    assert_eq!((desk.decision().as_str(), pages(&desk, NoticeKind::Holding)), ("hold:looks_in_vain", 1));
-
-    // A real one in the end: people are told that it goes on.
-    desk.answers_now = true;
-    desk.run_for(62);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    assert_eq!((pages(&desk, NoticeKind::RunStarted), pages(&desk, NoticeKind::RunEnded)), (2, 2));
+fn page_count(harness: &Harness, kind: NoticeKind) -> usize {
+    harness.notices_of(kind).iter().filter(|notice| notice.importance == Importance::Page).count()
 }
 
 #[test]
-fn an_end_of_the_condition_forgets_the_looks_in_vain() {
-    let mut desk = Desk::settled(settings());
-    desk.answers_now = false;
-    desk.outage();
-    let _: Vec<u64> = (0..4).map(|_| one_in_vain(&mut desk)).collect();
-    desk.recovery();
-    desk.run_for(5);
-    assert_eq!(desk.decision(), "none");
-    desk.outage();
-    assert!(one_in_vain(&mut desk) <= 13);
-    assert_eq!(pages(&desk, NoticeKind::RunStarted), 2);
+fn failed_prechecks_back_off_and_stop_paging() {
+    let mut harness = Harness::settled(settings());
+    harness.serves_probe_now = false;
+    harness.start_outage();
+    let waits: Vec<u64> = (0..7).map(|_| fail_next_precheck(&mut harness)).collect();
+    assert!(waits[0] <= 13 && waits[1] <= 11, "{waits:?}");
+    assert!((18..=20).contains(&waits[2]) && (38..=40).contains(&waits[3]), "each one doubles the wait: {waits:?}");
+    assert!(waits[4..].iter().all(|waits| (58..=60).contains(waits)), "at most a minute: {waits:?}");
+    assert_eq!((page_count(&harness, NoticeKind::RunStarted), page_count(&harness, NoticeKind::RunEnded)), (1, 1));
+    assert_eq!(harness.notices_of(NoticeKind::RunEnded).len(), 7, "who wants to know is told");
+    harness.run_for(1);
+    assert_eq!((harness.decision().as_str(), page_count(&harness, NoticeKind::Holding)), ("hold:looks_in_vain", 1));
+
+    // When the precheck finally passes, operators are paged that the run continues.
+    harness.serves_probe_now = true;
+    harness.run_for(62);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    assert_eq!((page_count(&harness, NoticeKind::RunStarted), page_count(&harness, NoticeKind::RunEnded)), (2, 2));
 }
 
-/// RTO 110 s and a plan of 30 s × 120 %: whatever came before, at 74 s it is high time.
 #[test]
-fn looks_in_vain_cost_no_recovery_time_objective() {
-    let mut desk = Desk::settled(with(|s| {
+fn recovery_resets_precheck_backoff() {
+    let mut harness = Harness::settled(settings());
+    harness.serves_probe_now = false;
+    harness.start_outage();
+    let _: Vec<u64> = (0..4).map(|_| fail_next_precheck(&mut harness)).collect();
+    harness.end_outage();
+    harness.run_for(5);
+    assert_eq!(harness.decision(), "none");
+    harness.start_outage();
+    assert!(fail_next_precheck(&mut harness) <= 13);
+    assert_eq!(page_count(&harness, NoticeKind::RunStarted), 2);
+}
+
+/// With an RTO of 110 s and a plan of 30 s × 120 %, the decision deadline is 74 s regardless of earlier prechecks.
+#[test]
+fn precheck_backoff_ends_at_decision_deadline() {
+    let mut harness = Harness::settled(settings_with(|s| {
         s.scenarios[0].rto = HumanDuration::secs(110);
         s.plans[0].steps = vec![step("promote", &[], EffectKind::Promote)];
         s.plans[0].steps[0].estimate = HumanDuration::secs(30);
     }));
-    desk.answers_now = false;
-    let began = desk.now.mono;
-    desk.outage();
-    let _: Vec<u64> = (0..4).map(|_| one_in_vain(&mut desk)).collect();
-    assert!(desk.now.mono.since(began) < Duration::from_secs(78), "{:?}", desk.now.mono.since(began));
+    harness.serves_probe_now = false;
+    let start = harness.now.mono;
+    harness.start_outage();
+    let _: Vec<u64> = (0..4).map(|_| fail_next_precheck(&mut harness)).collect();
+    assert!(harness.now.mono.since(start) < Duration::from_secs(78), "{:?}", harness.now.mono.since(start));
 }
 
-/// The journal may be slow: what is seen between the look and the change still counts.
+/// The journal may be slow, so observations between the precheck and the first change still count.
 #[test]
-fn a_primary_that_answers_between_the_look_and_the_change_is_looked_at_again() {
-    let mut desk = Desk::settled(settings());
+fn recovery_between_precheck_and_change_aborts_run() {
+    let mut harness = Harness::settled(settings());
     let steps: Vec<StepName> = settings().plans[0].steps.iter().map(|step| step.name.clone()).collect();
     for step in &steps {
-        desk.answer_always(step.as_str(), Phase::Observe, &Reply::Silence);
+        harness.script_always(step.as_str(), Phase::Observe, &Reply::Hang);
     }
-    desk.outage();
-    while desk.runs().is_empty() {
-        desk.go_on();
+    harness.start_outage();
+    while harness.runs().is_empty() {
+        harness.advance();
     }
-    // The look passes; what the first steps found is still on its way when the primary is back.
-    desk.run_for(1);
-    assert!(!desk.calls.is_empty() && desk.result().is_none(), "{:?}", desk.run());
-    desk.recovery();
-    desk.run_for(2);
-    let out: Vec<CallId> = desk.calls.iter().map(|call| call.call).collect();
+    // The precheck passes. The primary recovers while the first steps' observations are still in flight.
+    harness.run_for(1);
+    assert!(!harness.calls.is_empty() && harness.result().is_none(), "{:?}", harness.latest_run());
+    harness.end_outage();
+    harness.run_for(2);
+    let pending: Vec<CallId> = harness.calls.iter().map(|call| call.call).collect();
     for step in &steps {
-        desk.as_usual(step.as_str(), Phase::Observe);
+        harness.clear_script(step.as_str(), Phase::Observe);
     }
-    for call in out {
-        desk.event(Event::Outcome { call, outcome: not_done() });
+    for call in pending {
+        harness.send_event(Event::Outcome { call, outcome: not_done() });
     }
-    desk.run_for(40);
-    assert_eq!(desk.changes(), "", "it is back: nothing is changed");
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
+    harness.run_for(40);
+    assert_eq!(harness.changes(), "", "it is back: nothing is changed");
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
 }
 
-/// The look has passed; what the first steps found comes only with [`they_tell`].
-fn past_the_look(settings: Settings, answered: impl FnOnce(&mut Desk)) -> (Desk, Vec<CallId>) {
+/// Returns a harness whose precheck has passed, and the pending calls of its first steps. Complete them with
+/// [`complete_calls`].
+fn pass_precheck(settings: Settings, drive_precheck: impl FnOnce(&mut Harness)) -> (Harness, Vec<CallId>) {
     let steps: Vec<StepName> = settings.plans[0].steps.iter().map(|step| step.name.clone()).collect();
-    let mut desk = Desk::settled(settings);
-    desk.answers_now = false;
+    let mut harness = Harness::settled(settings);
+    harness.serves_probe_now = false;
     for step in &steps {
-        desk.answer_always(step.as_str(), Phase::Observe, &Reply::Silence);
+        harness.script_always(step.as_str(), Phase::Observe, &Reply::Hang);
     }
-    answered(&mut desk);
-    assert!(!desk.brain.status(desk.now).run.expect("a run").last_look, "{:?}", desk.run());
-    steps.iter().for_each(|step| desk.as_usual(step.as_str(), Phase::Observe));
-    let out = desk.calls.iter().map(|call| call.call).collect();
-    (desk, out)
+    drive_precheck(&mut harness);
+    assert!(!harness.engine.status(harness.now).run.expect("a run").last_look, "{:?}", harness.latest_run());
+    steps.iter().for_each(|step| harness.clear_script(step.as_str(), Phase::Observe));
+    let pending = harness.calls.iter().map(|call| call.call).collect();
+    (harness, pending)
 }
 
-fn they_tell(desk: &mut Desk, out: Vec<CallId>) {
-    for call in out {
-        desk.event(Event::Outcome { call, outcome: not_done() });
+fn complete_calls(harness: &mut Harness, pending: Vec<CallId>) {
+    for call in pending {
+        harness.send_event(Event::Outcome { call, outcome: not_done() });
     }
 }
 
 #[test]
-fn an_answer_that_began_before_the_look_was_judged_has_it_looked_again() {
-    let see = |desk: &mut Desk, probe: &str, began: MonoTime, observation: Observation| {
-        desk.event(Event::Observed { probe: probe.into(), started: began, observation });
+fn late_response_to_earlier_attempt_repeats_precheck() {
+    let observe = |harness: &mut Harness, probe: &str, start: MonoTime, observation: Observation| {
+        harness.send_event(Event::Observed { probe: probe.into(), started: start, observation });
     };
-    let mut ups = MonoTime::ZERO;
-    let (mut desk, out) = past_the_look(settings(), |desk| {
-        desk.outage();
-        while desk.runs().is_empty() {
-            desk.go_on();
+    let mut up_started = MonoTime::ZERO;
+    let (mut harness, pending) = pass_precheck(settings(), |harness| {
+        harness.start_outage();
+        while harness.runs().is_empty() {
+            harness.advance();
         }
-        let began = desk.now.mono;
-        let after = |milliseconds| began + Duration::from_millis(milliseconds);
-        ups = after(20);
-        desk.move_to(after(30));
-        PRIMARY.iter().for_each(|probe| see(desk, probe, after(10), bad()));
+        let start = harness.now.mono;
+        let after = |milliseconds| start + Duration::from_millis(milliseconds);
+        up_started = after(20);
+        harness.set_time(after(30));
+        PRIMARY_PROBES.iter().for_each(|probe| observe(harness, probe, after(10), failing_probe()));
     });
-    PRIMARY.iter().for_each(|probe| see(&mut desk, probe, ups, up()));
-    they_tell(&mut desk, out);
-    assert_eq!(desk.changes(), "", "it is looked again first");
-    desk.recovery();
-    desk.run_for(20);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
+    PRIMARY_PROBES.iter().for_each(|probe| observe(&mut harness, probe, up_started, up()));
+    complete_calls(&mut harness, pending);
+    assert_eq!(harness.changes(), "", "it is looked again first");
+    harness.end_outage();
+    harness.run_for(20);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
-/// Two other failure domains see the primary down.
-fn others_vote(desk: &mut Desk) {
+/// Sends votes from two other failure domains that the primary is down.
+fn send_peer_votes(harness: &mut Harness) {
     for (vantage, domain) in [("w1", "b"), ("w2", "c")] {
-        PRIMARY.iter().for_each(|probe| desk.vote(vantage, domain, probe, Health::Down));
-        desk.vote(vantage, domain, "standby", Health::Up);
+        PRIMARY_PROBES.iter().for_each(|probe| harness.vote(vantage, domain, probe, Health::Down));
+        harness.vote(vantage, domain, "standby", Health::Up);
     }
 }
 
-/// They look once an interval as well, and not because we ask ourselves something.
+/// Peers probe on their own interval, not in response to this daemon's precheck.
 #[test]
-fn others_whose_last_word_is_a_moment_older_than_the_look_stand_in_for_us() {
-    let mut desk = Desk::settled(with(|s| s.quorum = 2));
-    desk.answers_now = false;
-    desk.outage();
-    while desk.runs().is_empty() {
-        others_vote(&mut desk);
-        assert!(desk.runs().is_empty(), "else their word is of the look");
-        desk.go_on();
+fn peer_votes_just_before_precheck_can_pass_it() {
+    let mut harness = Harness::settled(settings_with(|s| s.quorum = 2));
+    harness.serves_probe_now = false;
+    harness.start_outage();
+    while harness.runs().is_empty() {
+        send_peer_votes(&mut harness);
+        assert!(harness.runs().is_empty(), "else their word is of the look");
+        harness.advance();
     }
-    PRIMARY.iter().for_each(|probe| desk.see(probe, blind()));
-    desk.run_for(3);
-    assert!(!desk.changes().is_empty(), "{:?}", desk.run());
+    PRIMARY_PROBES.iter().for_each(|probe| harness.set_observation(probe, unknown_probe()));
+    harness.run_for(3);
+    assert!(!harness.changes().is_empty(), "{:?}", harness.latest_run());
 }
 
 #[test]
-fn where_others_looked_for_us_an_answer_that_we_get_has_it_looked_again() {
-    let (mut desk, out) = past_the_look(with(|s| s.quorum = 2), |desk| {
-        desk.outage();
+fn local_response_repeats_precheck_passed_by_peers() {
+    let (mut harness, pending) = pass_precheck(settings_with(|s| s.quorum = 2), |harness| {
+        harness.start_outage();
         for _ in 0..60 {
-            others_vote(desk);
-            desk.go_on();
-            // We cannot look any more once it is to be looked.
-            if !desk.runs().is_empty() {
-                PRIMARY.iter().for_each(|probe| desk.see(probe, blind()));
+            send_peer_votes(harness);
+            harness.advance();
+            // The local probes lose visibility as soon as the precheck starts.
+            if !harness.runs().is_empty() {
+                PRIMARY_PROBES.iter().for_each(|probe| harness.set_observation(probe, unknown_probe()));
             }
-            if desk.brain.status(desk.now).run.is_some_and(|run| !run.last_look) {
+            if harness.engine.status(harness.now).run.is_some_and(|run| !run.last_look) {
                 break;
             }
         }
     });
-    let now = desk.now.mono;
-    for probe in PRIMARY {
-        desk.event(Event::Observed { probe: probe.into(), started: now, observation: up() });
+    let now = harness.now.mono;
+    for probe in PRIMARY_PROBES {
+        harness.send_event(Event::Observed { probe: probe.into(), started: now, observation: up() });
     }
-    they_tell(&mut desk, out);
-    assert_eq!(desk.changes(), "", "it is looked again first");
-    desk.recovery();
-    desk.run_for(20);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
+    complete_calls(&mut harness, pending);
+    assert_eq!(harness.changes(), "", "it is looked again first");
+    harness.end_outage();
+    harness.run_for(20);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
-/// Nothing comes from the probes (their tasks hang): the end of the look is what the brain asked to be woken for.
+/// The probe tasks hang, so only the engine's scheduled wake-up ends the precheck.
 #[test]
-fn a_look_of_which_nothing_comes_ends_by_the_wake_up_alone() {
-    let mut desk = at_the_look(settings());
-    let began = desk.now.mono;
-    while desk.result().is_none() {
-        let wake = desk.brain.next_wake().expect("the look has an end");
-        desk.move_to(wake.max(desk.now.mono));
-        desk.event(Event::Tick);
-        assert!(desk.now.mono.since(began) < Duration::from_secs(10), "{:?}", desk.run());
+fn precheck_times_out_by_scheduled_wake_up() {
+    let mut harness = start_precheck(settings());
+    let start = harness.now.mono;
+    while harness.result().is_none() {
+        let wake = harness.engine.next_wake().expect("the look has an end");
+        harness.set_time(wake.max(harness.now.mono));
+        harness.send_event(Event::Tick);
+        assert!(harness.now.mono.since(start) < Duration::from_secs(10), "{:?}", harness.latest_run());
     }
-    assert_eq!(desk.now.mono.since(began), Duration::from_secs(2), "a probe's timeout of 1 s, and 1 s more");
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
+    assert_eq!(harness.now.mono.since(start), Duration::from_secs(2), "a probe's timeout of 1 s, and 1 s more");
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
 
-/// Only an answer makes a doubt. Each Down in between would cost one more look, and a slow journal would never get to
-/// its first change.
+/// Only a healthy response invalidates the precheck. If each Down repeated it, a run with a slow journal would never
+/// reach its first change.
 #[test]
-fn a_primary_that_is_still_down_after_the_look_is_not_looked_at_again() {
-    let (mut desk, out) = past_the_look(settings(), seen_down);
-    let now = desk.now.mono + Duration::from_millis(1);
-    desk.move_to(now);
-    for probe in PRIMARY {
-        desk.event(Event::Observed { probe: probe.into(), started: now, observation: bad() });
+fn further_down_observations_do_not_repeat_precheck() {
+    let (mut harness, pending) = pass_precheck(settings(), confirm_primary_down);
+    let now = harness.now.mono + Duration::from_millis(1);
+    harness.set_time(now);
+    for probe in PRIMARY_PROBES {
+        harness.send_event(Event::Observed { probe: probe.into(), started: now, observation: failing_probe() });
     }
-    they_tell(&mut desk, out);
-    assert!(!desk.changes().is_empty(), "{:?}", desk.run());
+    complete_calls(&mut harness, pending);
+    assert!(!harness.changes().is_empty(), "{:?}", harness.latest_run());
 }
 
-fn is_at_the_look(desk: &Desk) -> bool {
-    desk.brain.status(desk.now).run.is_some_and(|run| run.last_look)
+fn is_in_precheck(harness: &Harness) -> bool {
+    harness.engine.status(harness.now).run.is_some_and(|run| run.last_look)
 }
 
-fn seen_down(desk: &mut Desk) {
-    desk.outage();
-    while desk.runs().is_empty() {
-        desk.go_on();
+fn confirm_primary_down(harness: &mut Harness) {
+    harness.start_outage();
+    while harness.runs().is_empty() {
+        harness.advance();
     }
-    let now = desk.now.mono;
-    for probe in PRIMARY {
-        desk.event(Event::Observed { probe: probe.into(), started: now, observation: bad() });
-    }
-}
-
-/// Whatever held the first change up, and although nothing was seen since that would speak against it.
-#[test]
-fn a_look_counts_for_ten_seconds_and_no_longer() {
-    for (milliseconds, is_looked_again) in [(10_000, false), (10_001, true)] {
-        let (mut desk, out) = past_the_look(settings(), seen_down);
-        desk.move_to(desk.now.mono + Duration::from_millis(milliseconds));
-        they_tell(&mut desk, out);
-        assert_eq!(desk.changes().is_empty(), is_looked_again, "{milliseconds}: {:?}", desk.run());
-        assert_eq!(is_at_the_look(&desk), is_looked_again, "{milliseconds}");
+    let now = harness.now.mono;
+    for probe in PRIMARY_PROBES {
+        harness.send_event(Event::Observed { probe: probe.into(), started: now, observation: failing_probe() });
     }
 }
 
+/// The precheck expires whatever delayed the first change, even if no observation contradicts it.
 #[test]
-fn after_an_answer_it_is_looked_again_at_once() {
-    let (mut desk, out) = past_the_look(settings(), seen_down);
-    let now = desk.now.mono + Duration::from_millis(1);
-    desk.move_to(now);
-    desk.event(Event::Observed { probe: "api".into(), started: now, observation: up() });
-    they_tell(&mut desk, out);
-    assert!(is_at_the_look(&desk), "{:?}", desk.run());
+fn precheck_expires_after_ten_seconds() {
+    for (milliseconds, is_repeated) in [(10_000, false), (10_001, true)] {
+        let (mut harness, pending) = pass_precheck(settings(), confirm_primary_down);
+        harness.set_time(harness.now.mono + Duration::from_millis(milliseconds));
+        complete_calls(&mut harness, pending);
+        assert_eq!(harness.changes().is_empty(), is_repeated, "{milliseconds}: {:?}", harness.latest_run());
+        assert_eq!(is_in_precheck(&harness), is_repeated, "{milliseconds}");
+    }
 }
 
 #[test]
-fn that_a_run_goes_on_pages_only_after_looks_in_vain() {
-    let desk = Desk::in_outage(settings(), 30);
-    assert_eq!((desk.result(), pages(&desk, NoticeKind::RunStarted)), (Some(RunResult::Done), 1));
+fn healthy_response_repeats_precheck_immediately() {
+    let (mut harness, pending) = pass_precheck(settings(), confirm_primary_down);
+    let now = harness.now.mono + Duration::from_millis(1);
+    harness.set_time(now);
+    harness.send_event(Event::Observed { probe: "api".into(), started: now, observation: up() });
+    complete_calls(&mut harness, pending);
+    assert!(is_in_precheck(&harness), "{:?}", harness.latest_run());
 }
 
-/// Whoever is cut off between the look and the change would not see it come back.
 #[test]
-fn anchors_that_fall_silent_after_the_look_have_it_looked_again() {
+fn passing_first_precheck_sends_no_extra_page() {
+    let harness = Harness::in_outage(settings(), 30);
+    assert_eq!((harness.result(), page_count(&harness, NoticeKind::RunStarted)), (Some(RunResult::Done), 1));
+}
+
+/// A daemon that becomes isolated between the precheck and the change would not see the primary recover.
+#[test]
+fn anchor_failure_after_precheck_repeats_it() {
     let anchored = |quorum| {
-        with(|s| {
+        settings_with(|s| {
             s.probes.push(probe("dns"));
             s.anchors = vec!["dns".into()];
             s.anchors_at_least = 1;
             s.quorum = quorum;
         })
     };
-    let silence = |desk: &mut Desk| {
+    let fail_anchor = |harness: &mut Harness| {
         for _ in 0..3 {
-            let now = desk.now.mono + Duration::from_millis(1);
-            desk.move_to(now);
-            desk.event(Event::Observed { probe: "dns".into(), started: now, observation: bad() });
+            let now = harness.now.mono + Duration::from_millis(1);
+            harness.set_time(now);
+            harness.send_event(Event::Observed { probe: "dns".into(), started: now, observation: failing_probe() });
         }
     };
-    for (falls_silent, changes) in [(false, true), (true, false)] {
-        let (mut desk, out) = past_the_look(anchored(1), |desk| {
-            seen_down(desk);
-            let now = desk.now.mono + Duration::from_millis(1);
-            desk.move_to(now);
-            desk.event(Event::Observed { probe: "dns".into(), started: now, observation: up() });
+    for (anchor_fails, changes) in [(false, true), (true, false)] {
+        let (mut harness, pending) = pass_precheck(anchored(1), |harness| {
+            confirm_primary_down(harness);
+            let now = harness.now.mono + Duration::from_millis(1);
+            harness.set_time(now);
+            harness.send_event(Event::Observed { probe: "dns".into(), started: now, observation: up() });
         });
-        if falls_silent {
-            silence(&mut desk);
+        if anchor_fails {
+            fail_anchor(&mut harness);
         }
-        they_tell(&mut desk, out);
-        assert_eq!((!desk.changes().is_empty(), is_at_the_look(&desk)), (changes, !changes));
+        complete_calls(&mut harness, pending);
+        assert_eq!((!harness.changes().is_empty(), is_in_precheck(&harness)), (changes, !changes));
     }
-    // Where others looked in our place, that we cannot is no news.
-    let mut desk = Desk::settled(anchored(2));
-    desk.answers_now = false;
-    desk.outage();
-    while desk.runs().is_empty() {
-        others_vote(&mut desk);
-        desk.go_on();
+    // If peer votes passed the precheck, the daemon's own isolation changes nothing.
+    let mut harness = Harness::settled(anchored(2));
+    harness.serves_probe_now = false;
+    harness.start_outage();
+    while harness.runs().is_empty() {
+        send_peer_votes(&mut harness);
+        harness.advance();
     }
-    desk.see("dns", bad());
+    harness.set_observation("dns", failing_probe());
     for _ in 0..20 {
-        others_vote(&mut desk);
-        desk.go_on();
+        send_peer_votes(&mut harness);
+        harness.advance();
     }
-    assert!(!desk.changes().is_empty(), "{:?}", desk.run());
+    assert!(!harness.changes().is_empty(), "{:?}", harness.latest_run());
 }

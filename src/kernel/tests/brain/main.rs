@@ -1,4 +1,4 @@
-//! The brain in virtual time: one hand-written case per promise, reason and turn of a run.
+//! Engine tests in virtual time: one explicit case for each promise, hold reason and run transition.
 mod apart;
 mod approval;
 mod bounds;

@@ -1,275 +1,292 @@
-//! Several daemons: one decides, the others see, and each can take over at any record.
+//! A cluster of daemons: the leader decides, followers observe, and any member can take over after any record.
 
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Effect, Event, Membership, Resigned};
+use failoverd_kernel::{Command, Effect, Event, Membership, StepDownReason};
 
-use crate::desk::{Desk, Reply};
-use crate::restart::intended;
+use crate::desk::{Harness, Reply};
+use crate::restart::applied_steps;
 use crate::settings::*;
 
-fn leads(term: u64) -> Event {
+fn elected(term: u64) -> Event {
     Event::Leads { term: Term(term) }
 }
 
-/// One that followed all the while, and that the records of the leader have come to.
-fn follower_in_outage(records: &[Record]) -> Desk {
-    let mut desk = Desk::following(settings());
-    desk.run_for(20);
-    desk.outage();
-    desk.run_for(40);
-    desk.replicate(records);
-    desk
+/// Returns a follower that observed the whole outage and has replicated `records` from the leader.
+fn follower_in_outage(records: &[Record]) -> Harness {
+    let mut harness = Harness::follower(settings());
+    harness.run_for(20);
+    harness.start_outage();
+    harness.run_for(40);
+    harness.replicate(records);
+    harness
 }
 
 #[test]
-fn at_every_record_boundary_another_member_leads_to_the_same_end() {
-    let undisturbed = Desk::in_outage(settings(), 40);
+fn takeover_at_any_record_reaches_same_result() {
+    let undisturbed = Harness::in_outage(settings(), 40);
     assert_eq!(undisturbed.result(), Some(RunResult::Done));
     for happened in [true, false] {
-        for kept in 0..=undisturbed.durable.len() {
-            let records = &undisturbed.durable[..kept];
-            let was_over = records.iter().any(|record| matches!(record.entry, Entry::RunEnded { .. }));
-            let was_active = !was_over && records.iter().any(|record| matches!(record.entry, Entry::RunStarted { .. }));
-            let mut desk = follower_in_outage(records);
-            desk.done = intended(records, happened);
-            let promoted_before = desk.done.contains(&"promote".into());
-            assert!(desk.calls.is_empty() && desk.durable.len() == kept, "one that follows writes and calls nothing");
-            desk.event(leads(5));
-            desk.run_for(60);
-            assert_eq!(desk.runs().len(), 1, "record {kept}, happened {happened}");
-            assert_eq!(desk.result(), Some(RunResult::Done), "record {kept}, happened {happened}");
-            let promotions = desk.changes().matches("promote").count();
-            assert!(promotions <= usize::from(!promoted_before), "record {kept}: promoted twice");
-            // What the former leader still has out is of a lower epoch.
+        for record_count in 0..=undisturbed.durable.len() {
+            let records = &undisturbed.durable[..record_count];
+            let had_ended = records.iter().any(|record| matches!(record.entry, Entry::RunEnded { .. }));
+            let was_active =
+                !had_ended && records.iter().any(|record| matches!(record.entry, Entry::RunStarted { .. }));
+            let mut harness = follower_in_outage(records);
+            harness.applied_steps = applied_steps(records, happened);
+            let promoted_before = harness.applied_steps.contains(&"promote".into());
+            assert!(
+                harness.calls.is_empty() && harness.durable.len() == record_count,
+                "one that follows writes and calls nothing"
+            );
+            harness.send_event(elected(5));
+            harness.run_for(60);
+            assert_eq!(harness.runs().len(), 1, "record {record_count}, happened {happened}");
+            assert_eq!(harness.result(), Some(RunResult::Done), "record {record_count}, happened {happened}");
+            let promotions = harness.changes().matches("promote").count();
+            assert!(promotions <= usize::from(!promoted_before), "record {record_count}: promoted twice");
+            // Calls that the former leader still has in flight carry a lower epoch.
             let epoch = if was_active { Epoch(2) } else { Epoch(1) };
-            assert!(desk.calls.iter().all(|call| call.epoch == epoch), "record {kept}");
-            assert_eq!(desk.run().epoch, epoch, "record {kept}");
+            assert!(harness.calls.iter().all(|call| call.epoch == epoch), "record {record_count}");
+            assert_eq!(harness.latest_run().epoch, epoch, "record {record_count}");
         }
     }
 }
 
 #[test]
-fn one_that_follows_is_as_far_as_the_leader_when_its_turn_comes() {
-    let mut desk = Desk::following(settings());
-    desk.run_for(20);
-    desk.outage();
-    desk.run_for(40);
-    let changed = desk.effects.iter().any(|effect| matches!(effect, Effect::Journal(_) | Effect::Notify(_)));
+fn follower_acts_immediately_when_elected() {
+    let mut harness = Harness::follower(settings());
+    harness.run_for(20);
+    harness.start_outage();
+    harness.run_for(40);
+    let changed = harness.effects.iter().any(|effect| matches!(effect, Effect::Journal(_) | Effect::Notify(_)));
     assert!(!changed, "it tells nobody and writes nothing");
-    desk.event(leads(3));
-    // The condition was confirmed while it followed: the run starts at once.
-    assert_eq!(desk.runs().len(), 1);
-    assert_eq!(desk.brain.membership(), &Membership::Leads { term: Term(3) });
+    harness.send_event(elected(3));
+    // The member confirmed the condition as a follower, so the run starts immediately.
+    assert_eq!(harness.runs().len(), 1);
+    assert_eq!(harness.engine.membership(), &Membership::Leads { term: Term(3) });
 }
 
 #[test]
-fn one_that_follows_refuses_what_only_the_leader_can_do_and_says_who_that_is() {
-    let mut desk = Desk::following(settings());
-    let leads_not = |desk: &Desk| {
-        let guards = desk.brain.status(desk.now).scenarios.remove(0).guards;
+fn follower_refuses_commands_and_names_leader() {
+    let mut harness = Harness::follower(settings());
+    let leader_guard_detail = |harness: &Harness| {
+        let guards = harness.engine.status(harness.now).scenarios.remove(0).guards;
         guards.into_iter().find(|guard| guard.name == "leads").map(|guard| guard.detail)
     };
-    assert!(leads_not(&desk).is_some_and(|why| why.contains("nobody leads now")), "`explain` has to say why");
-    let refused = desk.command(Command::Pause).unwrap_err();
-    assert_eq!(refused.code, "not_leading");
-    assert!(refused.message.contains("nobody leads now"), "{refused}");
-    desk.event(Event::Follows { leader: Some("other".into()) });
-    let refused = desk.command(Command::Pause).unwrap_err();
-    assert!(refused.message.contains("other leads"), "{refused}");
-    assert!(desk.durable.is_empty());
-    desk.event(leads(1));
-    assert_eq!(leads_not(&desk), None);
-    desk.command(Command::Pause).unwrap();
-    assert!(desk.brain.ledger().paused.is_some());
-}
-
-#[test]
-fn one_that_steps_down_forgets_what_is_not_durable_and_can_lead_again() {
-    let mut desk = Desk::following(settings());
-    desk.event(leads(1));
-    desk.run_for(20);
-    desk.answer_always("promote", Phase::Apply, &Reply::Silence);
-    desk.outage();
-    desk.run_for(40);
-    let intent =
-        |record: &Record| matches!(&record.entry, Entry::StepIntent { step, .. } if step.as_str() == "promote");
-    let place = desk.durable.iter().position(intent).expect("an intent to promote");
-    // The write of the intent did not come through before the lease was over.
-    desk.calls.clear();
-    desk.notices.clear();
-    desk.step_down(place);
-    assert_eq!(desk.notices.len(), 1, "{:?}", desk.notices);
     assert!(
-        desk.notices[0].importance == Importance::Page
-            && desk.notices[0].subject.contains("leads no more: the lease was not renewed in time")
+        leader_guard_detail(&harness).is_some_and(|reason| reason.contains("nobody leads now")),
+        "`explain` has to say why"
     );
-    desk.run_for(30);
-    assert!(desk.calls.is_empty() && desk.durable.len() == place, "it starts nothing");
-    assert_eq!(desk.notices.len(), 1, "it is said once");
-    desk.as_usual("promote", Phase::Apply);
-    desk.event(leads(2));
-    desk.run_for(60);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    assert_eq!(desk.run().epoch, Epoch(2));
-    assert_eq!(desk.runs().len(), 1);
-}
-
-/// What it saw as a leader it has seen: it does not begin to confirm anew.
-#[test]
-fn one_that_leads_again_has_seen_the_outage_for_as_long_as_it_lasts() {
-    let mut desk = Desk::following(settings());
-    desk.event(leads(1));
-    desk.run_for(20);
-    desk.outage();
-    desk.run_for(9);
-    assert_eq!(desk.decision(), "hold:confirming");
-    desk.step_down(desk.durable.len());
-    desk.event(leads(2));
-    desk.run_for(5);
-    assert_eq!(desk.result(), Some(RunResult::Done), "{}", desk.decision());
+    let refusal = harness.command(Command::Pause).unwrap_err();
+    assert_eq!(refusal.code, "not_leading");
+    assert!(refusal.message.contains("nobody leads now"), "{refusal}");
+    harness.send_event(Event::Follows { leader: Some("other".into()) });
+    let refusal = harness.command(Command::Pause).unwrap_err();
+    assert!(refusal.message.contains("other leads"), "{refusal}");
+    assert!(harness.durable.is_empty());
+    harness.send_event(elected(1));
+    assert_eq!(leader_guard_detail(&harness), None);
+    harness.command(Command::Pause).unwrap();
+    assert!(harness.engine.ledger().paused.is_some());
 }
 
 #[test]
-fn a_new_leader_tells_people_once_and_pages_only_where_an_incident_is_open() {
+fn step_down_drops_uncommitted_records_and_allows_reelection() {
+    let mut harness = Harness::follower(settings());
+    harness.send_event(elected(1));
+    harness.run_for(20);
+    harness.script_always("promote", Phase::Apply, &Reply::Hang);
+    harness.start_outage();
+    harness.run_for(40);
+    let is_promote_intent =
+        |record: &Record| matches!(&record.entry, Entry::StepIntent { step, .. } if step.as_str() == "promote");
+    let intent_index = harness.durable.iter().position(is_promote_intent).expect("an intent to promote");
+    // The intent was not written before the lease expired.
+    harness.calls.clear();
+    harness.notices.clear();
+    harness.step_down(intent_index);
+    assert_eq!(harness.notices.len(), 1, "{:?}", harness.notices);
+    assert!(
+        harness.notices[0].importance == Importance::Page
+            && harness.notices[0].subject.contains("leads no more: the lease was not renewed in time")
+    );
+    harness.run_for(30);
+    assert!(harness.calls.is_empty() && harness.durable.len() == intent_index, "it starts nothing");
+    assert_eq!(harness.notices.len(), 1, "it is said once");
+    harness.clear_script("promote", Phase::Apply);
+    harness.send_event(elected(2));
+    harness.run_for(60);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    assert_eq!(harness.latest_run().epoch, Epoch(2));
+    assert_eq!(harness.runs().len(), 1);
+}
+
+/// Observations made as leader are retained, so confirmation does not start again.
+#[test]
+fn reelected_leader_keeps_confirmation_progress() {
+    let mut harness = Harness::follower(settings());
+    harness.send_event(elected(1));
+    harness.run_for(20);
+    harness.start_outage();
+    harness.run_for(9);
+    assert_eq!(harness.decision(), "hold:confirming");
+    harness.step_down(harness.durable.len());
+    harness.send_event(elected(2));
+    harness.run_for(5);
+    assert_eq!(harness.result(), Some(RunResult::Done), "{}", harness.decision());
+}
+
+#[test]
+fn new_leader_notifies_once_and_pages_only_during_incident() {
     for open in [false, true] {
-        let mut former = Desk::following(settings());
-        former.event(leads(1));
+        let mut former = Harness::follower(settings());
+        former.send_event(elected(1));
         former.run_for(20);
         if open {
-            former.outage();
+            former.start_outage();
             former.run_for(10);
         }
-        let mut desk = Desk::following(with(|s| s.name = "other".into()));
-        desk.run_for(20);
-        desk.replicate(&former.durable);
-        desk.event(leads(2));
-        let told: Vec<&Notice> = desk.notices.iter().filter(|told| told.subject.contains("leads now")).collect();
-        assert_eq!(told.len(), 1, "{:?}", desk.notices);
-        assert!(told[0].subject.contains("other leads now in place of"), "{}", told[0].subject);
-        assert_eq!(told[0].importance == Importance::Page, open);
-        assert_eq!(told[0].subject.contains("open incidents"), open, "{}", told[0].subject);
+        let mut harness = Harness::follower(settings_with(|s| s.name = "other".into()));
+        harness.run_for(20);
+        harness.replicate(&former.durable);
+        harness.send_event(elected(2));
+        let notices: Vec<&Notice> =
+            harness.notices.iter().filter(|notices| notices.subject.contains("leads now")).collect();
+        assert_eq!(notices.len(), 1, "{:?}", harness.notices);
+        assert!(notices[0].subject.contains("other leads now in place of"), "{}", notices[0].subject);
+        assert_eq!(notices[0].importance == Importance::Page, open);
+        assert_eq!(notices[0].subject.contains("open incidents"), open, "{}", notices[0].subject);
     }
 }
 
 #[test]
-fn the_lead_is_handed_over_between_two_changes_and_not_during_one() {
-    let other = || with(|s| s.witnesses = vec![WitnessSettings { name: "other".into(), domain: "there".into() }]);
-    let mut desk = Desk::new(other());
+fn hand_over_is_refused_during_apply() {
+    let with_peer =
+        || settings_with(|s| s.witnesses = vec![WitnessSettings { name: "other".into(), domain: "there".into() }]);
+    let mut harness = Harness::new(with_peer());
     let hand_over = |to: Option<&str>| Command::HandOver { to: to.map(Into::into) };
-    assert_eq!(desk.command(hand_over(None)).unwrap_err().code, "not_now", "it is alone");
-    let mut desk = Desk::following(other());
-    desk.event(leads(1));
-    desk.run_for(20);
-    assert_eq!(desk.command(hand_over(Some("nobody"))).unwrap_err().code, "not_found");
-    assert!(desk.command(hand_over(Some("here"))).unwrap().text.contains("leads already"));
-    assert!(!desk.effects.iter().any(|effect| matches!(effect, Effect::HandOver { .. })));
-    desk.command(hand_over(Some("other"))).unwrap();
+    assert_eq!(harness.command(hand_over(None)).unwrap_err().code, "not_now", "it is alone");
+    let mut harness = Harness::follower(with_peer());
+    harness.send_event(elected(1));
+    harness.run_for(20);
+    assert_eq!(harness.command(hand_over(Some("nobody"))).unwrap_err().code, "not_found");
+    assert!(harness.command(hand_over(Some("here"))).unwrap().text.contains("leads already"));
+    assert!(!harness.effects.iter().any(|effect| matches!(effect, Effect::HandOver { .. })));
+    harness.command(hand_over(Some("other"))).unwrap();
     assert!(
-        desk.effects.iter().any(|effect| matches!(effect, Effect::HandOver { to: Some(_), why: Resigned::ByHand }))
+        harness
+            .effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::HandOver { to: Some(_), why: StepDownReason::ByHand }))
     );
-    let mut desk = Desk::following(settings());
-    desk.event(leads(1));
-    desk.run_for(20);
-    desk.answer_always("promote", Phase::Apply, &Reply::Silence);
-    desk.outage();
-    desk.run_for(20);
-    let refused = desk.command(hand_over(None)).unwrap_err();
-    assert!(refused.message.contains("being applied"), "{refused}");
+    let mut harness = Harness::follower(settings());
+    harness.send_event(elected(1));
+    harness.run_for(20);
+    harness.script_always("promote", Phase::Apply, &Reply::Hang);
+    harness.start_outage();
+    harness.run_for(20);
+    let refusal = harness.command(hand_over(None)).unwrap_err();
+    assert!(refusal.message.contains("being applied"), "{refusal}");
 }
 
-/// The hand-overs that nobody asked for.
-fn given_back(desk: &Desk) -> usize {
-    let blind = Effect::HandOver { to: None, why: Resigned::Blind };
-    desk.effects.iter().filter(|effect| **effect == blind).count()
+/// Counts the hand-overs that the leader requested because it lost visibility.
+fn blind_handovers(harness: &Harness) -> usize {
+    let blind = Effect::HandOver { to: None, why: StepDownReason::Blind };
+    harness.effects.iter().filter(|effect| **effect == blind).count()
 }
 
-fn leading(settings: Settings) -> Desk {
-    let mut desk = Desk::following(settings);
-    desk.event(leads(1));
-    desk.run_for(20);
-    desk
+fn settled_leader(settings: Settings) -> Harness {
+    let mut harness = Harness::follower(settings);
+    harness.send_event(elected(1));
+    harness.run_for(20);
+    harness
 }
 
-const ALL: [&str; 5] = ["api", "db", "cache", "standby", "dns"];
+const ALL_PROBES: [&str; 5] = ["api", "db", "cache", "standby", "dns"];
 
-fn anchored() -> Settings {
-    with(|s| {
+fn with_anchor() -> Settings {
+    settings_with(|s| {
         s.probes.push(probe("dns"));
         (s.anchors, s.anchors_at_least) = (vec!["dns".into()], 1);
     })
 }
 
-/// No descriptors, no resolver, or cut off from everything but the store: it could neither judge nor act.
+/// A leader without file descriptors, without a resolver, or isolated from all but the store can neither evaluate nor
+/// act.
 #[test]
-fn a_leader_that_goes_blind_gives_the_lead_back_once() {
-    for (observation, down_before) in [(blind(), false), (bad(), false), (bad(), true)] {
-        let mut desk = leading(anchored());
+fn blind_leader_hands_over_once() {
+    for (observation, down_before) in [(unknown_probe(), false), (failing_probe(), false), (failing_probe(), true)] {
+        let mut harness = settled_leader(with_anchor());
         if down_before {
-            desk.see("cache", bad());
-            desk.run_for(20);
+            harness.set_observation("cache", failing_probe());
+            harness.run_for(20);
         }
-        ALL.iter().for_each(|probe| desk.see(probe, observation.clone()));
-        // Three looks in vain, and five seconds.
-        desk.run_for(6);
-        assert_eq!(given_back(&desk), 0);
-        desk.run_for(4);
-        assert_eq!(given_back(&desk), 1, "{observation:?}");
-        desk.run_for(60);
-        assert_eq!(given_back(&desk), 1, "it was asked once");
-        // It comes back to one that sees nothing: nobody else wanted it, and it must not go round.
-        let kept = desk.durable.len();
-        desk.step_down(kept);
-        desk.event(leads(2));
-        desk.run_for(60);
-        assert_eq!(given_back(&desk), 1);
-        // It saw again, and lost sight again.
-        ALL.iter().for_each(|probe| desk.see(probe, up()));
-        desk.run_for(20);
-        ALL.iter().for_each(|probe| desk.see(probe, observation.clone()));
-        desk.run_for(10);
-        assert_eq!(given_back(&desk), 2);
+        ALL_PROBES.iter().for_each(|probe| harness.set_observation(probe, observation.clone()));
+        // The hand-over takes three failed attempts plus five seconds.
+        harness.run_for(6);
+        assert_eq!(blind_handovers(&harness), 0);
+        harness.run_for(4);
+        assert_eq!(blind_handovers(&harness), 1, "{observation:?}");
+        harness.run_for(60);
+        assert_eq!(blind_handovers(&harness), 1, "it was asked once");
+        // Leadership returns to the blind member because no other member took it. It must not hand over again in a
+        // loop.
+        let record_count = harness.durable.len();
+        harness.step_down(record_count);
+        harness.send_event(elected(2));
+        harness.run_for(60);
+        assert_eq!(blind_handovers(&harness), 1);
+        // The member regains visibility, then loses it again.
+        ALL_PROBES.iter().for_each(|probe| harness.set_observation(probe, up()));
+        harness.run_for(20);
+        ALL_PROBES.iter().for_each(|probe| harness.set_observation(probe, observation.clone()));
+        harness.run_for(10);
+        assert_eq!(blind_handovers(&harness), 2);
     }
 }
 
 #[test]
-fn a_leader_that_sees_one_thing_or_has_been_blind_for_a_moment_keeps_the_lead() {
-    for (one, seen) in [("standby", up()), ("db", bad())] {
-        let mut desk = leading(settings());
-        ALL.iter().filter(|probe| **probe != one).for_each(|probe| desk.see(probe, blind()));
-        desk.see(one, seen);
-        desk.run_for(60);
-        assert_eq!(given_back(&desk), 0, "{one}");
+fn partially_or_briefly_blind_leader_keeps_leadership() {
+    for (visible_probe, observation) in [("standby", up()), ("db", failing_probe())] {
+        let mut harness = settled_leader(settings());
+        ALL_PROBES
+            .iter()
+            .filter(|probe| **probe != visible_probe)
+            .for_each(|probe| harness.set_observation(probe, unknown_probe()));
+        harness.set_observation(visible_probe, observation);
+        harness.run_for(60);
+        assert_eq!(blind_handovers(&harness), 0, "{visible_probe}");
     }
-    let mut desk = leading(settings());
+    let mut harness = settled_leader(settings());
     for _ in 0..5 {
-        ALL.iter().for_each(|probe| desk.see(probe, blind()));
-        desk.run_for(6);
-        ALL.iter().for_each(|probe| desk.see(probe, up()));
-        desk.run_for(10);
+        ALL_PROBES.iter().for_each(|probe| harness.set_observation(probe, unknown_probe()));
+        harness.run_for(6);
+        ALL_PROBES.iter().for_each(|probe| harness.set_observation(probe, up()));
+        harness.run_for(10);
     }
-    assert_eq!(given_back(&desk), 0);
-    // One that is alone has nobody to give it to, and one that follows has nothing to give.
-    for mut desk in [Desk::settled(settings()), Desk::following(settings())] {
-        desk.run_for(20);
-        ALL.iter().for_each(|probe| desk.see(probe, blind()));
-        desk.run_for(60);
-        assert_eq!(given_back(&desk), 0);
+    assert_eq!(blind_handovers(&harness), 0);
+    // A single daemon has no successor, and a follower has no leadership to give up.
+    for mut harness in [Harness::settled(settings()), Harness::follower(settings())] {
+        harness.run_for(20);
+        ALL_PROBES.iter().for_each(|probe| harness.set_observation(probe, unknown_probe()));
+        harness.run_for(60);
+        assert_eq!(blind_handovers(&harness), 0);
     }
 }
 
 #[test]
-fn a_leader_that_goes_blind_waits_for_the_outcome_of_a_change() {
-    let mut desk = leading(settings());
-    desk.answer_always("promote", Phase::Apply, &Reply::Silence);
-    desk.outage();
-    desk.run_for(20);
-    assert!(desk.phases("promote").ends_with("apply"), "{}", desk.phases("promote"));
-    ALL.iter().for_each(|probe| desk.see(probe, blind()));
+fn blind_leader_waits_for_apply_outcome() {
+    let mut harness = settled_leader(settings());
+    harness.script_always("promote", Phase::Apply, &Reply::Hang);
+    harness.start_outage();
+    harness.run_for(20);
+    assert!(harness.phases("promote").ends_with("apply"), "{}", harness.phases("promote"));
+    ALL_PROBES.iter().for_each(|probe| harness.set_observation(probe, unknown_probe()));
     let mut waited = 0;
-    while given_back(&desk) == 0 {
-        desk.run_for(1);
+    while blind_handovers(&harness) == 0 {
+        harness.run_for(1);
         waited += 1;
         assert!(waited < 600, "it keeps the lead for ever");
     }
@@ -277,71 +294,72 @@ fn a_leader_that_goes_blind_waits_for_the_outcome_of_a_change() {
 }
 
 #[test]
-fn a_store_out_of_reach_is_told_once_and_so_is_its_return() {
-    let mut desk = Desk::following(settings());
-    for trouble in [Some("no answer"), Some("refused"), None, None] {
-        desk.event(Event::StoreReached { trouble: trouble.map(str::to_owned) });
+fn store_loss_and_recovery_are_notified_once() {
+    let mut harness = Harness::follower(settings());
+    for error in [Some("no answer"), Some("refused"), None, None] {
+        harness.send_event(Event::StoreReached { trouble: error.map(str::to_owned) });
     }
-    let told: Vec<(Importance, &str)> = desk.notices.iter().map(|told| (told.importance, &*told.subject)).collect();
-    assert_eq!(told.len(), 2, "{told:?}");
-    assert!(told[0].0 == Importance::Page && told[0].1.contains("no answer; it goes on probing"), "{told:?}");
-    assert!(told[1].0 == Importance::Info && told[1].1.contains("again"), "{told:?}");
+    let notices: Vec<(Importance, &str)> =
+        harness.notices.iter().map(|notices| (notices.importance, &*notices.subject)).collect();
+    assert_eq!(notices.len(), 2, "{notices:?}");
+    assert!(notices[0].0 == Importance::Page && notices[0].1.contains("no answer; it goes on probing"), "{notices:?}");
+    assert!(notices[1].0 == Importance::Info && notices[1].1.contains("again"), "{notices:?}");
 }
 
 #[test]
-fn a_term_that_does_not_grow_puts_the_state_in_doubt() {
-    let mut former = Desk::following(settings());
-    former.event(leads(7));
-    for (term, is_taken) in [(6, false), (7, false), (8, true)] {
-        let mut desk = Desk::following(settings());
-        desk.replicate(&former.durable);
-        desk.event(leads(term));
+fn non_increasing_term_puts_state_in_doubt() {
+    let mut former = Harness::follower(settings());
+    former.send_event(elected(7));
+    for (term, is_accepted) in [(6, false), (7, false), (8, true)] {
+        let mut harness = Harness::follower(settings());
+        harness.replicate(&former.durable);
+        harness.send_event(elected(term));
         assert_eq!(
-            desk.brain.ledger().leader.as_ref().map(|(_, term)| *term),
-            Some(Term(if is_taken { 8 } else { 7 }))
+            harness.engine.ledger().leader.as_ref().map(|(_, term)| *term),
+            Some(Term(if is_accepted { 8 } else { 7 }))
         );
-        assert_eq!(desk.brain.status(desk.now).in_doubt.is_none(), is_taken, "term {term}");
+        assert_eq!(harness.engine.status(harness.now).in_doubt.is_none(), is_accepted, "term {term}");
     }
 }
 
 #[test]
-fn what_a_run_was_granted_by_its_leader_counts_for_the_next_run_too() {
-    let undisturbed = Desk::in_outage(settings(), 40);
+fn takeover_of_active_run_advances_ledger_epoch() {
+    let undisturbed = Harness::in_outage(settings(), 40);
     let started = undisturbed.durable.iter().position(|record| matches!(record.entry, Entry::RunStarted { .. }));
-    let mut desk = follower_in_outage(&undisturbed.durable[..=started.unwrap()]);
-    desk.event(leads(5));
-    desk.run_for(60);
-    assert_eq!(desk.brain.ledger().epoch, Epoch(2));
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    let mut harness = follower_in_outage(&undisturbed.durable[..=started.unwrap()]);
+    harness.send_event(elected(5));
+    harness.run_for(60);
+    assert_eq!(harness.engine.ledger().epoch, Epoch(2));
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
-/// The loss that one saw coming by its own clock is not made smaller by what another one wrote down by
-/// a clock that runs ahead: a standby that is cut off says that it has everything.
+/// A disconnected standby reports zero lag. A record from a member whose clock runs ahead must not reduce the loss that
+/// this member predicted by its own clock.
 #[test]
-fn what_a_member_saw_itself_is_not_overruled_by_the_clock_of_another() {
-    let lies = |desk: &mut Desk| {
-        desk.see("standby", lagging(Duration::from_secs(20)));
-        desk.run_for(20);
-        desk.outage();
-        desk.run_for(2);
-        desk.see("standby", lagging(Duration::ZERO));
-        desk.run_for(28);
+fn skewed_peer_clock_does_not_reduce_predicted_loss() {
+    let run_outage_with_false_lag = |harness: &mut Harness| {
+        harness.set_observation("standby", lagging(Duration::from_secs(20)));
+        harness.run_for(20);
+        harness.start_outage();
+        harness.run_for(2);
+        harness.set_observation("standby", lagging(Duration::ZERO));
+        harness.run_for(28);
     };
     let strict = |name: &str| {
-        with(|s| {
+        settings_with(|s| {
             s.name = name.into();
             s.scenarios[0].rpo = Some(HumanDuration::secs(10));
         })
     };
-    let mut former = Desk::following(strict("here"));
-    former.clock_set = 25_000;
-    former.event(leads(1));
-    lies(&mut former);
+    let mut former = Harness::follower(strict("here"));
+    former.clock_offset_ms = 25_000;
+    former.send_event(elected(1));
+    run_outage_with_false_lag(&mut former);
     assert_eq!(former.decision(), "hold:lag_above_rpo");
-    let mut desk = Desk::following(strict("other"));
-    lies(&mut desk);
-    desk.replicate(&former.durable);
-    desk.event(leads(2));
-    desk.run_for(5);
-    assert_eq!((desk.decision().as_str(), desk.runs().len()), ("hold:lag_above_rpo", 0));
+    let mut harness = Harness::follower(strict("other"));
+    run_outage_with_false_lag(&mut harness);
+    harness.replicate(&former.durable);
+    harness.send_event(elected(2));
+    harness.run_for(5);
+    assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:lag_above_rpo", 0));
 }

@@ -1,13 +1,13 @@
-//! What would be lost, by the positions in the logs of both sides.
+//! Data loss predicted from the log positions of the primary and the standby.
 
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
-use crate::desk::Desk;
+use crate::desk::Harness;
 use crate::settings::*;
 
-/// A primary that writes a thousand bytes and completes a transaction each second.
-fn written(second: u64) -> Facts {
+/// Returns the facts of a primary that writes 1000 bytes and completes one transaction each second.
+fn primary_facts(second: u64) -> Facts {
     Facts {
         role: Some(Role::Primary),
         offset: Some(second * 1000),
@@ -18,8 +18,8 @@ fn written(second: u64) -> Facts {
     }
 }
 
-/// A standby that has the log up to there, and believes that it has everything.
-fn received(second: u64) -> Facts {
+/// Returns the facts of a standby that has received the log up to `second` and reports no lag.
+fn standby_facts(second: u64) -> Facts {
     Facts {
         role: Some(Role::Replica),
         streaming: Some(true),
@@ -32,138 +32,153 @@ fn received(second: u64) -> Facts {
     }
 }
 
-/// Both for so many seconds, as they tell it in each of them.
-fn tell(desk: &mut Desk, seconds: std::ops::Range<u64>, db: impl Fn(u64) -> Facts, standby: impl Fn(u64) -> Facts) {
+/// Feeds the facts of both servers to the engine, once for each of `seconds`.
+fn feed_facts(
+    harness: &mut Harness,
+    seconds: std::ops::Range<u64>,
+    db: impl Fn(u64) -> Facts,
+    standby: impl Fn(u64) -> Facts,
+) {
     for second in seconds {
-        desk.see("db", up_with(db(second)));
-        desk.see("standby", up_with(standby(second)));
-        desk.run_for(1);
+        harness.set_observation("db", up_with(db(second)));
+        harness.set_observation("standby", up_with(standby(second)));
+        harness.run_for(1);
     }
 }
 
-fn decided(mut desk: Desk) -> String {
-    desk.outage();
-    desk.run_for(30);
-    desk.decision()
+fn decision_after_outage(mut harness: Harness) -> String {
+    harness.start_outage();
+    harness.run_for(30);
+    harness.decision()
 }
 
-/// The RPO is a minute. A link that is cut is noticed by nobody for as long as its timeouts are long.
+/// The RPO is one minute. Neither server notices a broken link until its timeouts expire.
 #[test]
-fn a_standby_that_hears_nothing_loses_from_the_first_second_on() {
-    for (silent, decision) in [(55, "hold:already_run"), (65, "hold:lag_above_rpo")] {
-        let mut desk = Desk::settled(settings());
-        tell(&mut desk, 1..10, written, received);
-        tell(&mut desk, 10..10 + silent, written, |_| received(9));
-        assert_eq!(decided(desk), decision, "silent for {silent} s");
+fn silent_link_counts_as_loss_from_first_second() {
+    for (silent_secs, decision) in [(55, "hold:already_run"), (65, "hold:lag_above_rpo")] {
+        let mut harness = Harness::settled(settings());
+        feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
+        feed_facts(&mut harness, 10..10 + silent_secs, primary_facts, |_| standby_facts(9));
+        assert_eq!(decision_after_outage(harness), decision, "silent for {silent_secs} s");
     }
 }
 
-/// Replay that is delayed, or held up by a query, makes the promotion longer, and loses nothing.
+/// Replay that is delayed or blocked by a query makes the promotion slower but loses no data.
 #[test]
-fn what_was_received_is_not_lost() {
-    let mut desk = Desk::settled(settings());
-    let late = Lag { time: std::time::Duration::from_secs(300), bytes: Some(300_000) };
-    tell(&mut desk, 1..90, written, |second| Facts { lag: Some(late), ..received(second) });
-    assert_eq!(decided(desk), "hold:already_run");
+fn received_but_unreplayed_log_is_not_loss() {
+    let mut harness = Harness::settled(settings());
+    let replay_lag = Lag { time: std::time::Duration::from_secs(300), bytes: Some(300_000) };
+    feed_facts(&mut harness, 1..90, primary_facts, |second| Facts { lag: Some(replay_lag), ..standby_facts(second) });
+    assert_eq!(decision_after_outage(harness), "hold:already_run");
 }
 
-/// That commits wait for a standby is said of one, and helps no other. Nor does it help where another can stand
-/// in for it: then it is in nobody's list.
+/// Synchronous commit protects only the named standby. A standby that another can replace is not protected either, and
+/// appears in no list.
 #[test]
-fn commits_that_wait_for_another_standby_prove_nothing() {
+fn synchronous_commit_protects_only_named_standby() {
     for (name, decision) in [("standby", "hold:already_run"), ("local", "hold:lag_above_rpo")] {
-        let mut desk = Desk::settled(settings());
-        let waits = |second: u64| Facts {
+        let mut harness = Harness::settled(settings());
+        let synchronous = |second: u64| Facts {
             synchronous: Some(true),
             waits_for: vec![Follower { name: Some(name.into()), slot: None }],
-            // Where they wait for it, nothing is complete while it hears nothing.
+            // If commits wait for this standby, none completes while it receives nothing.
             completed: Some(if name == "standby" { second.min(9) } else { second }),
-            ..written(second)
+            ..primary_facts(second)
         };
-        tell(&mut desk, 1..10, waits, received);
-        tell(&mut desk, 10..80, waits, |_| received(9));
-        assert_eq!(decided(desk), decision, "{name}");
+        feed_facts(&mut harness, 1..10, synchronous, standby_facts);
+        feed_facts(&mut harness, 10..80, synchronous, |_| standby_facts(9));
+        assert_eq!(decision_after_outage(harness), decision, "{name}");
     }
 }
 
-/// The standby that every commit waits for is gone for a minute: they hang, and nobody is told that they are done.
+/// The synchronous standby is gone for a minute. Commits hang, so none is acknowledged to a client.
 #[test]
-fn what_hangs_is_not_acknowledged() {
-    let mut desk = Desk::settled(settings());
-    let waits = |second: u64| Facts {
+fn hanging_commits_are_not_loss() {
+    let mut harness = Harness::settled(settings());
+    let synchronous = |second: u64| Facts {
         synchronous: Some(true),
         streaming: Some(true),
-        waits_for: received(0).follower.into_iter().collect(),
-        ..written(second)
+        waits_for: standby_facts(0).follower.into_iter().collect(),
+        ..primary_facts(second)
     };
-    let hangs = |_| Facts { synchronous: None, streaming: Some(false), waits_for: Vec::new(), ..waits(10) };
-    tell(&mut desk, 1..10, waits, received);
-    tell(&mut desk, 10..80, hangs, |_| received(9));
-    assert_eq!(decided(desk), "hold:already_run");
+    let hanging = |_| Facts { synchronous: None, streaming: Some(false), waits_for: Vec::new(), ..synchronous(10) };
+    feed_facts(&mut harness, 1..10, synchronous, standby_facts);
+    feed_facts(&mut harness, 10..80, hanging, |_| standby_facts(9));
+    assert_eq!(decision_after_outage(harness), "hold:already_run");
 }
 
-/// A client can choose not to wait, whatever the server is set to.
+/// A client can opt out of synchronous commit regardless of the server's setting.
 #[test]
-fn commits_that_did_not_wait_after_all_are_seen_in_the_log() {
-    let mut desk = Desk::settled(settings());
-    let waits = |second: u64| Facts {
+fn asynchronous_commits_are_detected_from_positions() {
+    let mut harness = Harness::settled(settings());
+    let synchronous = |second: u64| Facts {
         synchronous: Some(true),
-        waits_for: received(0).follower.into_iter().collect(),
-        ..written(second)
+        waits_for: standby_facts(0).follower.into_iter().collect(),
+        ..primary_facts(second)
     };
-    tell(&mut desk, 1..10, waits, received);
-    tell(&mut desk, 10..80, waits, |_| received(9));
-    assert_eq!(decided(desk), "hold:lag_above_rpo");
+    feed_facts(&mut harness, 1..10, synchronous, standby_facts);
+    feed_facts(&mut harness, 10..80, synchronous, |_| standby_facts(9));
+    assert_eq!(decision_after_outage(harness), "hold:lag_above_rpo");
 }
 
-/// There is nothing of the data in it: no objective and no person can make that good.
+/// Such a standby has none of the data, so neither an RPO nor an operator can allow its promotion.
 #[test]
-fn a_standby_of_another_cluster_is_none() {
+fn standby_of_another_cluster_is_never_promoted() {
     for rpo in [Some(HumanDuration::secs(60)), None] {
-        let mut desk = Desk::settled(with(|s| s.scenarios[0].rpo = rpo));
-        tell(&mut desk, 1..10, written, |second| Facts { cluster: Some("8".into()), ..received(second) });
-        desk.outage();
-        desk.run_for(30);
-        assert_eq!(desk.decision(), "hold:other_cluster");
-        let by_hand = Command::Failover { scenario: REGIONAL.into(), allow_data_loss: Some(HumanDuration::secs(999)) };
-        let refusal = desk.command(by_hand).unwrap_err();
+        let mut harness = Harness::settled(settings_with(|s| s.scenarios[0].rpo = rpo));
+        feed_facts(&mut harness, 1..10, primary_facts, |second| Facts {
+            cluster: Some("8".into()),
+            ..standby_facts(second)
+        });
+        harness.start_outage();
+        harness.run_for(30);
+        assert_eq!(harness.decision(), "hold:other_cluster");
+        let manual_failover =
+            Command::Failover { scenario: REGIONAL.into(), allow_data_loss: Some(HumanDuration::secs(999)) };
+        let refusal = harness.command(manual_failover).unwrap_err();
         assert!(refusal.message.contains("standby is not a copy of db"), "{refusal}");
-        assert!(desk.runs().is_empty());
+        assert!(harness.runs().is_empty());
     }
 }
 
 #[test]
-fn positions_in_another_history_say_nothing() {
-    let mut desk = Desk::settled(settings());
-    tell(&mut desk, 1..10, written, |second| Facts { history: Some("2".into()), ..received(second + 9) });
-    desk.outage();
-    desk.run_for(30);
-    assert_eq!(desk.decision(), "hold:lag_unknown");
-    let told = desk.notices_of(NoticeKind::Holding);
-    assert!(told[0].subject.contains("its log is of history 2, that of db of 1"), "{}", told[0].subject);
+fn positions_of_different_history_make_lag_unknown() {
+    let mut harness = Harness::settled(settings());
+    feed_facts(&mut harness, 1..10, primary_facts, |second| Facts {
+        history: Some("2".into()),
+        ..standby_facts(second + 9)
+    });
+    harness.start_outage();
+    harness.run_for(30);
+    assert_eq!(harness.decision(), "hold:lag_unknown");
+    let notices = harness.notices_of(NoticeKind::Holding);
+    assert!(notices[0].subject.contains("its log is of history 2, that of db of 1"), "{}", notices[0].subject);
 }
 
-/// Another life begins in the outage, and has never seen the primary's log.
+/// The daemon restarts during the outage and never observes the primary's log again.
 #[test]
-fn a_silent_link_is_known_to_the_next_life() {
-    let mut desk = Desk::settled(settings());
-    tell(&mut desk, 1..10, written, received);
-    tell(&mut desk, 10..75, written, |_| received(9));
-    desk.outage();
-    desk.run_for(5);
-    desk.restart(desk.durable.len());
-    desk.run_for(30);
-    assert_eq!((desk.decision().as_str(), desk.runs().len()), ("hold:lag_above_rpo", 0));
-    let incident = &desk.brain.ledger().incidents[&desk.incident()];
-    let known = &incident.replication[0];
-    assert_eq!((known.written.map(|at| at.1), known.received.map(|at| at.1)), (Some(74_000), Some(9_000)));
+fn silent_link_is_remembered_across_restart() {
+    let mut harness = Harness::settled(settings());
+    feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
+    feed_facts(&mut harness, 10..75, primary_facts, |_| standby_facts(9));
+    harness.start_outage();
+    harness.run_for(5);
+    harness.restart(harness.durable.len());
+    harness.run_for(30);
+    assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:lag_above_rpo", 0));
+    let incident = &harness.engine.ledger().incidents[&harness.incident()];
+    let recorded = &incident.replication[0];
+    assert_eq!(
+        (recorded.written.map(|position| position.1), recorded.received.map(|position| position.1)),
+        (Some(74_000), Some(9_000))
+    );
 }
 
-/// A cache that is restarted without its data empties its replicas, and the loss is not small for it.
+/// A cache that restarts without its data empties its replicas. Their small lag does not mean a small loss.
 #[test]
-fn a_replica_that_was_emptied_by_its_primary_is_no_copy_any_more() {
+fn replica_emptied_by_primary_makes_lag_unknown() {
     for (keys, decision) in [(0, "hold:lag_unknown"), (5, "hold:already_run")] {
-        let mut desk = Desk::settled(settings());
+        let mut harness = Harness::settled(settings());
         let redis = |facts: Facts, keys, history: &str| Facts {
             keys: Some(keys),
             history: Some(history.into()),
@@ -171,8 +186,18 @@ fn a_replica_that_was_emptied_by_its_primary_is_no_copy_any_more() {
             completed: None,
             ..facts
         };
-        tell(&mut desk, 1..5, |at| redis(written(at), 9, "a"), |at| redis(received(at), 9, "a"));
-        tell(&mut desk, 1..5, |at| redis(written(at), keys, "b"), |at| redis(received(at), keys, "b"));
-        assert_eq!(decided(desk), decision, "{keys} keys");
+        feed_facts(
+            &mut harness,
+            1..5,
+            |second| redis(primary_facts(second), 9, "a"),
+            |second| redis(standby_facts(second), 9, "a"),
+        );
+        feed_facts(
+            &mut harness,
+            1..5,
+            |second| redis(primary_facts(second), keys, "b"),
+            |second| redis(standby_facts(second), keys, "b"),
+        );
+        assert_eq!(decision_after_outage(harness), decision, "{keys} keys");
     }
 }

@@ -1,14 +1,15 @@
-//! Ask the replicas: one that still hears its primary vetoes that it is down.
+//! The replica veto: a replica that still receives messages from its primary vetoes the verdict that the primary is
+//! down.
 
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
 
-use crate::desk::Desk;
+use crate::desk::Harness;
 use crate::settings::*;
 
-/// A standby that says `streaming`, and last heard from its primary so long ago.
-fn hears(age: Duration) -> Observation {
+/// Returns an observation of a standby that reports `streaming` and whose last message from the primary is `age` old.
+fn streaming_standby(age: Duration) -> Observation {
     up_with(Facts {
         role: Some(Role::Replica),
         lag: Some(Lag { time: Duration::ZERO, bytes: None }),
@@ -18,106 +19,108 @@ fn hears(age: Duration) -> Observation {
     })
 }
 
-/// We do not reach the primary any more.
-fn unreachable() -> Desk {
-    let mut desk = Desk::settled(settings());
+/// Returns a harness whose probes cannot reach the primary.
+fn primary_unreachable() -> Harness {
+    let mut harness = Harness::settled(settings());
     for probe in ["api", "db", "cache"] {
-        desk.see(probe, bad());
+        harness.set_observation(probe, failing_probe());
     }
-    desk
+    harness
 }
 
-/// A second at a time, with a standby whose last message is so old then.
-fn run_with(desk: &mut Desk, seconds: u64, age: impl Fn(u64) -> Duration) {
+/// Runs for `seconds`. In each second, `age` gives the age of the standby's last message.
+fn run_with_message_age(harness: &mut Harness, seconds: u64, age: impl Fn(u64) -> Duration) {
     for second in 0..seconds {
-        desk.see("standby", hears(age(second)));
-        desk.run_for(1);
+        harness.set_observation("standby", streaming_standby(age(second)));
+        harness.run_for(1);
     }
 }
 
 #[test]
-fn a_replica_that_hears_its_primary_vetoes() {
-    let mut desk = unreachable();
-    run_with(&mut desk, 60, |_| Duration::from_millis(200));
-    assert_eq!((desk.decision().as_str(), desk.runs().len()), ("hold:replica_streams", 0));
-    let pages = desk.notices_of(NoticeKind::Holding);
+fn replica_receiving_from_primary_vetoes_failover() {
+    let mut harness = primary_unreachable();
+    run_with_message_age(&mut harness, 60, |_| Duration::from_millis(200));
+    assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:replica_streams", 0));
+    let pages = harness.notices_of(NoticeKind::Holding);
     assert!(pages.len() == 1 && pages[0].subject.contains("replica standby heard"), "{pages:?}");
     assert_eq!(pages[0].importance, Importance::Page);
-    let view = desk.brain.status(desk.now).scenarios.remove(0);
+    let view = harness.engine.status(harness.now).scenarios.remove(0);
     let guard = view.guards.iter().find(|guard| guard.name == "replicas").unwrap();
     assert!(!guard.passes && guard.detail.contains("db is down for us"), "{guard:?}");
-    // The primary dies after all: the replica hears nothing more, and still says that it streams.
-    run_with(&mut desk, 40, Duration::from_secs);
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    // The primary then fails. The replica receives nothing more but still reports that it is streaming.
+    run_with_message_age(&mut harness, 40, Duration::from_secs);
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
-/// A walreceiver says `streaming` for a minute after the primary's host is gone.
+/// A walreceiver reports `streaming` for a minute after the primary's host is gone.
 #[test]
-fn that_it_says_streaming_is_no_veto() {
-    let mut desk = unreachable();
-    run_with(&mut desk, 14, Duration::from_secs);
-    assert_eq!(desk.result(), Some(RunResult::Done));
+fn streaming_status_alone_does_not_veto() {
+    let mut harness = primary_unreachable();
+    run_with_message_age(&mut harness, 14, Duration::from_secs);
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
-/// Idle, it sends every half a minute: a message from before the outage is no sign of life in it.
+/// An idle primary sends a message every 30 s. A message from before the outage does not prove that it is alive.
 #[test]
-fn what_came_before_the_outage_is_no_veto() {
-    let mut desk = unreachable();
-    run_with(&mut desk, 14, |second| Duration::from_secs(second + 1));
-    assert_eq!(desk.result(), Some(RunResult::Done));
+fn message_before_outage_does_not_veto() {
+    let mut harness = primary_unreachable();
+    run_with_message_age(&mut harness, 14, |second| Duration::from_secs(second + 1));
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
-/// It was asked when it failed first, and died before that attempt had ended.
+/// The primary may have died during the first failed attempt, so a message from within that attempt proves nothing.
 #[test]
-fn what_came_while_the_first_bad_attempt_ran_is_no_veto() {
-    for (after, acts) in [(900, true), (1_000, true), (1_001, false)] {
-        let mut desk = unreachable();
-        run_with(&mut desk, 14, |second| Duration::from_secs(second).saturating_sub(Duration::from_millis(after)));
-        assert_eq!(!desk.runs().is_empty(), acts, "{after} ms after it began, of a timeout of 1 s");
+fn message_during_first_failed_attempt_does_not_veto() {
+    for (delay_ms, acts) in [(900, true), (1_000, true), (1_001, false)] {
+        let mut harness = primary_unreachable();
+        run_with_message_age(&mut harness, 14, |second| {
+            Duration::from_secs(second).saturating_sub(Duration::from_millis(delay_ms))
+        });
+        assert_eq!(!harness.runs().is_empty(), acts, "{delay_ms} ms after it began, of a timeout of 1 s");
     }
 }
 
 #[test]
-fn a_word_that_is_not_renewed_is_none() {
-    let mut desk = unreachable();
-    run_with(&mut desk, 20, |_| Duration::ZERO);
-    assert_eq!(desk.decision(), "hold:replica_streams");
-    // We cannot ask the standby any more; what it requires is not told either.
-    desk.see("standby", blind());
-    desk.run_for(20);
-    assert_ne!(desk.decision(), "hold:replica_streams");
+fn veto_expires_without_fresh_observation() {
+    let mut harness = primary_unreachable();
+    run_with_message_age(&mut harness, 20, |_| Duration::ZERO);
+    assert_eq!(harness.decision(), "hold:replica_streams");
+    // The standby becomes unobservable, so the scenario's `requires` cannot be evaluated either.
+    harness.set_observation("standby", unknown_probe());
+    harness.run_for(20);
+    assert_ne!(harness.decision(), "hold:replica_streams");
 }
 
 #[test]
-fn only_a_primary_that_has_to_be_down_is_vetoed_and_only_where_it_is_wanted() {
-    let mut quiet = settings();
-    quiet.scenarios[0].replica_veto = false;
-    let mut elsewhere = settings();
-    elsewhere.scenarios[0].when = at_least(2, &["api", "cache"]);
-    for settings in [quiet, elsewhere] {
-        let mut desk = Desk::settled(settings);
+fn veto_applies_only_if_enabled_and_primary_is_in_condition() {
+    let mut veto_disabled = settings();
+    veto_disabled.scenarios[0].replica_veto = false;
+    let mut db_not_required = settings();
+    db_not_required.scenarios[0].when = at_least(2, &["api", "cache"]);
+    for settings in [veto_disabled, db_not_required] {
+        let mut harness = Harness::settled(settings);
         for probe in ["api", "db", "cache"] {
-            desk.see(probe, bad());
+            harness.set_observation(probe, failing_probe());
         }
-        run_with(&mut desk, 14, |_| Duration::ZERO);
-        assert_eq!(desk.result(), Some(RunResult::Done));
+        run_with_message_age(&mut harness, 14, |_| Duration::ZERO);
+        assert_eq!(harness.result(), Some(RunResult::Done));
     }
 }
 
-/// Heard from between the decision and the first change.
+/// The replica receives a message between the decision and the first change.
 #[test]
-fn a_replica_is_asked_at_the_last_look_too() {
-    let mut desk = unreachable();
-    desk.answers_now = false;
-    run_with(&mut desk, 13, Duration::from_secs);
-    assert_eq!((desk.runs().len(), desk.changes().as_str()), (1, ""), "it looks");
-    desk.see("standby", hears(Duration::ZERO));
-    let started = desk.now.mono + Duration::from_millis(1);
-    desk.move_to(started + Duration::from_millis(1));
+fn precheck_applies_replica_veto() {
+    let mut harness = primary_unreachable();
+    harness.serves_probe_now = false;
+    run_with_message_age(&mut harness, 13, Duration::from_secs);
+    assert_eq!((harness.runs().len(), harness.changes().as_str()), (1, ""), "it looks");
+    harness.set_observation("standby", streaming_standby(Duration::ZERO));
+    let started = harness.now.mono + Duration::from_millis(1);
+    harness.set_time(started + Duration::from_millis(1));
     for probe in ["standby", "api", "db", "cache"] {
-        let observation = if probe == "standby" { hears(Duration::ZERO) } else { bad() };
-        desk.event(failoverd_kernel::Event::Observed { probe: probe.into(), started, observation });
+        let observation = if probe == "standby" { streaming_standby(Duration::ZERO) } else { failing_probe() };
+        harness.send_event(failoverd_kernel::Event::Observed { probe: probe.into(), started, observation });
     }
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), ""));
-    assert!(desk.run().aborting.as_ref().is_some_and(|(why, _)| why.contains("standby heard")));
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
+    assert!(harness.latest_run().aborting.as_ref().is_some_and(|(reason, _)| reason.contains("standby heard")));
 }

@@ -1,11 +1,11 @@
-//! One small shop: an API, a database and a cache in the primary region, a standby in the backup.
+//! Fixtures for a small shop: an API, a database and a cache in the primary region, and a standby in the backup region.
 
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
 use serde_json::{Value, json};
 
-/// The scenario that most tests are about.
+/// The scenario that most tests use.
 pub const REGIONAL: &str = "regional";
 
 pub fn probe(name: &str) -> ProbeSettings {
@@ -25,17 +25,17 @@ pub fn probe(name: &str) -> ProbeSettings {
     }
 }
 
-pub fn is(probe: &str, health: Health) -> Condition {
+pub fn probe_is(probe: &str, health: Health) -> Condition {
     Condition::Probe(Subject { probe: probe.into(), is: health.into() })
 }
 
 pub fn down(probe: &str) -> Condition {
-    is(probe, Health::Down)
+    probe_is(probe, Health::Down)
 }
 
 pub fn at_least(weight: u32, probes: &[&str]) -> Condition {
-    let of = probes.iter().map(|probe| Weighted { weight: 1, condition: down(probe) }).collect();
-    Condition::AtLeast { weight, of }
+    let terms = probes.iter().map(|probe| Weighted { weight: 1, condition: down(probe) }).collect();
+    Condition::AtLeast { weight, of: terms }
 }
 
 pub fn action(kind: &str, effect: EffectKind, repeat: Repeat) -> ActionSpec {
@@ -57,7 +57,7 @@ pub fn action(kind: &str, effect: EffectKind, repeat: Repeat) -> ActionSpec {
     }
 }
 
-pub fn step_of(name: &str, after: &[&str], work: Work) -> Step {
+pub fn step_with_work(name: &str, after: &[&str], work: Work) -> Step {
     Step {
         name: name.into(),
         after: after.iter().map(|name| (*name).into()).collect(),
@@ -72,10 +72,10 @@ pub fn step_of(name: &str, after: &[&str], work: Work) -> Step {
 
 pub fn step(name: &str, after: &[&str], effect: EffectKind) -> Step {
     let repeat = if effect == EffectKind::Notify { Repeat::AtLeastOnce } else { Repeat::ByObservation };
-    step_of(name, after, Work::Action(action(&format!("test.{name}"), effect, repeat)))
+    step_with_work(name, after, Work::Action(action(&format!("test.{name}"), effect, repeat)))
 }
 
-/// fence → promote → route, with scale beside them and a message at the end.
+/// Returns the plan fence → promote → route, with scale in parallel and a notification at the end.
 pub fn plan(name: &str) -> Plan {
     Plan {
         name: name.into(),
@@ -92,15 +92,15 @@ pub fn plan(name: &str) -> Plan {
     }
 }
 
-/// What the targets of a drill begin with.
-pub const STAND_IN: &str = "stand-in ";
+/// The prefix of a drill's substitute targets.
+pub const SUBSTITUTE_PREFIX: &str = "stand-in ";
 
-/// A drill of the plan on `staging`: every target is another one.
+/// Returns a drill of the plan on `staging`, with a substitute for every target.
 pub fn drill(plan: &Plan) -> DrillSettings {
     let mut plan = plan.clone();
     for step in &mut plan.steps {
         if let Work::Action(spec) = &mut step.work {
-            spec.target = format!("{STAND_IN}{}", spec.target);
+            spec.target = format!("{SUBSTITUTE_PREFIX}{}", spec.target);
         }
     }
     DrillSettings {
@@ -114,16 +114,16 @@ pub fn drill(plan: &Plan) -> DrillSettings {
     }
 }
 
-/// Settings with a drill, and with one thing of it changed.
+/// Returns the default settings plus a drill, modified by `change`.
 pub fn with_drill(change: impl FnOnce(&mut DrillSettings)) -> Settings {
-    with(|s| {
+    settings_with(|s| {
         let mut drill = drill(&s.plans[0]);
         change(&mut drill);
         s.drills.all.push(drill);
     })
 }
 
-/// A plan of one action.
+/// Returns a plan with one action.
 pub fn small_plan(name: &str, step_name: &str, effect: EffectKind) -> Plan {
     Plan {
         name: name.into(),
@@ -147,7 +147,7 @@ pub fn scenario(name: &str, when: Condition, plan: &str) -> ScenarioSettings {
         watches_after: None,
         when,
         unless: vec![],
-        requires: vec![is("standby", Health::Up)],
+        requires: vec![probe_is("standby", Health::Up)],
         confirm_for: HumanDuration::secs(10),
         local_failover_first: None,
         rto: HumanDuration::secs(900),
@@ -188,16 +188,16 @@ pub fn settings() -> Settings {
     }
 }
 
-/// Settings with one thing changed.
-pub fn with(change: impl FnOnce(&mut Settings)) -> Settings {
+/// Returns the default settings, modified by `change`.
+pub fn settings_with(change: impl FnOnce(&mut Settings)) -> Settings {
     let mut settings = settings();
     change(&mut settings);
     settings
 }
 
-/// Settings with a plan of these steps.
+/// Returns the default settings with `steps` as the plan.
 pub fn with_steps(steps: Vec<Step>) -> Settings {
-    with(|s| {
+    settings_with(|s| {
         s.plans[0].point_of_no_return =
             s.plans[0].point_of_no_return.take().filter(|p| steps.iter().any(|t| t.name == *p));
         s.plans[0].steps = steps;
@@ -208,11 +208,11 @@ pub fn up() -> Observation {
     Observation::up(Duration::from_millis(5))
 }
 
-pub fn bad() -> Observation {
+pub fn failing_probe() -> Observation {
     Observation::down(CauseKind::ConnectionRefused, "refused")
 }
 
-pub fn blind() -> Observation {
+pub fn unknown_probe() -> Observation {
     Observation::unknown(CauseKind::LocalResource, "no socket")
 }
 
@@ -220,13 +220,13 @@ pub fn up_with(facts: Facts) -> Observation {
     Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
 }
 
-/// As whom the standby follows.
+/// Returns the standby's replication identity.
 fn follower() -> Follower {
     Follower { name: Some("standby".into()), slot: None }
 }
 
-/// A primary whose commits wait for the standby.
-pub fn waiting() -> Observation {
+/// Returns an observation of a primary whose commits wait for the standby.
+pub fn synchronous_primary() -> Observation {
     up_with(Facts {
         role: Some(Role::Primary),
         synchronous: Some(true),
@@ -235,7 +235,7 @@ pub fn waiting() -> Observation {
     })
 }
 
-/// A standby that streams and is so far behind.
+/// Returns an observation of a streaming standby with the given lag.
 pub fn lagging(lag: Duration) -> Observation {
     up_with(Facts {
         role: Some(Role::Replica),
@@ -246,8 +246,8 @@ pub fn lagging(lag: Duration) -> Observation {
     })
 }
 
-/// A standby that is cut off from its primary.
-pub fn cut_off() -> Observation {
+/// Returns an observation of a standby that is disconnected from its primary.
+pub fn disconnected_standby() -> Observation {
     up_with(Facts { role: Some(Role::Replica), streaming: Some(false), ..Facts::default() })
 }
 
@@ -255,8 +255,8 @@ pub fn not_done() -> CallOutcome {
     CallOutcome::Observed(Observed::NotDone { evidence: "as before".into(), before: json!("before") })
 }
 
-pub fn refused(again: bool) -> CallOutcome {
-    CallOutcome::Applied(Applied::Refused { reason: "throttled".into(), again })
+pub fn refused(retryable: bool) -> CallOutcome {
+    CallOutcome::Applied(Applied::Refused { reason: "throttled".into(), again: retryable })
 }
 
 pub fn unknown() -> CallOutcome {

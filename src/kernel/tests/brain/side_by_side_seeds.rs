@@ -1,5 +1,5 @@
-//! Several services with shared things and dependencies, played with seeded faults: regions that fall and come back, calls
-//! that fail or never answer, restarts, other leaders, and people who abort. Whatever happens, the promises hold.
+//! Seeded fault tests of several services with shared targets and dependencies. The promises must hold through outages
+//! and recoveries, failed or hanging calls, restarts, stalls and operator aborts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,14 +9,14 @@ use failoverd_kernel::journal::run::StepState;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
 
-use crate::desk::{Desk, Reply};
+use crate::desk::{Harness, Reply};
 use crate::settings::*;
-use crate::side_by_side::{fall, services};
+use crate::side_by_side::{fail_probes, service_settings};
 
 const SEEDS: u64 = 20;
 const NAMES: [&str; 5] = ["auth", "shop", "mail", "news", "data"];
 
-/// SplitMix64 (Steele and others, 2014): one number after the other out of a seed.
+/// The SplitMix64 pseudorandom generator (Steele et al., 2014).
 struct Random(u64);
 
 impl Random {
@@ -28,61 +28,61 @@ impl Random {
         (mixed ^ (mixed >> 31)) % bound
     }
 
-    fn pick(&mut self) -> &'static str {
+    fn pick_service(&mut self) -> &'static str {
         NAMES[self.below(NAMES.len() as u64) as usize]
     }
 }
 
-/// Each plan moves its own service; the first three also change one zone.
-fn world(random: &mut Random) -> Settings {
-    let (later, brake) = (random.below(5) as usize, random.below(3));
-    services(&NAMES, |s| {
+/// Returns random settings. Each plan moves its own service, and the first three also change one shared zone.
+fn random_settings(random: &mut Random) -> Settings {
+    let (dependent, concurrency) = (random.below(5) as usize, random.below(3));
+    service_settings(&NAMES, |s| {
         for plan in s.plans.iter_mut().take(3) {
             plan.steps.insert(0, step("zone", &[], EffectKind::Route));
         }
         for plan in &mut s.plans {
             plan.steps.iter_mut().for_each(|step| step.timeout = HumanDuration::secs(20));
         }
-        // Only on earlier ones, so that there is no circle.
-        s.services[later].after = NAMES[..later].iter().take(2).map(|name| (*name).into()).collect();
-        s.failovers_at_once = (brake > 0).then_some(brake as u32 + 1);
+        // Depend only on earlier services, to avoid cycles.
+        s.services[dependent].after = NAMES[..dependent].iter().take(2).map(|name| (*name).into()).collect();
+        s.failovers_at_once = (concurrency > 0).then_some(concurrency as u32 + 1);
         s.failover_limit = 4;
     })
 }
 
-fn fault(desk: &mut Desk, random: &mut Random) {
-    let name = random.pick();
+fn inject_fault(harness: &mut Harness, random: &mut Random) {
+    let name = random.pick_service();
     match random.below(10) {
-        0..=2 => fall(desk, &[name]),
-        3 => fall(desk, &NAMES),
-        4 => desk.see(name, up()),
+        0..=2 => fail_probes(harness, &[name]),
+        3 => fail_probes(harness, &NAMES),
+        4 => harness.set_observation(name, up()),
         5 => {
             let step = if random.below(2) == 0 { "zone".to_owned() } else { format!("promote-{name}") };
             let reply = match random.below(4) {
-                0 => Reply::Silence,
-                1 => Reply::Say(refused(true)),
-                2 => Reply::DoAndSay(unknown()),
-                _ => Reply::Say(refused(false)),
+                0 => Reply::Hang,
+                1 => Reply::Return(refused(true)),
+                2 => Reply::PerformAndReturn(unknown()),
+                _ => Reply::Return(refused(false)),
             };
-            desk.answer(&step, Phase::Apply, [reply]);
+            harness.script_replies(&step, Phase::Apply, [reply]);
         }
-        6 => desk.restart(usize::MAX),
+        6 => harness.restart(usize::MAX),
         7 => {
-            let run = desk.brain.ledger().active_runs().next().map(|run| run.id.clone());
-            let _refused = desk.command(Command::Abort { all: run.is_none(), run });
+            let run = harness.engine.ledger().active_runs().next().map(|run| run.id.clone());
+            let _refused = harness.command(Command::Abort { all: run.is_none(), run });
         }
         8 => {
             let _refused =
-                desk.command(Command::StepRetry { run: None, all: true, step: format!("promote-{name}").into() });
+                harness.command(Command::StepRetry { run: None, all: true, step: format!("promote-{name}").into() });
         }
-        _ => desk.event(Event::Stalled { by: std::time::Duration::from_secs(2) }),
+        _ => harness.send_event(Event::Stalled { by: std::time::Duration::from_secs(2) }),
     }
 }
 
-/// Replays the journal record by record.
-fn check(seed: u64, desk: &Desk) {
+/// Replays the journal and checks the invariants after each record.
+fn check_invariants(seed: u64, harness: &Harness) {
     let (mut ledger, mut grants, mut granted) = (Ledger::default(), Grants::default(), BTreeSet::new());
-    for record in &desk.durable {
+    for record in &harness.durable {
         ledger.apply(record).unwrap_or_else(|illegal| panic!("seed {seed}: {illegal}"));
         grants.apply(&record.entry);
         if let Entry::RunStarted { epoch, .. } = &record.entry {
@@ -104,23 +104,23 @@ fn check(seed: u64, desk: &Desk) {
 }
 
 #[test]
-fn whatever_happens_no_two_runs_are_in_each_others_way_and_each_comes_to_an_end() {
+fn runs_never_conflict_and_always_end_or_page() {
     let mut done = 0;
     for seed in 0..SEEDS {
         let mut random = Random(seed);
-        let mut desk = Desk::settled(world(&mut random));
+        let mut harness = Harness::settled(random_settings(&mut random));
         for _ in 0..30 {
-            fault(&mut desk, &mut random);
-            desk.run_for(random.below(12));
+            inject_fault(&mut harness, &mut random);
+            harness.run_for(random.below(12));
         }
-        // The faults stop: what still waits, waits for a person, and one was paged.
-        desk.run_for(200);
-        check(seed, &desk);
-        for run in desk.brain.ledger().active_runs() {
-            let parked = desk.notices.iter().any(|notice| notice.kind == NoticeKind::RunParked);
-            assert!(parked, "seed {seed}: {} neither ended nor waits for anybody: {:?}", run.id, run.steps);
+        // Stop injecting faults. Any run that is still active must be waiting for an operator who was paged.
+        harness.run_for(200);
+        check_invariants(seed, &harness);
+        for run in harness.engine.ledger().active_runs() {
+            let was_paged = harness.notices.iter().any(|notice| notice.kind == NoticeKind::RunParked);
+            assert!(was_paged, "seed {seed}: {} neither ended nor waits for anybody: {:?}", run.id, run.steps);
         }
-        done += desk.runs().iter().filter(|run| run.ended.is_some_and(|(end, _)| end == RunResult::Done)).count();
+        done += harness.runs().iter().filter(|run| run.ended.is_some_and(|(end, _)| end == RunResult::Done)).count();
     }
     assert!(done > SEEDS as usize, "{done} runs were done: too little happens to show anything");
 }

@@ -1,4 +1,4 @@
-//! One step: observe, intend, apply, verify; and everything that can come in between.
+//! The phases of one step (observe, intent, apply, verify) and the failures that can interrupt them.
 
 use std::time::Duration;
 
@@ -6,86 +6,91 @@ use failoverd_kernel::journal::run::StepState;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Effect, Event};
 
-use crate::desk::{Desk, Reply};
+use crate::desk::{Harness, Reply};
 use crate::settings::*;
 
 fn observed(observed: Observed) -> Reply {
-    Reply::Say(CallOutcome::Observed(observed))
+    Reply::Return(CallOutcome::Observed(observed))
 }
 
 fn verified(verified: Verified) -> Reply {
-    Reply::Say(CallOutcome::Verified(verified))
+    Reply::Return(CallOutcome::Verified(verified))
 }
 
-/// A run of the usual plan, after the script was set.
-fn run(script: impl FnOnce(&mut Desk)) -> Desk {
-    run_of(settings(), script)
+/// Runs the standard plan after `script` has set up the targets' replies.
+fn run_plan(script: impl FnOnce(&mut Harness)) -> Harness {
+    run_plan_with(settings(), script)
 }
 
-fn run_of(settings: Settings, script: impl FnOnce(&mut Desk)) -> Desk {
-    let mut desk = Desk::settled(settings);
-    script(&mut desk);
-    desk.outage();
-    desk.run_for(30);
-    desk
+fn run_plan_with(settings: Settings, script: impl FnOnce(&mut Harness)) -> Harness {
+    let mut harness = Harness::settled(settings);
+    script(&mut harness);
+    harness.start_outage();
+    harness.run_for(30);
+    harness
 }
 
 #[test]
-fn what_is_done_already_is_not_done_again() {
-    let desk = run(|desk| {
-        desk.done.insert("fence".into());
+fn completed_change_is_not_applied_again() {
+    let harness = run_plan(|harness| {
+        harness.applied_steps.insert("fence".into());
     });
-    assert_eq!(desk.phases("fence"), "observe verify");
-    assert!(matches!(desk.state("fence"), StepState::Ended(StepEnd::Done { already: true, .. })));
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    assert_eq!(harness.phases("fence"), "observe verify");
+    assert!(matches!(harness.step_state("fence"), StepState::Ended(StepEnd::Done { already: true, .. })));
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
-/// S6: a promoted database may take no writes, for example where each commit waits for a standby.
+/// S6: a promoted database may be unable to accept writes, for example if each commit waits for a standby.
 #[test]
-fn what_is_found_done_is_verified_before_traffic_follows() {
+fn existing_promotion_is_verified_before_routing() {
     let no_writes = || verified(Verified::NotYet { evidence: "a commit did not end".into() });
-    let by_hand = run(|desk| {
-        desk.done.insert("promote".into());
-        desk.answer_always("promote", Phase::Verify, &no_writes());
+    let promoted_externally = run_plan(|harness| {
+        harness.applied_steps.insert("promote".into());
+        harness.script_always("promote", Phase::Verify, &no_writes());
     });
-    let answer_lost = run(|desk| {
-        desk.answer("promote", Phase::Apply, [Reply::DoAndSay(unknown())]);
-        desk.answer_always("promote", Phase::Verify, &no_writes());
+    let response_lost = run_plan(|harness| {
+        harness.script_replies("promote", Phase::Apply, [Reply::PerformAndReturn(unknown())]);
+        harness.script_always("promote", Phase::Verify, &no_writes());
     });
-    for desk in [by_hand, answer_lost] {
-        assert!(desk.phases("promote").contains("observe verify"), "{}", desk.phases("promote"));
-        assert!(desk.is_parked("promote"), "{:?}", desk.state("promote"));
-        assert_eq!(desk.phases("route"), "");
+    for harness in [promoted_externally, response_lost] {
+        assert!(harness.phases("promote").contains("observe verify"), "{}", harness.phases("promote"));
+        assert!(harness.is_stopped("promote"), "{:?}", harness.step_state("promote"));
+        assert_eq!(harness.phases("route"), "");
     }
 }
 
-/// What somebody promoted by hand is a point of no return also while it is still being verified.
+/// A promotion made outside the daemon is a point of no return, even while it is still being verified.
 #[test]
-fn a_promotion_that_was_found_done_is_not_taken_for_a_reason_to_go_back() {
+fn existing_promotion_is_point_of_no_return() {
     let evidence = || "by hand".to_owned();
-    for seen in [Observed::Done { evidence: evidence() }, Observed::InProgress { evidence: evidence() }] {
-        let settings = with(|s| s.plans[0].steps[1].on_error = OnError::Compensate);
-        let mut desk = run_of(settings, |desk| {
-            desk.answer("promote", Phase::Observe, [observed(seen)]);
-            desk.answer("promote", Phase::Verify, [verified(Verified::Failed { reason: "read-only".into() })]);
+    for observation in [Observed::Done { evidence: evidence() }, Observed::InProgress { evidence: evidence() }] {
+        let settings = settings_with(|s| s.plans[0].steps[1].on_error = OnError::Compensate);
+        let mut harness = run_plan_with(settings, |harness| {
+            harness.script_replies("promote", Phase::Observe, [observed(observation)]);
+            harness.script_replies(
+                "promote",
+                Phase::Verify,
+                [verified(Verified::Failed { reason: "read-only".into() })],
+            );
         });
-        assert!(desk.is_parked("promote"), "{:?}", desk.state("promote"));
-        let abort = desk.command(Command::Abort { run: None, all: false });
+        assert!(harness.is_stopped("promote"), "{:?}", harness.step_state("promote"));
+        let abort = harness.command(Command::Abort { run: None, all: false });
         assert_eq!(abort.unwrap_err().code, "point_of_no_return");
-        assert!(!desk.changes().contains('-'), "{}", desk.changes());
+        assert!(!harness.changes().contains('-'), "{}", harness.changes());
     }
 }
 
 #[test]
 fn the_intent_comes_before_the_call_in_the_effects() {
-    let desk = run(|_| {});
-    let place = |wanted: &dyn Fn(&Effect) -> bool| desk.effects.iter().position(wanted).expect("an effect");
+    let harness = run_plan(|_| {});
+    let position_of =
+        |predicate: &dyn Fn(&Effect) -> bool| harness.effects.iter().position(predicate).expect("an effect");
     for step in ["fence", "promote", "scale", "route", "tell"] {
-        let intent = place(&|effect| {
+        let intent = position_of(&|effect| {
             let Effect::Journal(records) = effect else { return false };
             records.iter().any(|r| matches!(&r.entry, Entry::StepIntent { step: named, .. } if named.as_str() == step))
         });
-        let call = place(
+        let call = position_of(
             &|effect| matches!(effect, Effect::Call(call) if call.phase == Phase::Apply && call.step.as_str() == step),
         );
         assert!(intent < call, "{step}");
@@ -93,100 +98,107 @@ fn the_intent_comes_before_the_call_in_the_effects() {
 }
 
 #[test]
-fn an_unknown_outcome_is_looked_at_and_found_done() {
-    let desk = run(|desk| desk.answer("promote", Phase::Apply, [Reply::DoAndSay(unknown())]));
-    assert_eq!(desk.phases("promote"), "observe apply observe verify");
-    let StepState::Ended(StepEnd::Done { already, .. }) = desk.state("promote") else { panic!("{:?}", desk.run()) };
+fn unknown_outcome_observed_as_done_is_not_retried() {
+    let harness =
+        run_plan(|harness| harness.script_replies("promote", Phase::Apply, [Reply::PerformAndReturn(unknown())]));
+    assert_eq!(harness.phases("promote"), "observe apply observe verify");
+    let StepState::Ended(StepEnd::Done { already, .. }) = harness.step_state("promote") else {
+        panic!("{:?}", harness.latest_run())
+    };
     assert!(!already, "it was us");
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn an_unknown_outcome_is_looked_at_and_tried_again() {
-    let desk = run(|desk| desk.answer("promote", Phase::Apply, [Reply::Say(unknown())]));
-    assert_eq!(desk.phases("promote"), "observe apply observe observe apply verify");
-    assert_eq!(desk.result(), Some(RunResult::Done));
+fn unknown_outcome_observed_as_not_done_is_retried() {
+    let harness = run_plan(|harness| harness.script_replies("promote", Phase::Apply, [Reply::Return(unknown())]));
+    assert_eq!(harness.phases("promote"), "observe apply observe observe apply verify");
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn an_unknown_outcome_under_way_is_waited_for() {
-    let desk = run(|desk| {
-        desk.answer("promote", Phase::Apply, [Reply::Say(unknown())]);
-        let under_way = observed(Observed::InProgress { evidence: "modifying".into() });
-        desk.answer("promote", Phase::Observe, [Reply::Say(not_done()), under_way]);
+fn unknown_outcome_in_progress_is_awaited() {
+    let harness = run_plan(|harness| {
+        harness.script_replies("promote", Phase::Apply, [Reply::Return(unknown())]);
+        let in_progress = observed(Observed::InProgress { evidence: "modifying".into() });
+        harness.script_replies("promote", Phase::Observe, [Reply::Return(not_done()), in_progress]);
     });
-    assert_eq!(desk.phases("promote"), "observe apply observe verify");
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    assert_eq!(harness.phases("promote"), "observe apply observe verify");
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
-/// A target that is busy with it, or with something else, and does not say which.
+/// The target is busy and does not report if this change or another one is the cause.
 #[test]
-fn an_unknown_outcome_that_cannot_be_seen_yet_is_not_tried_again_meanwhile() {
-    let desk = run(|desk| {
-        desk.answer("promote", Phase::Apply, [Reply::DoAndSay(unknown())]);
+fn unknown_outcome_is_not_retried_while_state_is_unknown() {
+    let harness = run_plan(|harness| {
+        harness.script_replies("promote", Phase::Apply, [Reply::PerformAndReturn(unknown())]);
         let busy = || observed(Observed::Unknown { reason: "modifying".into() });
-        desk.answer("promote", Phase::Observe, [Reply::Say(not_done()), busy(), busy()]);
+        harness.script_replies("promote", Phase::Observe, [Reply::Return(not_done()), busy(), busy()]);
     });
-    assert_eq!(desk.phases("promote"), "observe apply observe observe observe verify");
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    assert_eq!(harness.phases("promote"), "observe apply observe observe observe verify");
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn an_answer_that_never_comes_is_an_unknown_outcome() {
-    let mut desk = run(|desk| desk.answer("promote", Phase::Apply, [Reply::Silence]));
-    let call = desk.calls.iter().rfind(|call| call.phase == Phase::Apply && call.step.as_str() == "promote").unwrap();
-    let (late, timeout) = (call.call, call.timeout);
-    desk.run_for(timeout.as_secs() + 6);
-    assert_eq!(desk.phases("promote"), "observe apply observe observe apply verify");
-    assert!(!desk.effects.contains(&Effect::Cancel(late)), "what changes something is not cut off");
-    assert_eq!(desk.result(), Some(RunResult::Done));
+fn hanging_apply_becomes_unknown_outcome() {
+    let mut harness = run_plan(|harness| harness.script_replies("promote", Phase::Apply, [Reply::Hang]));
+    let call =
+        harness.calls.iter().rfind(|call| call.phase == Phase::Apply && call.step.as_str() == "promote").unwrap();
+    let (hung_call, timeout) = (call.call, call.timeout);
+    harness.run_for(timeout.as_secs() + 6);
+    assert_eq!(harness.phases("promote"), "observe apply observe observe apply verify");
+    assert!(!harness.effects.contains(&Effect::Cancel(hung_call)), "what changes something is not cut off");
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
-/// No probe answers and nothing else happens: the wake-ups that the brain asks for are enough (L2).
+/// Without probe results or other events, the engine's scheduled wake-ups are enough to make progress (L2).
 #[test]
-fn an_answer_that_never_comes_is_given_up_at_a_wake_up() {
-    let mut desk = run(|desk| desk.answer("promote", Phase::Apply, [Reply::Silence]));
-    let call = desk.calls.iter().rfind(|call| call.phase == Phase::Apply && call.step.as_str() == "promote").unwrap();
-    let end = desk.now.mono + call.timeout + Duration::from_secs(6);
-    while let Some(wake) = desk.brain.next_wake().filter(|wake| *wake <= end) {
-        desk.move_to(wake);
-        desk.event(Event::Tick);
+fn hanging_apply_times_out_by_scheduled_wake_up() {
+    let mut harness = run_plan(|harness| harness.script_replies("promote", Phase::Apply, [Reply::Hang]));
+    let call =
+        harness.calls.iter().rfind(|call| call.phase == Phase::Apply && call.step.as_str() == "promote").unwrap();
+    let end = harness.now.mono + call.timeout + Duration::from_secs(6);
+    while let Some(wake) = harness.engine.next_wake().filter(|wake| *wake <= end) {
+        harness.set_time(wake);
+        harness.send_event(Event::Tick);
     }
-    assert_eq!(desk.phases("promote"), "observe apply observe observe apply verify");
+    assert_eq!(harness.phases("promote"), "observe apply observe observe apply verify");
 }
 
 #[test]
 fn late_and_repeated_outcomes_are_dropped() {
-    let mut desk = run(|desk| desk.answer("promote", Phase::Observe, [Reply::Say(not_done())]));
-    let (calls, records) = (desk.calls.len(), desk.durable.len());
-    for call in desk.calls.clone() {
-        desk.event(Event::Outcome { call: call.call, outcome: unknown() });
-        desk.event(Event::Outcome { call: CallId(999_999), outcome: refused(false) });
+    let mut harness =
+        run_plan(|harness| harness.script_replies("promote", Phase::Observe, [Reply::Return(not_done())]));
+    let (calls, records) = (harness.calls.len(), harness.durable.len());
+    for call in harness.calls.clone() {
+        harness.send_event(Event::Outcome { call: call.call, outcome: unknown() });
+        harness.send_event(Event::Outcome { call: CallId(999_999), outcome: refused(false) });
     }
-    desk.run_for(5);
-    assert_eq!((desk.calls.len(), desk.durable.len()), (calls, records));
+    harness.run_for(5);
+    assert_eq!((harness.calls.len(), harness.durable.len()), (calls, records));
 }
 
 #[test]
 fn a_duplicate_in_the_middle_of_the_step_is_dropped() {
-    let mut desk = run(|desk| desk.answer("promote", Phase::Verify, [Reply::Silence]));
-    let apply = desk.calls.iter().rfind(|call| call.phase == Phase::Apply && call.step.as_str() == "promote").unwrap();
-    let (call, records) = (apply.call, desk.durable.len());
-    desk.event(Event::Outcome { call, outcome: refused(false) });
-    assert_eq!(desk.durable.len(), records);
+    let mut harness = run_plan(|harness| harness.script_replies("promote", Phase::Verify, [Reply::Hang]));
+    let apply =
+        harness.calls.iter().rfind(|call| call.phase == Phase::Apply && call.step.as_str() == "promote").unwrap();
+    let (call, records) = (apply.call, harness.durable.len());
+    harness.send_event(Event::Outcome { call, outcome: refused(false) });
+    assert_eq!(harness.durable.len(), records);
 }
 
 #[test]
-fn refusals_are_retried_with_growing_jittered_waits_and_a_bound() {
-    let mut desk = Desk::settled(with(|s| {
+fn refusals_retry_with_bounded_jittered_backoff() {
+    let mut harness = Harness::settled(settings_with(|s| {
         s.plans[0].steps[0].retry =
             Retry { attempts: 6, backoff: HumanDuration::secs(1), max_backoff: HumanDuration::secs(4) };
     }));
-    desk.answer_always("fence", Phase::Apply, &Reply::Say(refused(true)));
-    desk.outage();
-    desk.run_for(60);
-    assert!(desk.is_parked("fence"));
-    let times: Vec<WallTime> = desk
+    harness.script_always("fence", Phase::Apply, &Reply::Return(refused(true)));
+    harness.start_outage();
+    harness.run_for(60);
+    assert!(harness.is_stopped("fence"));
+    let times: Vec<WallTime> = harness
         .durable
         .iter()
         .filter(|record| matches!(&record.entry, Entry::StepIntent { step, .. } if step.as_str() == "fence"))
@@ -201,262 +213,274 @@ fn refusals_are_retried_with_growing_jittered_waits_and_a_bound() {
 }
 
 #[test]
-fn what_is_impossible_is_not_tried() {
-    let desk = run(|desk| {
-        desk.answer("promote", Phase::Observe, [observed(Observed::Impossible { reason: "no such instance".into() })]);
+fn impossible_step_is_not_applied() {
+    let harness = run_plan(|harness| {
+        harness.script_replies(
+            "promote",
+            Phase::Observe,
+            [observed(Observed::Impossible { reason: "no such instance".into() })],
+        );
     });
-    assert_eq!(desk.phases("promote"), "observe");
-    assert!(desk.is_parked("promote"));
+    assert_eq!(harness.phases("promote"), "observe");
+    assert!(harness.is_stopped("promote"));
 }
 
 #[test]
-fn a_look_that_tells_nothing_is_repeated_until_the_time_is_over() {
+fn inconclusive_observation_repeats_until_timeout() {
     let unknown = observed(Observed::Unknown { reason: "5xx".into() });
-    let mut desk = run(|desk| desk.answer_always("promote", Phase::Observe, &unknown));
-    desk.run_for(60);
-    assert!(desk.is_parked("promote"), "{:?}", desk.state("promote"));
-    let looks = desk.phases("promote").matches("observe").count();
-    assert!((10..40).contains(&looks), "{looks} looks in 60 s");
+    let mut harness = run_plan(|harness| harness.script_always("promote", Phase::Observe, &unknown));
+    harness.run_for(60);
+    assert!(harness.is_stopped("promote"), "{:?}", harness.step_state("promote"));
+    let observations = harness.phases("promote").matches("observe").count();
+    assert!((10..40).contains(&observations), "{observations} looks in 60 s");
 
-    let desk = run(|desk| desk.answer("promote", Phase::Observe, vec![unknown.clone(); 3]));
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    let harness = run_plan(|harness| harness.script_replies("promote", Phase::Observe, vec![unknown.clone(); 3]));
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn not_seen_from_outside_in_time_parks() {
+fn failed_verification_stops_run() {
     for end in [Verified::NotYet { evidence: "old".into() }, Verified::Failed { reason: "gone".into() }] {
-        let desk = run(|desk| desk.answer_always("route", Phase::Verify, &verified(end)));
-        assert!(desk.is_parked("route"));
+        let harness = run_plan(|harness| harness.script_always("route", Phase::Verify, &verified(end)));
+        assert!(harness.is_stopped("route"));
     }
 }
 
 #[test]
-fn a_permit_that_is_refused_parks() {
+fn refused_permit_stops_run() {
     let not_permitted = CallOutcome::NotPermitted { reason: "epoch overtaken".into() };
-    let desk = run(|desk| desk.answer("promote", Phase::Apply, [Reply::Say(not_permitted)]));
-    assert!(desk.is_parked("promote"));
-    assert_eq!(desk.phases("promote"), "observe apply");
+    let harness = run_plan(|harness| harness.script_replies("promote", Phase::Apply, [Reply::Return(not_permitted)]));
+    assert!(harness.is_stopped("promote"));
+    assert_eq!(harness.phases("promote"), "observe apply");
 }
 
 #[test]
-fn on_error_continue_goes_on_but_never_past_a_promotion_or_a_route() {
+fn on_error_continue_never_skips_promotion_or_routing() {
     for (step, result) in
         [("fence", Some(RunResult::Done)), ("scale", Some(RunResult::Done)), ("promote", None), ("route", None)]
     {
-        let settings = with(|s| s.plans[0].steps.iter_mut().for_each(|step| step.on_error = OnError::Continue));
-        let desk = run_of(settings, |desk| desk.answer(step, Phase::Apply, [Reply::Say(refused(false))]));
-        assert_eq!(desk.result(), result, "{step}");
-        assert_eq!(desk.is_parked(step), result.is_none(), "{step}");
+        let settings =
+            settings_with(|s| s.plans[0].steps.iter_mut().for_each(|step| step.on_error = OnError::Continue));
+        let harness = run_plan_with(settings, |harness| {
+            harness.script_replies(step, Phase::Apply, [Reply::Return(refused(false))])
+        });
+        assert_eq!(harness.result(), result, "{step}");
+        assert_eq!(harness.is_stopped(step), result.is_none(), "{step}");
     }
 }
 
 #[test]
-fn a_message_that_cannot_be_sent_never_fails_a_run() {
+fn failed_notification_never_fails_run() {
     for on_error in [OnError::Park, OnError::Compensate] {
-        let settings = with(|s| s.plans[0].steps[4].on_error = on_error);
-        let desk = run_of(settings, |desk| desk.answer_always("tell", Phase::Apply, &Reply::Say(refused(false))));
-        assert_eq!(desk.result(), Some(RunResult::Done));
-        assert!(matches!(desk.state("tell"), StepState::Ended(StepEnd::Failed { .. })));
+        let settings = settings_with(|s| s.plans[0].steps[4].on_error = on_error);
+        let harness = run_plan_with(settings, |harness| {
+            harness.script_always("tell", Phase::Apply, &Reply::Return(refused(false)))
+        });
+        assert_eq!(harness.result(), Some(RunResult::Done));
+        assert!(matches!(harness.step_state("tell"), StepState::Ended(StepEnd::Failed { .. })));
     }
 }
 
 #[test]
-fn a_wait_waits() {
-    let wait = step_of("wait", &[], Work::Wait { duration: HumanDuration::secs(30) });
-    let mut desk = Desk::in_outage(with_steps(vec![wait, step("scale", &["wait"], EffectKind::Scale)]), 14);
-    let started = desk.run().started;
-    desk.run_for(20);
-    assert_eq!(desk.changes(), "");
-    desk.run_for(20);
-    assert_eq!(desk.changes(), "scale");
-    let StepState::Ended(_) = desk.state("wait") else { panic!("{:?}", desk.state("wait")) };
-    let ended = desk.run().steps[0].changed.unwrap();
+fn wait_step_delays_next_step() {
+    let wait = step_with_work("wait", &[], Work::Wait { duration: HumanDuration::secs(30) });
+    let mut harness = Harness::in_outage(with_steps(vec![wait, step("scale", &["wait"], EffectKind::Scale)]), 14);
+    let started = harness.latest_run().started;
+    harness.run_for(20);
+    assert_eq!(harness.changes(), "");
+    harness.run_for(20);
+    assert_eq!(harness.changes(), "scale");
+    let StepState::Ended(_) = harness.step_state("wait") else { panic!("{:?}", harness.step_state("wait")) };
+    let ended = harness.latest_run().steps[0].changed.unwrap();
     assert_eq!(ended.since(started).as_secs(), 30);
 }
 
-fn verifying(hold: u64) -> Settings {
-    with(|s| {
+fn with_probe_verification(hold: u64) -> Settings {
+    settings_with(|s| {
         s.probes.push(probe("backup"));
         let work = Work::VerifyProbe { probe: "backup".into(), hold: HumanDuration::secs(hold) };
         s.plans[0].point_of_no_return = None;
-        s.plans[0].steps = vec![step("route", &[], EffectKind::Route), step_of("verify", &["route"], work)];
+        s.plans[0].steps = vec![step("route", &[], EffectKind::Route), step_with_work("verify", &["route"], work)];
     })
 }
 
 #[test]
-fn verify_probe_wants_an_uninterrupted_hold_seen_within_the_step() {
-    let mut desk = Desk::in_outage(verifying(10), 14);
-    let held = |desk: &Desk| matches!(desk.state("verify"), StepState::Ended(_));
-    desk.run_for(8);
-    assert!(!held(&desk), "it has been up for long, but what counts is from here on");
-    desk.see("backup", bad());
-    desk.run_for(1);
-    desk.see("backup", up());
-    desk.run_for(9);
-    assert!(!held(&desk), "one bad answer begins the hold afresh");
-    desk.run_for(4);
-    assert!(held(&desk));
-    assert_eq!(desk.result(), Some(RunResult::Done));
+fn verify_probe_requires_uninterrupted_hold_within_step() {
+    let mut harness = Harness::in_outage(with_probe_verification(10), 14);
+    let is_verified = |harness: &Harness| matches!(harness.step_state("verify"), StepState::Ended(_));
+    harness.run_for(8);
+    assert!(!is_verified(&harness), "it has been up for long, but what counts is from here on");
+    harness.set_observation("backup", failing_probe());
+    harness.run_for(1);
+    harness.set_observation("backup", up());
+    harness.run_for(9);
+    assert!(!is_verified(&harness), "one bad answer begins the hold afresh");
+    harness.run_for(4);
+    assert!(is_verified(&harness));
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
-fn the_end_of_a_hold_is_looked_at_when_it_comes_and_not_an_interval_later() {
-    let desk = Desk::in_outage(verifying(10), 40);
-    let held = |desk: &Desk| {
-        let [route, verify] = [0, 1].map(|step| desk.run().steps[step].changed.expect("it has ended"));
+fn verify_probe_runs_probe_at_end_of_hold() {
+    let harness = Harness::in_outage(with_probe_verification(10), 40);
+    let hold_ms = |harness: &Harness| {
+        let [route, verify] = [0, 1].map(|step| harness.latest_run().steps[step].changed.expect("it has ended"));
         verify.since(route).as_millis()
     };
-    // The probe looks once a second, and the hold begins between two of its looks.
-    assert!((10_000..10_100).contains(&held(&desk)), "{} ms", held(&desk));
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    let asked = desk.effects.iter().filter(|effect| **effect == Effect::ProbeNow("backup".into())).count();
-    assert_eq!(asked, 2, "at its beginning and at its end");
+    // The probe runs once a second, and the hold starts between two attempts.
+    assert!((10_000..10_100).contains(&hold_ms(&harness)), "{} ms", hold_ms(&harness));
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    let probe_requests = harness.effects.iter().filter(|effect| **effect == Effect::ProbeNow("backup".into())).count();
+    assert_eq!(probe_requests, 2, "at its beginning and at its end");
 }
 
 #[test]
-fn a_call_says_how_long_its_step_is_expected_to_take() {
-    let mut settings = verifying(0);
+fn call_carries_step_estimate() {
+    let mut settings = with_probe_verification(0);
     settings.plans[0].steps[0].estimate = HumanDuration::secs(7);
-    let desk = Desk::in_outage(settings, 30);
-    let told: Vec<Duration> = desk.calls.iter().map(|call| call.estimate).collect();
-    assert!(!told.is_empty() && told.iter().all(|estimate| *estimate == Duration::from_secs(7)), "{told:?}");
+    let harness = Harness::in_outage(settings, 30);
+    let estimates: Vec<Duration> = harness.calls.iter().map(|call| call.estimate).collect();
+    assert!(
+        !estimates.is_empty() && estimates.iter().all(|estimate| *estimate == Duration::from_secs(7)),
+        "{estimates:?}"
+    );
 }
 
 #[test]
-fn verify_probe_that_does_not_come_up_parks() {
-    let mut desk = Desk::settled(verifying(10));
-    desk.see("backup", bad());
-    desk.outage();
-    desk.run_for(80);
-    assert!(desk.is_parked("verify"));
+fn verify_probe_timeout_stops_run() {
+    let mut harness = Harness::settled(with_probe_verification(10));
+    harness.set_observation("backup", failing_probe());
+    harness.start_outage();
+    harness.run_for(80);
+    assert!(harness.is_stopped("verify"));
 }
 
 #[test]
-fn a_probe_goes_back_to_its_own_pace_however_its_step_ends() {
-    let paces = |desk: &Desk| -> Vec<bool> {
-        let of = |effect: &Effect| match effect {
+fn probe_returns_to_normal_interval_when_step_ends() {
+    let paces = |harness: &Harness| -> Vec<bool> {
+        let backup_pace = |effect: &Effect| match effect {
             Effect::Pace { probe, fast } if probe.as_str() == "backup" => Some(*fast),
             _ => None,
         };
-        desk.effects.iter().filter_map(of).collect()
+        harness.effects.iter().filter_map(backup_pace).collect()
     };
-    let held = Desk::in_outage(verifying(10), 30);
-    assert_eq!((held.result(), paces(&held)), (Some(RunResult::Done), vec![true, false]));
+    let completed = Harness::in_outage(with_probe_verification(10), 30);
+    assert_eq!((completed.result(), paces(&completed)), (Some(RunResult::Done), vec![true, false]));
 
     for on_error in [OnError::Park, OnError::Compensate, OnError::Continue] {
-        let mut settings = verifying(10);
+        let mut settings = with_probe_verification(10);
         settings.plans[0].steps[1].on_error = on_error;
-        let mut desk = Desk::settled(settings);
-        desk.see("backup", blind());
-        desk.outage();
-        desk.run_for(90);
-        assert_eq!(paces(&desk), [true, false], "{on_error:?}");
+        let mut harness = Harness::settled(settings);
+        harness.set_observation("backup", unknown_probe());
+        harness.start_outage();
+        harness.run_for(90);
+        assert_eq!(paces(&harness), [true, false], "{on_error:?}");
     }
 
-    let mut aborted = Desk::in_outage(verifying(30), 14);
+    let mut aborted = Harness::in_outage(with_probe_verification(30), 14);
     aborted.command(Command::Abort { run: None, all: false }).unwrap();
     assert_eq!(paces(&aborted), [true, false], "aborted");
 }
 
-/// The time of two steps is over at the same instant, and the end of one begins an abort.
+/// Two steps time out at the same instant, and one of them starts an abort.
 #[test]
-fn an_abort_is_not_disturbed_by_a_step_that_fails_at_the_same_instant() {
-    let watch = |name: &str| {
+fn simultaneous_step_failure_does_not_disturb_abort() {
+    let verify_step = |name: &str| {
         let work = Work::VerifyProbe { probe: "backup".into(), hold: HumanDuration::secs(10) };
-        step_of(name, &["scale"], work)
+        step_with_work(name, &["scale"], work)
     };
     for (first, second) in [(OnError::Compensate, OnError::Park), (OnError::Compensate, OnError::Compensate)] {
-        let mut desk = Desk::settled(with(|s| {
+        let mut harness = Harness::settled(settings_with(|s| {
             s.probes.push(probe("backup"));
             s.plans[0].point_of_no_return = None;
-            s.plans[0].steps = vec![step("scale", &[], EffectKind::Scale), watch("one"), watch("two")];
+            s.plans[0].steps = vec![step("scale", &[], EffectKind::Scale), verify_step("one"), verify_step("two")];
             (s.plans[0].steps[1].on_error, s.plans[0].steps[2].on_error) = (first, second);
         }));
-        desk.see("backup", bad());
-        desk.outage();
-        desk.run_for(100);
-        assert_eq!(desk.result(), Some(RunResult::Aborted), "{:?}", desk.run());
-        assert_eq!(desk.changes(), "scale -scale");
-        assert_eq!(desk.notices_of(NoticeKind::Daemon), Vec::<&Notice>::new(), "the state is in doubt");
+        harness.set_observation("backup", failing_probe());
+        harness.start_outage();
+        harness.run_for(100);
+        assert_eq!(harness.result(), Some(RunResult::Aborted), "{:?}", harness.latest_run());
+        assert_eq!(harness.changes(), "scale -scale");
+        assert_eq!(harness.notices_of(NoticeKind::Daemon), Vec::<&Notice>::new(), "the state is in doubt");
     }
 }
 
-/// What leaves no trace: the journal alone knows.
-fn untraceable(repeat: Repeat) -> Settings {
-    with_steps(vec![step_of("hook", &[], Work::Action(action("http.request", EffectKind::Call, repeat)))])
+/// Returns a plan whose action cannot be observed, so only the journal records that it ran.
+fn with_unobservable_step(repeat: Repeat) -> Settings {
+    with_steps(vec![step_with_work("hook", &[], Work::Action(action("http.request", EffectKind::Call, repeat)))])
 }
 
 #[test]
-fn what_cannot_be_observed_and_must_not_be_repeated_parks_on_an_unknown_outcome() {
-    let nothing = observed(Observed::Unobservable);
-    for (repeat, parked, phases) in [
+fn unknown_outcome_of_unrepeatable_unobservable_step_stops_run() {
+    let unobservable = observed(Observed::Unobservable);
+    for (repeat, stops, phases) in [
         (Repeat::Never, true, "observe apply observe"),
         (Repeat::AtLeastOnce, false, "observe apply observe observe apply verify"),
     ] {
-        let desk = run_of(untraceable(repeat), |desk| {
-            desk.answer_always("hook", Phase::Observe, &nothing);
-            desk.answer("hook", Phase::Apply, [Reply::DoAndSay(unknown())]);
+        let harness = run_plan_with(with_unobservable_step(repeat), |harness| {
+            harness.script_always("hook", Phase::Observe, &unobservable);
+            harness.script_replies("hook", Phase::Apply, [Reply::PerformAndReturn(unknown())]);
         });
-        assert_eq!(desk.is_parked("hook"), parked, "{repeat:?}");
-        assert_eq!(desk.phases("hook"), phases, "{repeat:?}");
+        assert_eq!(harness.is_stopped("hook"), stops, "{repeat:?}");
+        assert_eq!(harness.phases("hook"), phases, "{repeat:?}");
     }
 }
 
 #[test]
-fn what_was_accepted_and_cannot_be_observed_is_not_repeated_after_a_crash() {
-    let mut desk = run_of(untraceable(Repeat::Never), |desk| {
-        desk.answer_always("hook", Phase::Observe, &observed(Observed::Unobservable));
-        desk.answer("hook", Phase::Verify, [Reply::Silence]);
+fn accepted_unobservable_step_is_not_repeated_after_crash() {
+    let mut harness = run_plan_with(with_unobservable_step(Repeat::Never), |harness| {
+        harness.script_always("hook", Phase::Observe, &observed(Observed::Unobservable));
+        harness.script_replies("hook", Phase::Verify, [Reply::Hang]);
     });
-    assert!(matches!(desk.state("hook"), StepState::Applied(Applied::Accepted { .. })));
-    desk.restart(desk.durable.len());
-    desk.run_for(5);
-    assert_eq!(desk.phases("hook").matches("apply").count(), 1);
-    assert_eq!(desk.result(), Some(RunResult::Done));
+    assert!(matches!(harness.step_state("hook"), StepState::Applied(Applied::Accepted { .. })));
+    harness.restart(harness.durable.len());
+    harness.run_for(5);
+    assert_eq!(harness.phases("hook").matches("apply").count(), 1);
+    assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
 #[test]
 fn a_second_promotion_of_one_service_is_refused_by_the_ledger() {
     let steps = vec![step("one", &[], EffectKind::Promote), step("two", &["one"], EffectKind::Promote)];
-    let mut desk = Desk::in_outage(with_steps(steps), 60);
-    assert_eq!(desk.changes(), "one");
-    assert_eq!(desk.notices_of(NoticeKind::Daemon).len(), 1, "and somebody is told");
-    assert!(desk.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).is_err());
+    let mut harness = Harness::in_outage(with_steps(steps), 60);
+    assert_eq!(harness.changes(), "one");
+    assert_eq!(harness.notices_of(NoticeKind::Daemon).len(), 1, "and somebody is told");
+    assert!(harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).is_err());
 }
 
 #[test]
-fn steps_that_do_not_wait_for_each_other_run_together() {
-    let mut desk = Desk::settled(settings());
-    desk.answer("fence", Phase::Apply, [Reply::Silence]);
-    desk.answer("scale", Phase::Apply, [Reply::Silence]);
-    desk.outage();
-    desk.run_for(15);
-    assert_eq!(desk.changes(), "fence scale");
-    desk.run_for(5);
-    assert_eq!(desk.phases("promote"), "");
+fn independent_steps_run_concurrently() {
+    let mut harness = Harness::settled(settings());
+    harness.script_replies("fence", Phase::Apply, [Reply::Hang]);
+    harness.script_replies("scale", Phase::Apply, [Reply::Hang]);
+    harness.start_outage();
+    harness.run_for(15);
+    assert_eq!(harness.changes(), "fence scale");
+    harness.run_for(5);
+    assert_eq!(harness.phases("promote"), "");
 }
 
 #[test]
 fn every_call_has_a_bounded_timeout_and_the_epoch_of_its_run() {
-    let desk = run(|_| {});
-    for call in &desk.calls {
+    let harness = run_plan(|_| {});
+    for call in &harness.calls {
         assert!(call.timeout > Duration::ZERO && call.timeout <= Duration::from_secs(60), "{call:?}");
-        assert_eq!(call.epoch, desk.run().epoch);
+        assert_eq!(call.epoch, harness.latest_run().epoch);
     }
-    assert_eq!(desk.run().epoch, Epoch(1));
+    assert_eq!(harness.latest_run().epoch, Epoch(1));
 }
 
-/// With the step before it nothing is left that the run waits for.
+/// After the preceding step, nothing remains that the run must wait for.
 #[test]
-fn a_task_that_is_all_that_is_left_is_told_before_the_run_ends() {
-    let mut settings = with(|_| {});
+fn final_task_is_notified_before_run_ends() {
+    let mut settings = settings_with(|_| {});
     let task = Work::Task { message: "Make a new replica.".into(), remind: None };
-    let mut last = step_of("replica", &["tell"], task);
+    let mut last = step_with_work("replica", &["tell"], task);
     last.terms.post_recovery = true;
     settings.plans[0].steps.push(last);
-    let desk = Desk::in_outage(settings, 60);
-    assert_eq!(desk.result(), Some(RunResult::Done));
-    let asked = desk.notices_of(NoticeKind::ApprovalAsked);
-    assert_eq!(asked.len(), 1, "{:?}", desk.notices);
-    assert!(asked[0].subject.contains("has a task for you: Make a new replica."), "{}", asked[0].subject);
+    let harness = Harness::in_outage(settings, 60);
+    assert_eq!(harness.result(), Some(RunResult::Done));
+    let requests = harness.notices_of(NoticeKind::ApprovalAsked);
+    assert_eq!(requests.len(), 1, "{:?}", harness.notices);
+    assert!(requests[0].subject.contains("has a task for you: Make a new replica."), "{}", requests[0].subject);
 }

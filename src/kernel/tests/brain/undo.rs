@@ -4,13 +4,13 @@ use failoverd_kernel::journal::run::StepState;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Effect, Event};
 
-use crate::desk::{Desk, Reply};
+use crate::desk::{Harness, Reply};
 use crate::settings::*;
 
 const ABORT: Command = Command::Abort { run: None, all: false };
 
-/// a → b → c → promote, parked at c.
-fn chain() -> Settings {
+/// Returns settings with the plan a → b → c → promote.
+fn chain_settings() -> Settings {
     let chain = [("a", vec![]), ("b", vec!["a"]), ("c", vec!["b"])];
     let mut steps: Vec<Step> = chain.iter().map(|(name, after)| step(name, after, EffectKind::Call)).collect();
     steps.push(step("promote", &["c"], EffectKind::Promote));
@@ -19,39 +19,39 @@ fn chain() -> Settings {
     settings
 }
 
-fn parked_at_c(script: impl FnOnce(&mut Desk)) -> Desk {
-    let mut desk = Desk::settled(chain());
-    desk.answer("c", Phase::Apply, [Reply::Say(refused(false))]);
-    script(&mut desk);
-    desk.outage();
-    desk.run_for(20);
-    desk
+fn stopped_at_c(script: impl FnOnce(&mut Harness)) -> Harness {
+    let mut harness = Harness::settled(chain_settings());
+    harness.script_replies("c", Phase::Apply, [Reply::Return(refused(false))]);
+    script(&mut harness);
+    harness.start_outage();
+    harness.run_for(20);
+    harness
 }
 
 #[test]
 fn abort_undoes_in_the_reverse_order() {
-    let mut desk = parked_at_c(|_| {});
-    assert!(desk.is_parked("c"));
-    desk.command(ABORT).unwrap();
-    desk.run_for(5);
-    assert_eq!(desk.changes(), "a b c -b -a", "c was refused, and is as it was before");
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
-    assert!(desk.done.is_empty());
+    let mut harness = stopped_at_c(|_| {});
+    assert!(harness.is_stopped("c"));
+    harness.command(ABORT).unwrap();
+    harness.run_for(5);
+    assert_eq!(harness.changes(), "a b c -b -a", "c was refused, and is as it was before");
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
+    assert!(harness.applied_steps.is_empty());
 }
 
 #[test]
-fn each_undoing_has_its_intent_first() {
-    let mut desk = parked_at_c(|_| {});
-    desk.command(ABORT).unwrap();
-    desk.run_for(5);
+fn compensation_intent_is_journaled_first() {
+    let mut harness = stopped_at_c(|_| {});
+    harness.command(ABORT).unwrap();
+    harness.run_for(5);
     for step in ["a", "b"] {
-        let intent = desk.effects.iter().position(|effect| {
+        let intent = harness.effects.iter().position(|effect| {
             let Effect::Journal(records) = effect else { return false };
             records
                 .iter()
                 .any(|r| matches!(&r.entry, Entry::CompensationIntent { step: named, .. } if named.as_str() == step))
         });
-        let call = desk.effects.iter().position(
+        let call = harness.effects.iter().position(
             |effect| matches!(effect, Effect::Call(c) if c.phase == Phase::Compensate && c.step.as_str() == step),
         );
         assert!(intent.is_some() && intent < call, "{step}: intent at {intent:?}, call at {call:?}");
@@ -59,367 +59,378 @@ fn each_undoing_has_its_intent_first() {
 }
 
 #[test]
-fn on_error_compensate_undoes_by_itself() {
-    let mut settings = chain();
+fn on_error_compensate_rolls_back_automatically() {
+    let mut settings = chain_settings();
     settings.plans[0].steps[2].on_error = OnError::Compensate;
-    let mut desk = Desk::settled(settings);
-    desk.answer("c", Phase::Apply, [Reply::Say(refused(false))]);
-    desk.outage();
-    desk.run_for(20);
-    assert_eq!(desk.changes(), "a b c -b -a", "what was refused did not change anything");
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
+    let mut harness = Harness::settled(settings);
+    harness.script_replies("c", Phase::Apply, [Reply::Return(refused(false))]);
+    harness.start_outage();
+    harness.run_for(20);
+    assert_eq!(harness.changes(), "a b c -b -a", "what was refused did not change anything");
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
 }
 
 #[test]
-fn after_the_point_of_no_return_it_goes_forward_or_parks() {
+fn no_compensation_after_point_of_no_return() {
     let mut settings = settings();
     settings.plans[0].steps[3].on_error = OnError::Compensate;
-    let mut desk = Desk::settled(settings);
-    desk.answer("route", Phase::Apply, [Reply::Say(refused(false))]);
-    desk.outage();
-    desk.run_for(30);
-    assert!(desk.is_parked("route"), "{:?}", desk.state("route"));
-    assert_eq!(desk.command(ABORT).unwrap_err().code, "point_of_no_return");
-    assert!(!desk.changes().contains('-'));
+    let mut harness = Harness::settled(settings);
+    harness.script_replies("route", Phase::Apply, [Reply::Return(refused(false))]);
+    harness.start_outage();
+    harness.run_for(30);
+    assert!(harness.is_stopped("route"), "{:?}", harness.step_state("route"));
+    assert_eq!(harness.command(ABORT).unwrap_err().code, "point_of_no_return");
+    assert!(!harness.changes().contains('-'));
 }
 
-/// Not even a journal that says so makes a run go back.
+/// The ledger enforces the point of no return even against a journal record.
 #[test]
 fn the_ledger_refuses_an_abort_past_the_point_of_no_return() {
-    let mut desk = Desk::settled(settings());
-    desk.answer("promote", Phase::Verify, [Reply::Silence]);
-    desk.outage();
-    desk.run_for(15);
-    let mut ledger = desk.brain.ledger().clone();
-    let run = desk.run().id.clone();
+    let mut harness = Harness::settled(settings());
+    harness.script_replies("promote", Phase::Verify, [Reply::Hang]);
+    harness.start_outage();
+    harness.run_for(15);
+    let mut ledger = harness.engine.ledger().clone();
+    let run = harness.latest_run().id.clone();
     let entry = Entry::RunAborting { run, by: "ann".into(), compensate: true };
-    let refused = ledger.apply(&Record { seq: ledger.seq + 1, at: desk.now.wall, entry }).unwrap_err();
-    assert!(refused.reason.contains("point of no return"), "{refused}");
-    assert_eq!(ledger, *desk.brain.ledger());
+    let error = ledger.apply(&Record { seq: ledger.seq + 1, at: harness.now.wall, entry }).unwrap_err();
+    assert!(error.reason.contains("point of no return"), "{error}");
+    assert_eq!(ledger, *harness.engine.ledger());
 }
 
 #[test]
-fn the_point_of_no_return_is_passed_with_its_intent_and_not_with_its_end() {
-    let mut desk = Desk::settled(settings());
-    desk.answer("promote", Phase::Apply, [Reply::Silence]);
-    desk.outage();
-    desk.run_for(15);
-    assert_eq!(desk.command(ABORT).unwrap_err().code, "point_of_no_return");
+fn point_of_no_return_is_passed_at_intent() {
+    let mut harness = Harness::settled(settings());
+    harness.script_replies("promote", Phase::Apply, [Reply::Hang]);
+    harness.start_outage();
+    harness.run_for(15);
+    assert_eq!(harness.command(ABORT).unwrap_err().code, "point_of_no_return");
 }
 
 #[test]
-fn a_promotion_that_was_done_by_hand_is_a_point_of_no_return_too() {
-    let mut desk = Desk::settled(settings());
-    desk.done.insert("promote".into());
-    desk.answer("route", Phase::Apply, [Reply::Say(refused(false))]);
-    desk.outage();
-    desk.see("standby", up_with(Facts { role: Some(Role::Primary), ..Facts::default() }));
-    desk.run_for(30);
-    assert_eq!(desk.command(ABORT).unwrap_err().code, "point_of_no_return");
+fn external_promotion_is_point_of_no_return() {
+    let mut harness = Harness::settled(settings());
+    harness.applied_steps.insert("promote".into());
+    harness.script_replies("route", Phase::Apply, [Reply::Return(refused(false))]);
+    harness.start_outage();
+    harness.set_observation("standby", up_with(Facts { role: Some(Role::Primary), ..Facts::default() }));
+    harness.run_for(30);
+    assert_eq!(harness.command(ABORT).unwrap_err().code, "point_of_no_return");
 }
 
 #[test]
-fn an_apply_under_way_is_waited_for_before_it_is_undone() {
-    let mut desk = Desk::settled(chain());
-    desk.answer("b", Phase::Apply, [Reply::Silence]);
-    desk.outage();
-    desk.run_for(15);
-    desk.command(ABORT).unwrap();
-    desk.run_for(5);
-    assert_eq!(desk.changes(), "a b");
-    let apply = desk.calls.last().unwrap().call;
-    desk.done.insert("b".into());
+fn in_flight_apply_finishes_before_compensation() {
+    let mut harness = Harness::settled(chain_settings());
+    harness.script_replies("b", Phase::Apply, [Reply::Hang]);
+    harness.start_outage();
+    harness.run_for(15);
+    harness.command(ABORT).unwrap();
+    harness.run_for(5);
+    assert_eq!(harness.changes(), "a b");
+    let apply = harness.calls.last().unwrap().call;
+    harness.applied_steps.insert("b".into());
     let outcome = CallOutcome::Applied(Applied::Accepted { evidence: "at last".into() });
-    desk.event(Event::Outcome { call: apply, outcome });
-    desk.run_for(5);
-    assert_eq!(desk.changes(), "a b -b -a");
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
+    harness.send_event(Event::Outcome { call: apply, outcome });
+    harness.run_for(5);
+    assert_eq!(harness.changes(), "a b -b -a");
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
 }
 
-/// S8: not by undo either.
+/// S8: an unknown outcome is not resolved by compensation either.
 #[test]
-fn an_unknown_apply_is_looked_at_before_it_is_undone() {
-    for (stands, changes) in [(true, "a b -b -a"), (false, "a b -a")] {
-        let mut desk = Desk::settled(chain());
-        desk.answer("b", Phase::Apply, [Reply::Silence]);
-        desk.outage();
-        desk.run_for(15);
-        desk.command(ABORT).unwrap();
-        if stands {
-            desk.done.insert("b".into());
+fn unknown_apply_is_observed_before_compensation() {
+    for (is_applied, changes) in [(true, "a b -b -a"), (false, "a b -a")] {
+        let mut harness = Harness::settled(chain_settings());
+        harness.script_replies("b", Phase::Apply, [Reply::Hang]);
+        harness.start_outage();
+        harness.run_for(15);
+        harness.command(ABORT).unwrap();
+        if is_applied {
+            harness.applied_steps.insert("b".into());
         }
-        desk.run_for(60);
-        assert_eq!(desk.changes(), changes, "it stands: {stands}");
-        assert!(desk.phases("b").starts_with("observe apply observe"), "{}", desk.phases("b"));
-        assert_eq!(desk.result(), Some(RunResult::Aborted));
-        assert!(matches!(desk.state("b"), StepState::Undone(Applied::Accepted { .. })), "{:?}", desk.state("b"));
+        harness.run_for(60);
+        assert_eq!(harness.changes(), changes, "it stands: {is_applied}");
+        assert!(harness.phases("b").starts_with("observe apply observe"), "{}", harness.phases("b"));
+        assert_eq!(harness.result(), Some(RunResult::Aborted));
+        assert!(
+            matches!(harness.step_state("b"), StepState::Undone(Applied::Accepted { .. })),
+            "{:?}",
+            harness.step_state("b")
+        );
     }
 }
 
 #[test]
-fn an_unknown_undoing_is_looked_at_and_repeated() {
-    let mut desk = parked_at_c(|desk| desk.answer("b", Phase::Compensate, [Reply::Say(unknown())]));
-    desk.calls.clear();
-    desk.command(ABORT).unwrap();
-    desk.run_for(10);
-    assert_eq!(desk.phases("b"), "compensate observe compensate");
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
+fn unknown_compensation_is_observed_and_retried() {
+    let mut harness =
+        stopped_at_c(|harness| harness.script_replies("b", Phase::Compensate, [Reply::Return(unknown())]));
+    harness.calls.clear();
+    harness.command(ABORT).unwrap();
+    harness.run_for(10);
+    assert_eq!(harness.phases("b"), "compensate observe compensate");
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
 }
 
 #[test]
-fn what_cannot_be_undone_is_named_and_does_not_stop_the_rest() {
-    let always_unknown = |desk: &mut Desk| {
-        desk.answer_always("b", Phase::Compensate, &Reply::Say(unknown()));
+fn failed_compensation_is_reported_and_others_continue() {
+    let always_unknown = |harness: &mut Harness| {
+        harness.script_always("b", Phase::Compensate, &Reply::Return(unknown()));
     };
-    let refused_for_good = |desk: &mut Desk| {
-        desk.answer("b", Phase::Compensate, [Reply::Say(refused(false))]);
+    let permanent_refusal = |harness: &mut Harness| {
+        harness.script_replies("b", Phase::Compensate, [Reply::Return(refused(false))]);
     };
-    for script in [&always_unknown as &dyn Fn(&mut Desk), &refused_for_good] {
-        let mut desk = parked_at_c(script);
-        desk.command(ABORT).unwrap();
-        desk.run_for(60);
-        assert_eq!(desk.result(), Some(RunResult::Aborted));
-        assert!(desk.changes().ends_with("-a"), "{}", desk.changes());
-        let told = desk.notices_of(NoticeKind::RunEnded);
-        assert!(told[0].subject.contains("NOT undone: b"), "{}", told[0].subject);
+    for script in [&always_unknown as &dyn Fn(&mut Harness), &permanent_refusal] {
+        let mut harness = stopped_at_c(script);
+        harness.command(ABORT).unwrap();
+        harness.run_for(60);
+        assert_eq!(harness.result(), Some(RunResult::Aborted));
+        assert!(harness.changes().ends_with("-a"), "{}", harness.changes());
+        let notices = harness.notices_of(NoticeKind::RunEnded);
+        assert!(notices[0].subject.contains("NOT undone: b"), "{}", notices[0].subject);
     }
 }
 
 #[test]
-fn what_leaves_nothing_to_bring_back_is_left() {
-    let mut desk = parked_at_c(|desk| {
-        let gone = Observed::NotDone { evidence: "as before".into(), before: serde_json::Value::Null };
-        desk.answer("a", Phase::Observe, [Reply::Say(CallOutcome::Observed(gone))]);
+fn step_without_prior_state_is_not_compensated() {
+    let mut harness = stopped_at_c(|harness| {
+        let no_prior_state = Observed::NotDone { evidence: "as before".into(), before: serde_json::Value::Null };
+        harness.script_replies("a", Phase::Observe, [Reply::Return(CallOutcome::Observed(no_prior_state))]);
     });
-    desk.command(ABORT).unwrap();
-    desk.run_for(10);
-    assert_eq!(desk.changes(), "a b c -b");
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
+    harness.command(ABORT).unwrap();
+    harness.run_for(10);
+    assert_eq!(harness.changes(), "a b c -b");
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
 }
 
 #[test]
-fn what_was_sent_back_with_retry_is_undone_as_well() {
-    let mut desk = Desk::settled(chain());
+fn retried_step_is_compensated() {
+    let mut harness = Harness::settled(chain_settings());
     let failed = CallOutcome::Verified(Verified::Failed { reason: "half".into() });
-    desk.answer("c", Phase::Verify, [Reply::Say(failed)]);
-    desk.answer("c", Phase::Observe, [Reply::Say(not_done()), Reply::Silence]);
-    desk.outage();
-    desk.run_for(20);
-    assert!(desk.is_parked("c"));
-    desk.command(Command::StepRetry { run: None, all: false, step: "c".into() }).unwrap();
-    desk.command(ABORT).unwrap();
-    desk.run_for(5);
-    assert_eq!(desk.changes(), "a b c -c -b -a");
+    harness.script_replies("c", Phase::Verify, [Reply::Return(failed)]);
+    harness.script_replies("c", Phase::Observe, [Reply::Return(not_done()), Reply::Hang]);
+    harness.start_outage();
+    harness.run_for(20);
+    assert!(harness.is_stopped("c"));
+    harness.command(Command::StepRetry { run: None, all: false, step: "c".into() }).unwrap();
+    harness.command(ABORT).unwrap();
+    harness.run_for(5);
+    assert_eq!(harness.changes(), "a b c -c -b -a");
 }
 
 #[test]
-fn a_crash_in_the_middle_of_undoing_is_taken_up() {
-    let mut desk = parked_at_c(|desk| desk.answer("b", Phase::Compensate, [Reply::Silence]));
-    desk.command(ABORT).unwrap();
-    desk.run_for(5);
-    assert!(matches!(desk.state("b"), StepState::Undoing), "{:?}", desk.state("b"));
-    desk.restart(desk.durable.len());
-    desk.run_for(10);
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
-    assert!(desk.done.is_empty(), "{:?}", desk.done);
+fn compensation_resumes_after_crash() {
+    let mut harness = stopped_at_c(|harness| harness.script_replies("b", Phase::Compensate, [Reply::Hang]));
+    harness.command(ABORT).unwrap();
+    harness.run_for(5);
+    assert!(matches!(harness.step_state("b"), StepState::Undoing), "{:?}", harness.step_state("b"));
+    harness.restart(harness.durable.len());
+    harness.run_for(10);
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
+    assert!(harness.applied_steps.is_empty(), "{:?}", harness.applied_steps);
 }
 
 #[test]
-fn a_person_s_abort_holds_although_nothing_was_touched_yet() {
-    let pause = step_of("pause", &[], Work::Wait { duration: HumanDuration::secs(30) });
+fn operator_abort_without_changes_prevents_new_run() {
+    let pause = step_with_work("pause", &[], Work::Wait { duration: HumanDuration::secs(30) });
     let mut settings = with_steps(vec![pause, step("promote", &["pause"], EffectKind::Promote)]);
     settings.cool_down = HumanDuration::ZERO;
-    let mut desk = Desk::settled(settings);
-    desk.outage();
-    desk.run_for(20);
-    assert_eq!(desk.runs().len(), 1);
-    desk.command(ABORT).unwrap();
-    desk.run_for(60);
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
-    assert_eq!(desk.runs().len(), 1, "it must not begin again by itself");
-    assert!(desk.changes().is_empty());
+    let mut harness = Harness::settled(settings);
+    harness.start_outage();
+    harness.run_for(20);
+    assert_eq!(harness.runs().len(), 1);
+    harness.command(ABORT).unwrap();
+    harness.run_for(60);
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
+    assert_eq!(harness.runs().len(), 1, "it must not begin again by itself");
+    assert!(harness.changes().is_empty());
 }
 
-/// c fails for good while all is paused, or ends; what was done before stands until that is over.
-fn failed_at_c(held: &dyn Fn(&mut Desk)) -> Desk {
-    let mut settings = chain();
+/// Fails step c permanently after `suspend` has paused the daemon or started its shutdown. Earlier changes stay applied
+/// meanwhile.
+fn failed_at_c(suspend: &dyn Fn(&mut Harness)) -> Harness {
+    let mut settings = chain_settings();
     settings.plans[0].steps[2].on_error = OnError::Compensate;
-    let mut desk = Desk::settled(settings);
-    desk.answer("c", Phase::Apply, [Reply::Silence]);
-    desk.outage();
-    desk.run_for(15);
-    let call = desk.calls.last().unwrap().call;
-    held(&mut desk);
-    desk.event(Event::Outcome { call, outcome: refused(false) });
-    desk.run_for(60);
-    desk
+    let mut harness = Harness::settled(settings);
+    harness.script_replies("c", Phase::Apply, [Reply::Hang]);
+    harness.start_outage();
+    harness.run_for(15);
+    let call = harness.calls.last().unwrap().call;
+    suspend(&mut harness);
+    harness.send_event(Event::Outcome { call, outcome: refused(false) });
+    harness.run_for(60);
+    harness
 }
 
 #[test]
-fn undoing_that_a_failure_began_waits_for_the_end_of_a_pause() {
-    let mut desk = failed_at_c(&|desk| {
-        desk.command(Command::Pause).unwrap();
+fn automatic_compensation_waits_for_resume() {
+    let mut harness = failed_at_c(&|harness| {
+        harness.command(Command::Pause).unwrap();
     });
-    assert!(desk.run().aborting.is_some());
-    assert_eq!((desk.result(), desk.changes().as_str()), (None, "a b c"));
-    desk.command(Command::Resume).unwrap();
-    desk.run_for(5);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), "a b c -b -a"));
+    assert!(harness.latest_run().aborting.is_some());
+    assert_eq!((harness.result(), harness.changes().as_str()), (None, "a b c"));
+    harness.command(Command::Resume).unwrap();
+    harness.run_for(5);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), "a b c -b -a"));
 }
 
-/// Who aborts while all is paused wants the undoing, and would else wait for what never comes.
+/// An operator who aborts during a pause wants the compensation, and would otherwise wait indefinitely.
 #[test]
-fn undoing_that_a_person_asked_for_does_not_wait_for_the_end_of_a_pause() {
-    let mut desk = parked_at_c(|_| {});
-    desk.command(Command::Pause).unwrap();
-    desk.command(ABORT).unwrap();
-    desk.run_for(5);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), "a b c -b -a"));
-}
-
-#[test]
-fn a_daemon_that_ends_leaves_the_undoing_to_its_next_life() {
-    let mut desk = failed_at_c(&|desk| desk.event(Event::Ending));
-    assert_eq!((desk.result(), desk.changes().as_str()), (None, "a b c"));
-    desk.restart(desk.durable.len());
-    desk.run_for(5);
-    assert_eq!((desk.result(), desk.changes().as_str()), (Some(RunResult::Aborted), "a b c -b -a"));
-}
-
-/// Aborted while the apply of `a` is out, of which nobody knows afterwards what it did.
-fn unsure_of_a(script: impl FnOnce(&mut Desk)) -> Desk {
-    let mut desk = Desk::settled(chain());
-    desk.answer("a", Phase::Apply, [Reply::Silence]);
-    script(&mut desk);
-    desk.outage();
-    desk.run_for(13);
-    let call = desk.calls.iter().rfind(|call| call.phase == Phase::Apply).expect("an apply").call;
-    desk.command(ABORT).unwrap();
-    desk.event(Event::Outcome { call, outcome: unknown() });
-    desk
-}
-
-fn compensations(desk: &Desk) -> usize {
-    desk.changes().matches("-a").count()
+fn operator_abort_compensates_while_paused() {
+    let mut harness = stopped_at_c(|_| {});
+    harness.command(Command::Pause).unwrap();
+    harness.command(ABORT).unwrap();
+    harness.run_for(5);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), "a b c -b -a"));
 }
 
 #[test]
-fn what_stands_as_neither_before_nor_after_is_brought_back() {
-    let as_before = Reply::Say(not_done());
-    let otherwise = Observed::NotDone { evidence: "half".into(), before: serde_json::json!("something else") };
-    for (seen, brought_back) in [(as_before, 0), (Reply::Say(CallOutcome::Observed(otherwise)), 1)] {
-        let mut desk = unsure_of_a(|desk| desk.answer("a", Phase::Observe, [Reply::Say(not_done()), seen]));
-        desk.run_for(5);
-        assert_eq!((desk.result(), compensations(&desk)), (Some(RunResult::Aborted), brought_back));
+fn shutdown_defers_compensation_until_restart() {
+    let mut harness = failed_at_c(&|harness| harness.send_event(Event::Ending));
+    assert_eq!((harness.result(), harness.changes().as_str()), (None, "a b c"));
+    harness.restart(harness.durable.len());
+    harness.run_for(5);
+    assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), "a b c -b -a"));
+}
+
+/// Aborts while the apply of `a` is in flight, then reports an unknown outcome for it.
+fn abort_with_unknown_outcome(script: impl FnOnce(&mut Harness)) -> Harness {
+    let mut harness = Harness::settled(chain_settings());
+    harness.script_replies("a", Phase::Apply, [Reply::Hang]);
+    script(&mut harness);
+    harness.start_outage();
+    harness.run_for(13);
+    let call = harness.calls.iter().rfind(|call| call.phase == Phase::Apply).expect("an apply").call;
+    harness.command(ABORT).unwrap();
+    harness.send_event(Event::Outcome { call, outcome: unknown() });
+    harness
+}
+
+fn compensations(harness: &Harness) -> usize {
+    harness.changes().matches("-a").count()
+}
+
+#[test]
+fn partially_applied_change_is_compensated() {
+    let as_before = Reply::Return(not_done());
+    let partial = Observed::NotDone { evidence: "half".into(), before: serde_json::json!("something else") };
+    for (reply, expected_compensations) in [(as_before, 0), (Reply::Return(CallOutcome::Observed(partial)), 1)] {
+        let mut harness = abort_with_unknown_outcome(|harness| {
+            harness.script_replies("a", Phase::Observe, [Reply::Return(not_done()), reply])
+        });
+        harness.run_for(5);
+        assert_eq!((harness.result(), compensations(&harness)), (Some(RunResult::Aborted), expected_compensations));
     }
 }
 
 #[test]
-fn undoing_is_tried_six_times_and_then_it_is_said_that_it_stands() {
-    let refusing = |desk: &mut Desk| desk.answer_always("a", Phase::Compensate, &Reply::Say(refused(true)));
-    let mut desk = Desk::settled(chain());
-    desk.answer("c", Phase::Apply, [Reply::Say(refused(false))]);
-    refusing(&mut desk);
-    desk.outage();
-    desk.run_for(20);
-    desk.command(ABORT).unwrap();
-    desk.run_for(30);
-    assert_eq!((desk.result(), compensations(&desk)), (Some(RunResult::Aborted), 6));
-    // Where nobody knows what it came to, each try is a look and, as it still stands, another undoing.
-    let mut desk = unsure_of_a(|desk| {
-        let stands = CallOutcome::Observed(Observed::Done { evidence: "still there".into() });
-        desk.answer("a", Phase::Observe, [Reply::Say(not_done())]);
-        desk.answer_always("a", Phase::Observe, &Reply::Say(stands));
-        desk.answer_always("a", Phase::Compensate, &Reply::Say(unknown()));
+fn compensation_gives_up_after_six_attempts() {
+    let refusing = |harness: &mut Harness| harness.script_always("a", Phase::Compensate, &Reply::Return(refused(true)));
+    let mut harness = Harness::settled(chain_settings());
+    harness.script_replies("c", Phase::Apply, [Reply::Return(refused(false))]);
+    refusing(&mut harness);
+    harness.start_outage();
+    harness.run_for(20);
+    harness.command(ABORT).unwrap();
+    harness.run_for(30);
+    assert_eq!((harness.result(), compensations(&harness)), (Some(RunResult::Aborted), 6));
+    // After an unknown outcome, attempts alternate between observing and, since the change is still applied,
+    // compensating.
+    let mut harness = abort_with_unknown_outcome(|harness| {
+        let still_applied = CallOutcome::Observed(Observed::Done { evidence: "still there".into() });
+        harness.script_replies("a", Phase::Observe, [Reply::Return(not_done())]);
+        harness.script_always("a", Phase::Observe, &Reply::Return(still_applied));
+        harness.script_always("a", Phase::Compensate, &Reply::Return(unknown()));
     });
-    desk.run_for(60);
-    assert_eq!((desk.result(), compensations(&desk)), (Some(RunResult::Aborted), 3));
-    let ended = desk.notices_of(NoticeKind::RunEnded);
+    harness.run_for(60);
+    assert_eq!((harness.result(), compensations(&harness)), (Some(RunResult::Aborted), 3));
+    let ended = harness.notices_of(NoticeKind::RunEnded);
     assert!(ended[0].subject.contains("NOT undone: a"), "{}", ended[0].subject);
-    // Begun with an undoing, the last try is a look.
-    let mut desk = parked_at_c(|desk| {
-        let stands = CallOutcome::Observed(Observed::Done { evidence: "still there".into() });
-        desk.answer("a", Phase::Observe, [Reply::Say(not_done())]);
-        desk.answer_always("a", Phase::Observe, &Reply::Say(stands));
-        desk.answer_always("a", Phase::Compensate, &Reply::Say(unknown()));
+    // If the first attempt is a compensation, the last one is an observation.
+    let mut harness = stopped_at_c(|harness| {
+        let still_applied = CallOutcome::Observed(Observed::Done { evidence: "still there".into() });
+        harness.script_replies("a", Phase::Observe, [Reply::Return(not_done())]);
+        harness.script_always("a", Phase::Observe, &Reply::Return(still_applied));
+        harness.script_always("a", Phase::Compensate, &Reply::Return(unknown()));
     });
-    desk.command(ABORT).unwrap();
-    desk.run_for(60);
-    assert_eq!((desk.result(), compensations(&desk)), (Some(RunResult::Aborted), 3));
-    let StepState::Undone(Applied::Refused { reason, .. }) = desk.state("a") else { panic!("{:?}", desk.state("a")) };
+    harness.command(ABORT).unwrap();
+    harness.run_for(60);
+    assert_eq!((harness.result(), compensations(&harness)), (Some(RunResult::Aborted), 3));
+    let StepState::Undone(Applied::Refused { reason, .. }) = harness.step_state("a") else {
+        panic!("{:?}", harness.step_state("a"))
+    };
     assert_eq!(reason, "it stands: still there");
 }
 
-/// No probe answers and nothing else happens: the wake-ups that the brain asks for are enough.
+/// Without probe results or other events, the engine's scheduled wake-ups are enough to make progress.
 #[test]
-fn an_undoing_that_never_answers_is_given_up_at_a_wake_up() {
-    let mut desk = unsure_of_a(|desk| {
-        desk.answer("a", Phase::Observe, [Reply::Say(not_done()), Reply::Silence]);
-        desk.answer("a", Phase::Compensate, [Reply::Silence]);
+fn hanging_compensation_times_out_by_scheduled_wake_up() {
+    let mut harness = abort_with_unknown_outcome(|harness| {
+        harness.script_replies("a", Phase::Observe, [Reply::Return(not_done()), Reply::Hang]);
+        harness.script_replies("a", Phase::Compensate, [Reply::Hang]);
     });
-    let look = desk.calls.last().unwrap().clone();
-    assert_eq!(look.phase, Phase::Observe);
-    let end = desk.now.mono + std::time::Duration::from_secs(120);
-    while desk.result().is_none() {
-        let wake = desk.brain.next_wake().filter(|wake| *wake <= end).expect("a wake-up");
-        desk.move_to(wake);
-        desk.event(Event::Tick);
+    let observe_call = harness.calls.last().unwrap().clone();
+    assert_eq!(observe_call.phase, Phase::Observe);
+    let end = harness.now.mono + std::time::Duration::from_secs(120);
+    while harness.result().is_none() {
+        let wake = harness.engine.next_wake().filter(|wake| *wake <= end).expect("a wake-up");
+        harness.set_time(wake);
+        harness.send_event(Event::Tick);
     }
-    let cancelled = |call: &StepCall| desk.effects.contains(&Effect::Cancel(call.call));
-    assert!(cancelled(&look), "a look is cut off");
-    let undoing = desk.calls.iter().find(|call| call.phase == Phase::Compensate);
-    assert!(undoing.is_none_or(|call| !cancelled(call)), "what changes something is not");
+    let cancelled = |call: &StepCall| harness.effects.contains(&Effect::Cancel(call.call));
+    assert!(cancelled(&observe_call), "a look is cut off");
+    let compensation = harness.calls.iter().find(|call| call.phase == Phase::Compensate);
+    assert!(compensation.is_none_or(|call| !cancelled(call)), "what changes something is not");
 }
 
 #[test]
-fn an_abort_cuts_off_a_look_and_gives_up_an_apply_in_its_time() {
-    let mut desk = Desk::settled(chain());
-    desk.answer("a", Phase::Observe, [Reply::Silence]);
-    desk.outage();
-    desk.run_for(13);
-    let look = desk.calls.last().unwrap().call;
-    desk.command(ABORT).unwrap();
-    assert!(desk.effects.contains(&Effect::Cancel(look)));
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
-    let mut desk = Desk::settled(chain());
-    desk.answer("a", Phase::Apply, [Reply::Silence]);
-    desk.outage();
-    desk.run_for(13);
-    let apply = desk.calls.last().unwrap().clone();
-    let sent = desk.durable.iter().rfind(|record| matches!(record.entry, Entry::StepIntent { .. })).unwrap().at;
-    desk.command(ABORT).unwrap();
-    let given_up = |desk: &Desk| {
-        let applied = desk.durable.iter().find(|record| matches!(record.entry, Entry::StepApplied { .. }));
+fn abort_cancels_observation_and_lets_apply_time_out() {
+    let mut harness = Harness::settled(chain_settings());
+    harness.script_replies("a", Phase::Observe, [Reply::Hang]);
+    harness.start_outage();
+    harness.run_for(13);
+    let observe_call = harness.calls.last().unwrap().call;
+    harness.command(ABORT).unwrap();
+    assert!(harness.effects.contains(&Effect::Cancel(observe_call)));
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
+    let mut harness = Harness::settled(chain_settings());
+    harness.script_replies("a", Phase::Apply, [Reply::Hang]);
+    harness.start_outage();
+    harness.run_for(13);
+    let apply = harness.calls.last().unwrap().clone();
+    let sent = harness.durable.iter().rfind(|record| matches!(record.entry, Entry::StepIntent { .. })).unwrap().at;
+    harness.command(ABORT).unwrap();
+    let timed_out_after = |harness: &Harness| {
+        let applied = harness.durable.iter().find(|record| matches!(record.entry, Entry::StepApplied { .. }));
         applied.map(|record| record.at.since(sent))
     };
     for _ in 0..100 {
-        if given_up(&desk).is_some() {
+        if timed_out_after(&harness).is_some() {
             break;
         }
-        let wake = desk.brain.next_wake().expect("a wake-up");
-        desk.move_to(wake);
-        desk.event(Event::Tick);
+        let wake = harness.engine.next_wake().expect("a wake-up");
+        harness.set_time(wake);
+        harness.send_event(Event::Tick);
     }
-    assert_eq!(given_up(&desk), Some(apply.timeout + std::time::Duration::from_secs(5)));
+    assert_eq!(timed_out_after(&harness), Some(apply.timeout + std::time::Duration::from_secs(5)));
 }
 
-/// A download or a restore: nobody else goes on with it, and it may take hours.
+/// An action such as a download or a restore does the work itself and may take hours.
 #[test]
-fn what_does_the_work_itself_has_the_time_of_its_step_and_ends_with_an_abort() {
-    let mut settings = chain();
+fn long_running_action_gets_step_timeout_and_is_cancelled_by_abort() {
+    let mut settings = chain_settings();
     let step = &mut settings.plans[0].steps[0];
     step.timeout = HumanDuration::secs(7200);
     let Work::Action(spec) = &mut step.work else { panic!("an action") };
     spec.works = true;
-    let mut desk = Desk::settled(settings);
-    desk.answer("a", Phase::Apply, [Reply::Silence]);
-    desk.outage();
-    desk.run_for(13);
-    let apply = desk.calls.last().unwrap().clone();
+    let mut harness = Harness::settled(settings);
+    harness.script_replies("a", Phase::Apply, [Reply::Hang]);
+    harness.start_outage();
+    harness.run_for(13);
+    let apply = harness.calls.last().unwrap().clone();
     assert_eq!(apply.phase, Phase::Apply);
     assert!(apply.timeout > std::time::Duration::from_secs(7000), "{:?}", apply.timeout);
-    desk.command(ABORT).unwrap();
-    assert!(desk.effects.contains(&Effect::Cancel(apply.call)), "it goes on after the abort");
-    desk.run_for(60);
-    assert_eq!(desk.result(), Some(RunResult::Aborted));
+    harness.command(ABORT).unwrap();
+    assert!(harness.effects.contains(&Effect::Cancel(apply.call)), "it goes on after the abort");
+    harness.run_for(60);
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
 }

@@ -1,32 +1,32 @@
-//! A journal of years: what is old is packed, and answers as if it were not.
+//! A long journal: compacted incidents give the same query results as recent ones.
 
-use failoverd_kernel::Brain;
+use failoverd_kernel::Engine;
 use failoverd_kernel::journal::ledger::Ledger;
 use failoverd_kernel::model::{
     Decision, Entry, Grade, HoldReason, IncidentId, MonoTime, Now, Objectives, Outlook, Record, Severity, WallTime,
 };
-use failoverd_kernel::report::known::Known;
+use failoverd_kernel::report::known::IncidentContext;
 use failoverd_kernel::report::scorecard::scorecard;
 use failoverd_kernel::report::view::Page;
 
 use crate::settings::settings;
 
 const INCIDENTS: u64 = 2_000;
-const HOUR: i64 = 3_600_000;
+const HOUR_MS: i64 = 3_600_000;
 
-fn id(number: u64) -> IncidentId {
+fn incident_id(number: u64) -> IncidentId {
     IncidentId::new(format!("INC-{:05}", number))
 }
 
-/// One check that fails for a minute every hour, in alert-only mode.
-fn flapping() -> Vec<Record> {
+/// Returns the journal of one check that fails for a minute every hour, in alert-only mode.
+fn hourly_incidents() -> Vec<Record> {
     let mut records = Vec::new();
     let mut write = |at: i64, entry: Entry| {
         records.push(Record { seq: records.len() as u64 + 1, at: WallTime(at), entry });
     };
     write(0, Entry::DaemonStarted { version: "0.1.0".into() });
     for number in 0..INCIDENTS {
-        let (at, incident) = (number as i64 * HOUR, id(number));
+        let (at, incident) = (number as i64 * HOUR_MS, incident_id(number));
         let objectives = Objectives {
             service: "shop".into(),
             rto: failoverd_kernel::model::HumanDuration::secs(300),
@@ -56,8 +56,8 @@ fn flapping() -> Vec<Record> {
 }
 
 #[test]
-fn the_thousandth_of_a_day_comes_after_the_999th_on_each_page() {
-    let open = |seq, incident: &str, scenario: &str| {
+fn incident_1000_sorts_after_999_in_pages() {
+    let opened_record = |seq, incident: &str, scenario: &str| {
         let entry = Entry::IncidentOpened {
             incident: incident.into(),
             scenario: scenario.into(),
@@ -71,39 +71,39 @@ fn the_thousandth_of_a_day_comes_after_the_999th_on_each_page() {
         };
         Record { seq, at: WallTime(0), entry }
     };
-    let records = [open(1, "INC-20260105-999", "one"), open(2, "INC-20260105-1000", "two")];
-    let brain = Brain::new(settings(), &records, Now { mono: MonoTime(1), wall: WallTime(1) }).unwrap();
+    let records = [opened_record(1, "INC-20260105-999", "one"), opened_record(2, "INC-20260105-1000", "two")];
+    let engine = Engine::new(settings(), &records, Now { mono: MonoTime(1), wall: WallTime(1) }).unwrap();
     for open in [false, true] {
         let page = Page { before: Some("INC-20260105-1000".into()), limit: None, open };
-        let ids: Vec<String> = brain.page_of_incidents(&page).iter().map(|one| one.id.to_string()).collect();
+        let ids: Vec<String> = engine.page_of_incidents(&page).iter().map(|incident| incident.id.to_string()).collect();
         assert_eq!(ids, ["INC-20260105-999"], "open: {open}");
     }
 }
 
 #[test]
-fn what_is_old_answers_as_if_it_were_new() {
-    let records = flapping();
+fn compacted_incidents_remain_queryable() {
+    let records = hourly_incidents();
     let mut ledger = Ledger::replay(&records).unwrap();
     for number in [0, 1, 700, INCIDENTS - 1] {
-        let incident = &ledger.incidents[&id(number)];
-        assert_eq!(incident.opened, WallTime(number as i64 * HOUR));
+        let incident = &ledger.incidents[&incident_id(number)];
+        assert_eq!(incident.opened, WallTime(number as i64 * HOUR_MS));
         assert_eq!(incident.timeline.len(), 4, "{:?}", incident.timeline);
         assert_eq!(incident.records, (number * 3 + 2, number * 3 + 4));
-        let known = Known::of(&ledger, &id(number)).unwrap();
-        assert_eq!((known.records(), known.version.as_deref()), (number * 3 + 2..=number * 3 + 5, Some("0.1.0")));
+        let summary = IncidentContext::from_ledger(&ledger, &incident_id(number)).unwrap();
+        assert_eq!((summary.records(), summary.version.as_deref()), (number * 3 + 2..=number * 3 + 5, Some("0.1.0")));
     }
-    // Graded after years: the oldest one, and the card counts it.
-    let graded = Entry::IncidentGraded { incident: id(0), grade: Grade::Right, by: "ann".into(), note: None };
+    // The oldest incident can still be graded, and the scorecard counts it.
+    let graded = Entry::IncidentGraded { incident: incident_id(0), grade: Grade::Right, by: "ann".into(), note: None };
     ledger
-        .apply(&Record { seq: records.len() as u64 + 1, at: WallTime(INCIDENTS as i64 * HOUR), entry: graded })
+        .apply(&Record { seq: records.len() as u64 + 1, at: WallTime(INCIDENTS as i64 * HOUR_MS), entry: graded })
         .unwrap();
     let card = scorecard(&ledger, &Page { limit: Some(3), ..Page::default() });
     assert_eq!((card.incidents as u64, card.graded, card.right), (INCIDENTS / 2, 1, 1));
     let newest: Vec<&IncidentId> = card.rows.iter().map(|row| &row.incident).collect();
-    assert_eq!(newest, [&id(INCIDENTS - 2), &id(INCIDENTS - 4), &id(INCIDENTS - 6)]);
-    let oldest = scorecard(&ledger, &Page { before: Some(id(2).to_string()), ..Page::default() });
+    assert_eq!(newest, [&incident_id(INCIDENTS - 2), &incident_id(INCIDENTS - 4), &incident_id(INCIDENTS - 6)]);
+    let oldest = scorecard(&ledger, &Page { before: Some(incident_id(2).to_string()), ..Page::default() });
     assert_eq!(oldest.rows[0].grade.as_ref().unwrap().by, "ann");
-    // A record that does not follow is refused whatever is packed.
-    let again = Record { seq: ledger.seq + 1, at: WallTime(0), entry: records[1].entry.clone() };
-    assert!(ledger.apply(&again).unwrap_err().reason.contains("exists"));
+    // An illegal record is rejected even if the incident it conflicts with is compacted.
+    let duplicate = Record { seq: ledger.seq + 1, at: WallTime(0), entry: records[1].entry.clone() };
+    assert!(ledger.apply(&duplicate).unwrap_err().reason.contains("exists"));
 }

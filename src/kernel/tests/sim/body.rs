@@ -1,78 +1,76 @@
-//! What a daemon's body does for its brain: events in, effects out, the journal between them; how it dies
-//! and comes back.
+//! The simulated daemon around an engine: delivers events, executes effects, writes the journal, crashes and restarts.
 
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Brain, Effect, Event, Resigned};
+use failoverd_kernel::{Effect, Engine, Event, StepDownReason};
 
-use crate::check::Truth;
+use crate::check::GroundTruth;
 use crate::member::Shell;
 use crate::mutation::Mutation;
-use crate::setup::{CHAOS, NARROW, PRIMARY};
-use crate::sim::{Sim, What};
+use crate::setup::{FAULTS_END_MS, NARROW, PRIMARY_PROBES};
+use crate::sim::{Sim, SimEvent};
 use crate::trace::{Violation, ensure};
 
 impl Sim {
-    /// Hands an event to the brain, and does what it wants.
-    pub fn feed(&mut self, event: Event) -> Result<(), Violation> {
-        let now = self.time();
-        let node = &self.nodes[self.me];
-        if node.brain.is_none() {
+    /// Delivers an event to the engine and executes its effects.
+    pub fn deliver_event(&mut self, event: Event) -> Result<(), Violation> {
+        let now = self.local_time();
+        let node = &self.nodes[self.current];
+        if node.engine.is_none() {
             return Ok(());
         }
         if node.frozen_until.is_some() {
-            let life = node.life;
-            self.after(0, What::Deliver(life, Box::new(event)));
+            let incarnation = node.incarnation;
+            self.schedule_after(0, SimEvent::Deliver(incarnation, Box::new(event)));
             return Ok(());
         }
-        let words = if self.trace.verbose { self.brief(&event) } else { String::new() };
-        self.trace.note(self.now, kind(&event), || words);
-        let node = &mut self.nodes[self.me];
-        node.check.event(now, &event);
-        let looking = matches!(&event, Event::Observed { probe, .. } if PRIMARY.contains(&probe.as_str()))
-            && node.check.shadow.active_runs().next().is_some();
-        let asked = matches!(event, Event::Command { .. });
-        let Some(event) = self.mutation.event(event, looking) else { return Ok(()) };
-        let Some(brain) = &mut self.nodes[self.me].brain else { return Ok(()) };
-        let effects = brain.handle(now, event);
+        let description = if self.trace.verbose { self.describe_event(&event) } else { String::new() };
+        self.trace.record(self.now, event_kind(&event), || description);
+        let node = &mut self.nodes[self.current];
+        node.checker.on_event(now, &event);
+        let in_precheck = matches!(&event, Event::Observed { probe, .. } if PRIMARY_PROBES.contains(&probe.as_str()))
+            && node.checker.durable_ledger.active_runs().next().is_some();
+        let is_command = matches!(event, Event::Command { .. });
+        let Some(event) = self.mutation.mutate_event(event, in_precheck) else { return Ok(()) };
+        let Some(engine) = &mut self.nodes[self.current].engine else { return Ok(()) };
+        let effects = engine.handle(now, event);
         if let Some(digests) = &mut self.digests {
-            digests.record(&effects, || brain.checkpoint(now, "sim"));
+            digests.record(&effects, || engine.checkpoint(now, "sim"));
         }
-        if asked {
-            self.is_written(&effects)?;
+        if is_command {
+            self.check_command_journaled(&effects)?;
         }
-        if self.revived_each.is_some_and(|each| self.trace.events.is_multiple_of(each)) {
-            self.revive(&effects);
+        if self.checkpoint_interval.is_some_and(|interval| self.trace.events.is_multiple_of(interval)) {
+            self.restore_from_checkpoint(&effects);
         }
-        self.carry_out(effects)
+        self.dispatch(effects)
     }
 
-    /// S13: whatever was asked of one that decides is in the journal before it is answered.
-    fn is_written(&mut self, effects: &[Effect]) -> Result<(), Violation> {
+    /// Checks S13: a deciding daemon journals every command before it replies.
+    fn check_command_journaled(&mut self, effects: &[Effect]) -> Result<(), Violation> {
         let reply = effects.iter().position(|effect| matches!(effect, Effect::Reply(_)));
-        let written = |effect: &Effect| {
+        let is_command_record = |effect: &Effect| {
             matches!(effect, Effect::Journal(records)
                 if records.iter().any(|record| matches!(record.entry, Entry::Command { .. })))
         };
         let before = &effects[..reply.unwrap_or(effects.len())];
-        let refused =
-            matches!(reply.map(|at| &effects[at]), Some(Effect::Reply(Err(why))) if why.code == "not_leading");
+        let refused = matches!(reply.map(|index| &effects[index]), Some(Effect::Reply(Err(reason))) if reason.code == "not_leading");
         if refused {
             self.trace.count("command: not leading");
         }
-        let decides = self.nodes[self.me].decides();
+        let decides = self.nodes[self.current].is_deciding();
         ensure(refused != decides, "S13", || format!("it decides: {decides}, and answers {reply:?}"))?;
-        ensure(refused || before.iter().any(written), "S13", || "a command that is not in the journal".into())
+        ensure(refused || before.iter().any(is_command_record), "S13", || "a command that is not in the journal".into())
     }
 
-    /// The brain goes by way of a checkpoint, as a replay takes it up.
-    fn revive(&mut self, effects: &[Effect]) {
-        if self.nodes[self.me].shell.is_some() {
+    /// Replaces the engine with one restored from its checkpoint, as a replay does.
+    fn restore_from_checkpoint(&mut self, effects: &[Effect]) {
+        if self.nodes[self.current].shell.is_some() {
             return;
         }
-        let (now, Some(brain)) = (self.time(), self.nodes[self.me].brain.take()) else { return };
-        let json = serde_json::to_vec(&brain.checkpoint(now, "sim")).expect("it has JSON");
+        let (now, Some(engine)) = (self.local_time(), self.nodes[self.current].engine.take()) else { return };
+        let json = serde_json::to_vec(&engine.checkpoint(now, "sim")).expect("it has JSON");
         let mut records = self.durable.clone();
         for effect in effects {
             if let Effect::Journal(new) = effect {
@@ -80,67 +78,67 @@ impl Sim {
             }
         }
         let checkpoint = serde_json::from_slice(&json).expect("it is read again");
-        self.nodes[self.me].brain = Some(Brain::restore(checkpoint, &records).expect("the journal follows"));
+        self.nodes[self.current].engine = Some(Engine::restore(checkpoint, &records).expect("the journal follows"));
     }
 
-    fn carry_out(&mut self, mut effects: Vec<Effect>) -> Result<(), Violation> {
-        self.mutation.effects(&mut effects);
-        let (now, truth) = (self.time(), self.truth());
+    fn dispatch(&mut self, mut effects: Vec<Effect>) -> Result<(), Violation> {
+        self.mutation.mutate_effects(&mut effects);
+        let (now, truth) = (self.local_time(), self.ground_truth());
         for effect in &effects {
-            let check = &mut self.nodes[self.me].check;
+            let check = &mut self.nodes[self.current].checker;
             match effect {
                 Effect::Journal(records) => {
-                    records.iter().try_for_each(|record| check.decides(now, record, truth))?;
+                    records.iter().try_for_each(|record| check.check_record(now, record, truth))?;
                 }
-                Effect::Call(call) => check.wants_call(now, call)?,
+                Effect::Call(call) => check.check_call_decision(now, call)?,
                 _ => {}
             }
         }
-        if self.nodes[self.me].shell.is_some() {
-            return self.wants(effects);
+        if self.nodes[self.current].shell.is_some() {
+            return self.enqueue_effects(effects);
         }
         let mut written = false;
         for effect in effects {
-            let outside = matches!(effect, Effect::Journal(_) | Effect::Call(_));
-            if outside && self.now < CHAOS && self.rng.chance(self.faults.crash / 4) {
+            let is_external = matches!(effect, Effect::Journal(_) | Effect::Call(_));
+            if is_external && self.now < FAULTS_END_MS && self.rng.chance(self.faults.crash / 4) {
                 self.crash("crash between effects");
                 return Ok(());
             }
             match effect {
-                Effect::Journal(records) if !self.is_taken(&records)? => return Ok(()),
+                Effect::Journal(records) if !self.write_to_disk(&records)? => return Ok(()),
                 Effect::Journal(_) => written = true,
-                effect => self.carry_out_one(effect)?,
+                effect => self.dispatch_one(effect)?,
             }
         }
-        match &self.nodes[self.me].brain {
-            Some(brain) if written => self.nodes[self.me].check.quiet(brain.ledger()),
+        match &self.nodes[self.current].engine {
+            Some(engine) if written => self.nodes[self.current].checker.check_ledger_matches(engine.ledger()),
             _ => Ok(()),
         }
     }
 
-    /// The only daemon writes to its disk; where that fails, it stops acting and exits.
-    fn is_taken(&mut self, records: &[Record]) -> Result<bool, Violation> {
-        let fails = self.now < CHAOS && self.rng.chance(self.faults.disk);
-        let takes_place = !fails || self.rng.chance(400);
-        if takes_place {
+    /// Writes records to a single daemon's disk. If the write fails, the daemon exits and false is returned.
+    fn write_to_disk(&mut self, records: &[Record]) -> Result<bool, Violation> {
+        let fails = self.now < FAULTS_END_MS && self.rng.chance(self.faults.disk);
+        let is_persisted = !fails || self.rng.chance(400);
+        if is_persisted {
             for record in records {
-                self.becomes_durable(record.clone())?;
-                self.nodes[0].check.durable(record)?;
+                self.commit_record(record.clone())?;
+                self.nodes[0].checker.on_durable(record)?;
             }
         }
         if !fails {
             return Ok(true);
         }
-        self.crash(if takes_place { "a write that failed took place" } else { "a write failed" });
-        if !takes_place && self.rng.chance(500) {
+        self.crash(if is_persisted { "a write that failed took place" } else { "a write failed" });
+        if !is_persisted && self.rng.chance(500) {
             self.nodes[0].full_until = self.now + self.rng.between(5_000, 30_000);
         }
         Ok(false)
     }
 
-    /// A record is in the journal, whoever knows it yet.
-    pub fn becomes_durable(&mut self, record: Record) -> Result<(), Violation> {
-        self.trace.note(self.now, "journal", || format!("{:?}", record.entry));
+    /// Adds a record to the durable journal. The daemon may not know yet that it is durable.
+    pub fn commit_record(&mut self, record: Record) -> Result<(), Violation> {
+        self.trace.record(self.now, "journal", || format!("{:?}", record.entry));
         self.count_record(&record);
         self.ledger.apply(&record).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
         self.durable.push(record);
@@ -148,38 +146,40 @@ impl Sim {
         if active.len() > 1 {
             self.trace.count("runs side by side");
         }
-        let most = if self.case.format == 1 { 1 } else { usize::MAX };
-        ensure(active.len() <= most, "S12", || format!("runs side by side, which a member cannot read: {active:?}"))?;
+        let max_active = if self.case.journal_format == 1 { 1 } else { usize::MAX };
+        ensure(active.len() <= max_active, "S12", || {
+            format!("runs side by side, which a member cannot read: {active:?}")
+        })?;
         let services: std::collections::BTreeSet<&ServiceName> = active.iter().copied().collect();
         ensure(services.len() == active.len(), "S1", || format!("several runs of one service are active: {active:?}"))
     }
 
-    pub fn carry_out_one(&mut self, effect: Effect) -> Result<(), Violation> {
+    pub fn dispatch_one(&mut self, effect: Effect) -> Result<(), Violation> {
         match effect {
             Effect::Call(call) => {
-                let name = self.nodes[self.me].name;
-                self.trace.note(self.now, "call", || {
+                let name = self.nodes[self.current].name;
+                self.trace.record(self.now, "call", || {
                     format!("{name}: {:?} {} attempt {} epoch {}", call.phase, call.step, call.attempt, call.epoch)
                 });
                 let changes = matches!(call.phase, Phase::Apply | Phase::Compensate);
-                if changes && self.lease_holds().is_some_and(|lease| lease.is_err()) {
-                    // The journal took the intent, and the answer came too late.
-                    return self.leave(call);
+                if changes && self.lease_status().is_some_and(|lease| lease.is_err()) {
+                    // The intent was journaled, but the acknowledgement arrived too late.
+                    return self.send_change(call);
                 }
-                self.nodes[self.me].check.call(&call)?;
-                self.call(call);
+                self.nodes[self.current].checker.check_call(&call)?;
+                self.start_call(call);
             }
             Effect::Notify(notice) => {
-                self.trace.note(self.now, "notice", || notice.subject.clone());
-                self.nodes[self.me].check.notice(&notice);
+                self.trace.record(self.now, "notice", || notice.subject.clone());
+                self.nodes[self.current].checker.on_notice(&notice);
                 if notice.importance == Importance::Page {
                     self.follow_advice(&notice.subject);
                 }
             }
-            Effect::ProbeNow(probe) => self.attempt(&probe),
-            Effect::Cancel(call) => self.trace.note(self.now, "cancel", || format!("{call:?}")),
-            Effect::HandOver { why, .. } => {
-                self.trace.count(if why == Resigned::Blind { "handed over blind" } else { "handed over" });
+            Effect::ProbeNow(probe) => self.run_probe(&probe),
+            Effect::Cancel(call) => self.trace.record(self.now, "cancel", || format!("{call:?}")),
+            Effect::HandOver { why: reason, .. } => {
+                self.trace.count(if reason == StepDownReason::Blind { "handed over blind" } else { "handed over" });
                 self.resign();
                 return self.step_down("handed over");
             }
@@ -188,27 +188,28 @@ impl Sim {
         Ok(())
     }
 
-    fn truth(&self) -> Truth {
-        let down_since = self.case.weather.down_since(self.now);
+    fn ground_truth(&self) -> GroundTruth {
+        let down_since = self.case.outages.down_since(self.now);
         let loss = Duration::from_millis(down_since.map_or(0, |at| self.true_loss(at)));
-        Truth { down_since: down_since.map(|at| self.nodes[self.me].clock.mono(at)), loss }
+        GroundTruth { down_since: down_since.map(|at| self.nodes[self.current].clock.mono(at)), loss }
     }
 
-    pub fn crash(&mut self, how: &'static str) {
-        let node = &mut self.nodes[self.me];
-        if node.brain.take().is_none() {
+    pub fn crash(&mut self, cause: &'static str) {
+        let node = &mut self.nodes[self.current];
+        if node.engine.take().is_none() {
             return;
         }
-        let (died, name) = (node.life, node.name);
-        self.trace.count(how);
-        self.trace.note(self.now, how, || format!("{name}, at record {}", self.durable.len()));
-        self.lives += 1;
-        let node = &mut self.nodes[self.me];
-        (node.life, node.shell, node.frozen_until) = (self.lives, None, None);
-        node.check.died();
-        let theirs: Vec<(u64, CallId)> = self.on_their_way.keys().filter(|(life, _)| *life == died).copied().collect();
-        for key in theirs {
-            self.on_their_way.remove(&key);
+        let (dead_incarnation, name) = (node.incarnation, node.name);
+        self.trace.count(cause);
+        self.trace.record(self.now, cause, || format!("{name}, at record {}", self.durable.len()));
+        self.incarnations += 1;
+        let node = &mut self.nodes[self.current];
+        (node.incarnation, node.shell, node.frozen_until) = (self.incarnations, None, None);
+        node.checker.on_crash();
+        let in_flight: Vec<(u64, CallId)> =
+            self.in_flight.keys().filter(|(incarnation, _)| *incarnation == dead_incarnation).copied().collect();
+        for key in in_flight {
+            self.in_flight.remove(&key);
             // The request may have left before the daemon died, or not.
             if self.rng.chance(500) {
                 self.cancelled.insert(key);
@@ -218,103 +219,103 @@ impl Sim {
             self.durable.truncate(self.durable.len().saturating_sub(3));
         }
         let wait = self.rng.between(100, 15_000);
-        self.after(wait, What::Restart(self.me));
+        self.schedule_after(wait, SimEvent::Restart(self.current));
     }
 
-    /// The daemon stands still: nothing of it happens until it goes on. For how long, in milliseconds.
-    pub fn freeze(&mut self, how: &'static str) -> u64 {
-        let node = &mut self.nodes[self.me];
-        if node.brain.is_none() || node.frozen_until.is_some() {
+    /// Freezes the daemon for a random time and returns that time in milliseconds.
+    pub fn freeze(&mut self, cause: &'static str) -> u64 {
+        let node = &mut self.nodes[self.current];
+        if node.engine.is_none() || node.frozen_until.is_some() {
             return 0;
         }
-        let stands = self.rng.between(1_000, 40_000);
+        let frozen_ms = self.rng.between(1_000, 40_000);
         let name = node.name;
-        node.frozen_until = Some(self.now + stands);
-        self.trace.count(how);
-        self.trace.note(self.now, how, || format!("{name}, for {stands} ms"));
-        self.after(stands, What::Thaw(self.me, self.now));
-        stands
+        node.frozen_until = Some(self.now + frozen_ms);
+        self.trace.count(cause);
+        self.trace.record(self.now, cause, || format!("{name}, for {frozen_ms} ms"));
+        self.schedule_after(frozen_ms, SimEvent::Thaw(self.current, self.now));
+        frozen_ms
     }
 
     pub fn thaw(&mut self, node: usize, since: u64) -> Result<(), Violation> {
-        self.me = node;
-        // It may have been killed meanwhile.
+        self.current = node;
+        // The daemon may have been killed while frozen.
         if self.nodes[node].frozen_until != Some(self.now) {
             return Ok(());
         }
         self.nodes[node].frozen_until = None;
-        if let Some(why) = self.lease_holds().and_then(Result::err).filter(|_| self.nodes[node].decides()) {
+        if let Some(reason) = self.lease_status().and_then(Result::err).filter(|_| self.nodes[node].is_deciding()) {
             self.trace.count("woke up after its lease");
-            self.trace.note(self.now, "wakes", || why);
+            self.trace.record(self.now, "wakes", || reason);
         }
         let rate = self.nodes[node].clock.rate;
-        self.feed(Event::Stalled { by: Duration::from_millis((self.now - since) * rate / 1_000) })?;
+        self.deliver_event(Event::Stalled { by: Duration::from_millis((self.now - since) * rate / 1_000) })?;
         self.end_pause()
     }
 
-    /// The daemon is told to end, brings home what is out, and is gone.
-    pub fn end(&mut self) -> Result<(), Violation> {
-        if self.nodes[self.me].brain.is_none() {
+    /// Starts a graceful shutdown: the daemon waits for its in-flight calls, then exits.
+    pub fn shut_down(&mut self) -> Result<(), Violation> {
+        if self.nodes[self.current].engine.is_none() {
             return Ok(());
         }
         self.trace.count("ending");
-        let life = self.nodes[self.me].life;
-        self.feed(Event::Ending)?;
-        if life == self.nodes[self.me].life {
+        let incarnation = self.nodes[self.current].incarnation;
+        self.deliver_event(Event::Ending)?;
+        if incarnation == self.nodes[self.current].incarnation {
             let wait = self.rng.between(500, 10_000);
-            self.after(wait, What::Gone(life));
+            self.schedule_after(wait, SimEvent::Exit(incarnation));
         }
         Ok(())
     }
 
     pub fn restart(&mut self) -> Result<(), Violation> {
-        let now = self.time();
-        let node = &mut self.nodes[self.me];
+        let now = self.local_time();
+        let node = &mut self.nodes[self.current];
         if self.now < node.full_until {
             let wait = node.full_until - self.now;
             self.trace.count("disk full");
-            self.after(wait, What::Restart(self.me));
+            self.schedule_after(wait, SimEvent::Restart(self.current));
             return Ok(());
         }
         if self.case.members > 1 {
-            self.lives += 1;
-            (node.life, node.shell) = (self.lives, Some(Shell::new(now.mono)));
-            self.after(0, What::Beat(self.lives));
+            self.incarnations += 1;
+            (node.incarnation, node.shell) = (self.incarnations, Some(Shell::new(now.mono)));
+            self.schedule_after(0, SimEvent::Heartbeat(self.incarnations));
             return Ok(());
         }
-        let settings = self.mutation.settings(node.settings.clone());
-        let brain = Brain::new(settings, &self.durable, now);
-        let mut brain = brain.map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
-        let life = node.life;
-        self.trace.note(self.now, "begin", || format!("life {life} from record {}", self.durable.len()));
-        node.check.begins(now);
+        let settings = self.mutation.mutate_settings(node.settings.clone());
+        let engine = Engine::new(settings, &self.durable, now);
+        let mut engine = engine.map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
+        let incarnation = node.incarnation;
+        self.trace.record(self.now, "begin", || format!("life {incarnation} from record {}", self.durable.len()));
+        node.checker.on_start(now);
         if self.case.synchronous_until.is_some() {
             self.trace.count("commits wait");
         }
-        let effects = brain.begin(now, "sim");
-        node.brain = Some(brain);
-        self.carry_out(effects)?;
+        let effects = engine.begin(now, "sim");
+        node.engine = Some(engine);
+        self.dispatch(effects)?;
         self.end_pause()
     }
 
-    /// An event in one line; nothing for a health that is as it was.
-    fn brief(&mut self, event: &Event) -> String {
-        let node = &mut self.nodes[self.me];
-        let (who, health, began) = match event {
+    /// Formats an event as one line. Returns an empty string if the event does not change a probe's health.
+    fn describe_event(&mut self, event: &Event) -> String {
+        let node = &mut self.nodes[self.current];
+        let (source, health, started_at) = match event {
             Event::Observed { probe, started, observation } => (probe.to_string(), observation.health(), started),
             Event::PeerVote { vantage, probe, health, seen, .. } => (format!("{vantage}: {probe}"), *health, seen),
             Event::Follows { .. } => return String::new(),
             Event::Replicated { records, .. } => return format!("{}: {} records", node.name, records.len()),
             other => return format!("{}: {other:?}", node.name),
         };
-        if node.said.insert(who.clone(), health) == Some(health) {
+        if node.traced_health.insert(source.clone(), health) == Some(health) {
             return String::new();
         }
-        format!("{}: {who} is {health}, began {:.3}", node.name, began.0 as f64 / 1e9)
+        format!("{}: {source} is {health}, began {:.3}", node.name, started_at.0 as f64 / 1e9)
     }
 
     fn count_record(&mut self, record: &Record) {
-        let what = match &record.entry {
+        let label = match &record.entry {
             Entry::RunStarted { trigger: Trigger::Automatic, scenario, .. } if scenario.as_str() == NARROW => {
                 "run: narrow"
             }
@@ -356,11 +357,11 @@ impl Sim {
             }
             _ => return,
         };
-        self.trace.count(what);
+        self.trace.count(label);
     }
 }
 
-fn kind(event: &Event) -> &'static str {
+fn event_kind(event: &Event) -> &'static str {
     match event {
         Event::Observed { .. } => "observed",
         Event::PeerVote { .. } => "vote",

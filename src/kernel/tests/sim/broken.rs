@@ -1,16 +1,16 @@
-//! The brain itself is broken on purpose, one way at a time: the simulator has to find each.
+//! Sabotages the engine in one way at a time. The simulator must detect each one.
 
 use failoverd_kernel::model::sabotage::{Sabotage, break_only};
 
 use crate::mutation::Mutation;
 use crate::parallel;
 
-/// Within so many seeds: the rarest shows in one of 800.
+/// Maximum number of seeds to try. The rarest sabotage shows in one of 800.
 const SEEDS: u64 = 10_000;
 
-/// The promises of which one has to be seen broken.
-fn promises(of: Sabotage) -> &'static [&'static str] {
-    match of {
+/// Returns the promises of which at least one must be reported as violated.
+fn expected_promises(sabotage: Sabotage) -> &'static [&'static str] {
+    match sabotage {
         Sabotage::EpochCheck | Sabotage::LeaseMargin | Sabotage::OldEpochAtTakeOver => &["S3"],
         Sabotage::QuorumCount => &["S4", "S5"],
         Sabotage::IntentOrder => &["S2"],
@@ -20,20 +20,21 @@ fn promises(of: Sabotage) -> &'static [&'static str] {
 }
 
 #[test]
-fn each_broken_brain_is_found() {
-    let all = Sabotage::ALL;
-    let found = parallel(all.len() as u64, |index| {
-        let broken = all[index as usize];
-        break_only(Some(broken));
-        let found = (0..SEEDS).find_map(|seed| Some((seed, crate::run(seed, Mutation::None, false).1.err()?)));
+fn each_sabotage_is_detected() {
+    let sabotages = Sabotage::ALL;
+    let detection = parallel(sabotages.len() as u64, |index| {
+        let sabotage = sabotages[index as usize];
+        break_only(Some(sabotage));
+        let detection = (0..SEEDS).find_map(|seed| Some((seed, crate::run(seed, Mutation::None, false).1.err()?)));
         break_only(None);
-        (broken, found)
+        (sabotage, detection)
     });
-    for (broken, found) in &found {
-        let Some((seed, violation)) = found else { continue };
-        println!("{broken:?}: seed {seed}: {} {:.160}", violation.promise, violation.what);
-        assert!(promises(*broken).contains(&violation.promise), "{broken:?} was taken for {violation:?}");
+    for (sabotage, detection) in &detection {
+        let Some((seed, violation)) = detection else { continue };
+        println!("{sabotage:?}: seed {seed}: {} {:.160}", violation.promise, violation.message);
+        assert!(expected_promises(*sabotage).contains(&violation.promise), "{sabotage:?} was taken for {violation:?}");
     }
-    let unseen: Vec<_> = found.iter().filter(|(_, found)| found.is_none()).map(|(broken, _)| broken).collect();
-    assert!(unseen.is_empty(), "not found in {SEEDS} seeds: {unseen:?}");
+    let undetected: Vec<_> =
+        detection.iter().filter(|(_, detection)| detection.is_none()).map(|(sabotage, _)| sabotage).collect();
+    assert!(undetected.is_empty(), "not found in {SEEDS} seeds: {undetected:?}");
 }

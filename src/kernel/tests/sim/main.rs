@@ -1,36 +1,37 @@
-//! The real brains in a simulated world: thousands of seeds of faults in virtual time, and after each step
-//! the promises of the design, checked against what the simulator itself knows.
+//! A deterministic simulator around the real engines. It runs thousands of seeded fault schedules in virtual time and,
+//! after each step, checks the design's promises against its own state.
 //!
-//! One daemon with its disk, or three with one etcd; one service, or two that fall together and may need each other. Real are the brains and the lease; doubles are the
-//! targets, the witnesses, the network, etcd (`store.rs`) and the daemon's shell (`member.rs`), which does
-//! what `daemon` and `state` do. What those do themselves is tested on real processes (`tests/it`).
+//! A case has one daemon with a disk or three daemons with one etcd. It has one service, or two that fail together and
+//! may depend on each other. The engines and the lease are real. The targets, the witnesses, the network, etcd
+//! (`store.rs`) and the daemon shell (`member.rs`) are test doubles. The shell mirrors `daemon` and `state`, which are
+//! themselves tested with real processes (`tests/it`).
 //!
-//! `make sim SEEDS=10000` plays so many; `make sim SEED=17` plays one and says what happened in it. The same
-//! seed is the same story, to the hash of its trace. `MUST_HAPPEN` names every fault and every turn that has
-//! to have happened at least once: a fault that never happens tests nothing.
+//! `make sim SEEDS=10000` runs that many seeds. `make sim SEED=17` runs one and prints its trace. A seed always
+//! produces the same trace hash. `REQUIRED_COVERAGE` lists every fault and transition that must occur at least once,
+//! because a fault that never occurs tests nothing.
 //!
-//! Where each promise is checked:
+//! The promises are checked here:
 //!
-//! | promise | where |
+//! | promise | location |
 //! |---|---|
-//! | S1 | `body.rs` for each record that becomes durable, `world.rs` for each promotion, `troubles.rs` after a restore |
-//! | S2 | `check.rs`, `call`: the intent is durable when the call is handed out |
-//! | S3 | `check.rs`, `leaves`; `member.rs`, `check_leaders` after each step; `world.rs` at each target |
-//! | S4, S5, S10 | `check.rs`, `run_starts`, with a count of votes of its own (`votes.rs`) and the world's truth |
+//! | S1 | `driver.rs` for each durable record, `world.rs` for each promotion, `store_faults.rs` after a restore |
+//! | S2 | `check.rs`, `check_call`: the intent is durable before the call is dispatched |
+//! | S3 | `check.rs`, `check_call_epoch`; `member.rs`, `check_leaders` after each step; `world.rs` at each target |
+//! | S4, S5, S10 | `check/starts.rs`, with an independent vote count (`votes.rs`) and the ground truth |
 //! | S6, S7 | `check.rs`, `check_order`: fence before promotion, promotion before traffic |
-//! | S8 | `check.rs`, `check_known`; `world.rs` for what must not be done twice |
-//! | S9 | `check.rs`, `wants_call`, and at the end of each run |
-//! | S11 | `check.rs`, `run_starts` and `wants_call` |
-//! | S12 | `check.rs`, `quiet`, whenever nothing is on its way to the journal; byte for byte at the end |
-//! | S13 | `body.rs`, `is_written`: of commands. The chain is the store's (`src/state/tests`) |
-//! | S14 | not here: the brains hold no secrets |
-//! | S16, S17, L4 | `data/referee.rs`, in a simulation of its own whose databases have content |
-//! | L1 | `sim.rs`, `acted_in_time`: quiet outages, also where the leader dies in them |
-//! | L2 | `sim.rs`, `has_come_to_an_end`: every run ended, or waits and somebody was paged; somebody leads |
-//! | L3 | not here: notification paths are tested on real ones (`tests/it`) |
+//! | S8 | `check.rs`, `check_outcome_resolved`; `world.rs` for changes that must not be repeated |
+//! | S9 | `check.rs`, `check_call_decision`, and at the end of each run |
+//! | S11 | `check/starts.rs`; `check.rs`, `check_call_decision` |
+//! | S12 | `check.rs`, `check_ledger_matches`, whenever no write is pending; byte for byte at the end |
+//! | S13 | `driver.rs`, `check_command_journaled`. The audit chain is tested with the store (`src/state/tests`) |
+//! | S14 | not here: the engines hold no secrets |
+//! | S16, S17, L4 | `data/checker.rs`, in a separate simulation whose databases have content |
+//! | L1 | `sim.rs`, `check_detection_budget`: fault-free outages, including a leader crash |
+//! | L2 | `sim.rs`, `check_termination`: every run has ended or waits after a page, and there is a leader |
+//! | L3 | not here: notifications are tested with real receivers (`tests/it`) |
 //!
-//! The simulator is tested too: with what is broken around the brain (`mutation.rs`), and with the brain
-//! itself broken (`broken.rs`, only with the feature `sabotage`).
+//! The simulator is itself tested by breaking the engine's surroundings (`mutation.rs`) and the engine itself
+//! (`sabotage.rs`, only with the `sabotage` feature).
 
 mod body;
 #[cfg(feature = "sabotage")]
@@ -62,51 +63,53 @@ use mutation::Mutation;
 use sim::Sim;
 use trace::Violation;
 
-/// How many seeds are tried, from `SIM_FROM` on, unless `SIM_SEEDS` says otherwise: where the brain is optimised, many.
+/// Number of seeds to run, starting at `SIM_FROM`, unless `SIM_SEEDS` overrides it. It is larger in the optimized
+/// build.
 const SEEDS: u64 = if cfg!(feature = "sabotage") { 10_000 } else { 60 };
-/// How many seeds are played more than once, to see that nothing but the seed makes the story.
-const STORIES: u64 = if cfg!(feature = "sabotage") { 40 } else { 10 };
-/// How often long work says how far it is.
-const TELL_EVERY: Duration = Duration::from_secs(10);
-/// Within so many seeds each mutation has to be seen.
+/// Number of seeds that are run twice to check that the seed alone determines the trace.
+const DETERMINISM_SEEDS: u64 = if cfg!(feature = "sabotage") { 40 } else { 10 };
+/// Interval between progress messages.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of seeds within which each mutation must be detected.
 const SEEDS_FOR_MUTATION: u64 = 20_000;
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
 fn run(seed: u64, mutation: Mutation, verbose: bool) -> (Sim, Result<(), Violation>) {
     let mut sim = Sim::new(setup::case(seed), mutation, verbose);
-    sim.trace.kept = number("SIM_LINES").map_or(trace::KEPT, |lines| lines as usize);
+    sim.trace.max_lines = env_number("SIM_LINES").map_or(trace::DEFAULT_MAX_LINES, |lines| lines as usize);
     let result = sim.run();
     (sim, result)
 }
 
-/// What a failed seed looks like.
-fn explain(seed: u64) -> String {
+/// Reruns a failed seed verbosely and formats its report.
+fn failure_report(seed: u64) -> String {
     let (sim, result) = run(seed, Mutation::None, true);
-    let what = result.err().map_or("(it did not fail again!)".into(), |v| format!("{} broken: {}", v.promise, v.what));
+    let summary =
+        result.err().map_or("(it did not fail again!)".into(), |v| format!("{} broken: {}", v.promise, v.message));
     let case = &sim.case;
     format!(
-        "seed {seed}: {what}\n\n{}\n\nsettings: {:?}\nfaults {:?}, weather {:?}, cut off {:?}, witness {:?}, stuck {:?}\n\
+        "seed {seed}: {summary}\n\n{}\n\nsettings: {:?}\nfaults {:?}, weather {:?}, cut off {:?}, witness {:?}, stuck {:?}\n\
          daemons: {}, rates {:?}, store without a quorum {:?}, links {:?}, {:?}\n\nrun it again: make sim SEED={seed}\n",
         sim.trace.text(),
         case.settings,
         case.faults,
-        case.weather,
-        case.cut_off,
-        case.peer_cut_off,
-        case.stuck,
+        case.outages,
+        case.isolation,
+        case.witness_partition,
+        case.replication_stall,
         case.members,
-        case.rates,
+        case.clock_rates,
         case.quorum_lost,
-        case.links,
-        case.troubles,
+        case.link_cuts,
+        case.store_faults,
     )
 }
 
-/// Everything that has to have happened at least once over all seeds.
-const MUST_HAPPEN: [&str; 115] = [
+/// The faults and transitions that must each occur at least once across all seeds.
+const REQUIRED_COVERAGE: [&str; 115] = [
     "a restore lost nothing",
     "a witness lied",
     "a witness that fell with its region",
@@ -226,58 +229,64 @@ const MUST_HAPPEN: [&str; 115] = [
 
 #[test]
 fn seeds_hold_the_promises() {
-    if let Some(seed) = number("SIM_SEED") {
+    if let Some(seed) = env_number("SIM_SEED") {
         let (sim, result) = run(seed, Mutation::None, true);
         println!("{}\n{:?}", sim.trace.text(), sim.trace.counts);
-        return assert_eq!(result, Ok(()), "{}", explain(seed));
+        return assert_eq!(result, Ok(()), "{}", failure_report(seed));
     }
-    let seeds = number("SIM_SEEDS").unwrap_or(SEEDS);
-    let first = number("SIM_FROM").unwrap_or(0);
+    let seeds = env_number("SIM_SEEDS").unwrap_or(SEEDS);
+    let first = env_number("SIM_FROM").unwrap_or(0);
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     let mut events = 0;
-    let mut broken: Vec<(u64, Violation)> = Vec::new();
+    let mut violations: Vec<(u64, Violation)> = Vec::new();
     for results in parallel(seeds, |index| {
         let seed = first + index;
         let (sim, result) = run(seed, Mutation::None, false);
         (seed, sim.trace.events, sim.trace.counts, result)
     }) {
-        let (seed, seen, kinds, result) = results;
-        broken.extend(result.err().map(|violation| (seed, violation)));
-        events += seen;
+        let (seed, event_count, kinds, result) = results;
+        violations.extend(result.err().map(|violation| (seed, violation)));
+        events += event_count;
         kinds.into_iter().for_each(|(kind, times)| *counts.entry(kind).or_default() += times);
     }
     println!("{seeds} seeds, {events} events, {counts:#?}");
-    if let Some((seed, _)) = broken.first() {
+    if let Some((seed, _)) = violations.first() {
         let list: Vec<String> =
-            broken.iter().map(|(seed, v)| format!("{seed}: {} {:.150}", v.promise, v.what)).collect();
-        panic!("{}\n{} of {seeds} seeds break a promise:\n{}", explain(*seed), broken.len(), list.join("\n"));
+            violations.iter().map(|(seed, v)| format!("{seed}: {} {:.150}", v.promise, v.message)).collect();
+        panic!(
+            "{}\n{} of {seeds} seeds break a promise:\n{}",
+            failure_report(*seed),
+            violations.len(),
+            list.join("\n")
+        );
     }
     if seeds >= 10_000 {
-        let never: Vec<&str> = MUST_HAPPEN.into_iter().filter(|kind| !counts.contains_key(kind)).collect();
-        assert!(never.is_empty(), "never happened in {seeds} seeds: {never:?}");
+        let uncovered: Vec<&str> = REQUIRED_COVERAGE.into_iter().filter(|kind| !counts.contains_key(kind)).collect();
+        assert!(uncovered.is_empty(), "never happened in {seeds} seeds: {uncovered:?}");
     }
 }
 
-/// Runs seeds on all processors, in shares; the results come in the order of the seeds.
+/// Runs `work` for each seed on all processors and returns the results in seed order.
 fn parallel<T: Send>(seeds: u64, work: impl Fn(u64) -> T + Sync) -> Vec<T> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
     let done = AtomicU64::new(0);
-    let told = Mutex::new(Instant::now());
-    let play = |seed: u64| {
+    let last_report = Mutex::new(Instant::now());
+    let run_seed = |seed: u64| {
         let result = (seed, work(seed));
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
-        if let Ok(mut told) = told.try_lock()
-            && told.elapsed() >= TELL_EVERY
+        if let Ok(mut last_report) = last_report.try_lock()
+            && last_report.elapsed() >= PROGRESS_INTERVAL
         {
-            *told = Instant::now();
+            *last_report = Instant::now();
             eprintln!("{done} of {seeds} played");
         }
         result
     };
     let mut results: Vec<(u64, T)> = std::thread::scope(|scope| {
-        let play = &play;
-        let shares = (0..threads)
-            .map(|share| scope.spawn(move || (share..seeds).step_by(threads as usize).map(play).collect::<Vec<_>>()));
+        let run_seed = &run_seed;
+        let shares = (0..threads).map(|share| {
+            scope.spawn(move || (share..seeds).step_by(threads as usize).map(run_seed).collect::<Vec<_>>())
+        });
         let handles: Vec<_> = shares.collect();
         handles.into_iter().flat_map(|handle| handle.join().expect("a share of the seeds")).collect()
     });
@@ -286,58 +295,62 @@ fn parallel<T: Send>(seeds: u64, work: impl Fn(u64) -> T + Sync) -> Vec<T> {
 }
 
 #[test]
-fn the_same_seed_is_the_same_story() {
-    for seed in 0..STORIES {
-        let (once, _) = run(seed, Mutation::None, false);
-        let (again, _) = run(seed, Mutation::None, true);
-        assert_eq!((once.trace.hash, once.trace.events), (again.trace.hash, again.trace.events), "seed {seed}");
-        assert_eq!(once.durable, again.durable, "seed {seed}");
+fn same_seed_gives_same_trace() {
+    for seed in 0..DETERMINISM_SEEDS {
+        let (first_run, _) = run(seed, Mutation::None, false);
+        let (second_run, _) = run(seed, Mutation::None, true);
+        assert_eq!(
+            (first_run.trace.hash, first_run.trace.events),
+            (second_run.trace.hash, second_run.trace.events),
+            "seed {seed}"
+        );
+        assert_eq!(first_run.durable, second_run.durable, "seed {seed}");
     }
     let hashes: std::collections::BTreeSet<u64> =
-        (0..STORIES).map(|seed| run(seed, Mutation::None, false).0.trace.hash).collect();
-    assert_eq!(hashes.len() as u64, STORIES, "other seeds are other stories");
+        (0..DETERMINISM_SEEDS).map(|seed| run(seed, Mutation::None, false).0.trace.hash).collect();
+    assert_eq!(hashes.len() as u64, DETERMINISM_SEEDS, "other seeds are other stories");
 }
 
-/// What a checkpoint leaves out would make another story.
+/// State that a checkpoint omits would change the trace.
 #[test]
-fn a_brain_made_of_its_checkpoint_goes_on_as_it_would_have() {
-    for seed in 0..STORIES {
-        let (once, _) = run(seed, Mutation::None, false);
+fn engine_restored_from_checkpoint_gives_same_trace() {
+    for seed in 0..DETERMINISM_SEEDS {
+        let (first_run, _) = run(seed, Mutation::None, false);
         let mut sim = Sim::new(setup::case(seed), Mutation::None, false);
-        sim.revived_each = Some(1 + seed % 7);
+        sim.checkpoint_interval = Some(1 + seed % 7);
         let result = sim.run();
         assert_eq!(result, Ok(()), "seed {seed}");
-        assert_eq!((once.trace.hash, once.trace.events), (sim.trace.hash, sim.trace.events), "seed {seed}");
-        assert_eq!(once.durable, sim.durable, "seed {seed}");
+        assert_eq!((first_run.trace.hash, first_run.trace.events), (sim.trace.hash, sim.trace.events), "seed {seed}");
+        assert_eq!(first_run.durable, sim.durable, "seed {seed}");
     }
 }
 
-/// The checks are checked: each way to break something around the brain is seen, as what it is.
+/// Tests the checker: each mutation around the engine must be detected as a violation of the expected promise.
 #[test]
 #[cfg_attr(not(feature = "sabotage"), ignore = "`make sim` plays it, with an optimised brain")]
-fn each_mutation_is_seen() {
-    let mut unseen = Vec::new();
+fn each_mutation_is_detected() {
+    let mut undetected = Vec::new();
     for results in parallel(Mutation::ALL.len() as u64, |index| {
         let (mutation, promises) = Mutation::ALL[index as usize];
-        let mut seen: Option<(u64, Violation)> = None;
+        let mut detection: Option<(u64, Violation)> = None;
         for seed in 0..SEEDS_FOR_MUTATION {
-            if !mutation.may_show(&setup::case(seed)) {
+            if !mutation.applies_to(&setup::case(seed)) {
                 continue;
             }
             if let (_, Err(violation)) = run(seed, mutation, false) {
-                seen = Some((seed, violation));
+                detection = Some((seed, violation));
                 break;
             }
         }
-        (mutation, promises, seen)
+        (mutation, promises, detection)
     }) {
-        let (mutation, promises, seen) = results;
-        let Some((seed, violation)) = seen else {
-            unseen.push(mutation);
+        let (mutation, promises, detection) = results;
+        let Some((seed, violation)) = detection else {
+            undetected.push(mutation);
             continue;
         };
-        println!("{mutation:?}: seed {seed}: {} {:.120}", violation.promise, violation.what);
+        println!("{mutation:?}: seed {seed}: {} {:.120}", violation.promise, violation.message);
         assert!(promises.contains(&violation.promise), "{mutation:?} was taken for {violation:?}");
     }
-    assert!(unseen.is_empty(), "not seen in {SEEDS_FOR_MUTATION} seeds: {unseen:?}");
+    assert!(undetected.is_empty(), "not seen in {SEEDS_FOR_MUTATION} seeds: {undetected:?}");
 }

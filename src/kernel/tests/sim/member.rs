@@ -1,5 +1,5 @@
-//! The body of one of several daemons: it campaigns, renews, appends, steps down. A double of the daemon's
-//! shell; the lease that it asks whether it may act is the real one.
+//! The test double of a cluster member's daemon shell: it campaigns, renews, appends and steps down. It uses the real
+//! `Lease` to decide if it may act.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -8,51 +8,51 @@ use failoverd_kernel::journal::adopt::next_term;
 use failoverd_kernel::journal::campaign::may_campaign;
 use failoverd_kernel::journal::lease::Lease;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Brain, Effect, Event, Resigned};
+use failoverd_kernel::{Effect, Engine, Event, StepDownReason};
 
-use crate::sim::{Sim, What};
-use crate::store::{Ask, Look, Request, Said, TTL};
+use crate::sim::{Sim, SimEvent};
+use crate::store::{LEASE_TTL_MS, Operation, Request, Response, Snapshot};
 use crate::trace::{Violation, ensure};
 
-/// A request that was not answered by then is sent again, or given up.
-const PATIENCE: Duration = Duration::from_millis(1_000);
-/// So often a member looks after its lease and its requests, by its own clock.
-const BEAT: u64 = 250;
-/// Without any answer for so long the store counts as out of reach.
-const OUT_OF_REACH: Duration = Duration::from_secs(5);
+/// Time after which an unanswered request is resent or abandoned.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// Interval, in milliseconds of the member's own clock, at which it services its lease and requests.
+const HEARTBEAT_MS: u64 = 250;
+/// Time without any response after which the store counts as unreachable.
+const STORE_UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
-/// What a member knows beside its brain.
+/// A member's state outside its engine.
 pub struct Shell {
     pub lease: Lease,
     grant: Option<(Term, u64)>,
-    /// The brain was told that it leads.
-    pub leads: bool,
-    /// What the brain wants, in its order, and waits for the journal.
-    wants: VecDeque<Effect>,
-    append: Option<(Ask, MonoTime)>,
-    asked: BTreeMap<u64, (Kind, MonoTime)>,
-    /// When the lease was known to be taken: a read that was sent after it has all of the journal.
-    taken: MonoTime,
-    answered: MonoTime,
-    began: MonoTime,
-    /// Since when it has known that nobody holds the lease.
+    /// True once the engine has been notified that it is the leader.
+    pub is_leader: bool,
+    /// The engine's effects, in order, that are waiting for a journal write.
+    pending_effects: VecDeque<Effect>,
+    append: Option<(Operation, MonoTime)>,
+    pending_requests: BTreeMap<u64, (RequestKind, MonoTime)>,
+    /// The time at which the lease was known to be acquired. A read sent after it returns the whole journal.
+    acquired_at: MonoTime,
+    last_response: MonoTime,
+    started_at: MonoTime,
+    /// The time since which the member has known that the lease is free.
     free_since: Option<MonoTime>,
-    /// What the brain was told of the store.
-    trouble: Option<String>,
-    /// Why the last look came to nothing.
+    /// The store error last reported to the engine.
+    store_error: Option<String>,
+    /// The reason that the last read could not prove the journal complete.
     unproven: Option<String>,
-    /// When a write last found it full.
-    full: Option<MonoTime>,
-    /// The last look allows a campaign.
-    is_whole: bool,
-    /// From before the look up to which it has all records.
-    caught_up: Option<MonoTime>,
-    /// Its term in the journal: a restored store counts its revisions again.
+    /// The time at which a write last found the store full.
+    full_at: Option<MonoTime>,
+    /// True if the last read proved the journal complete, which allows a campaign.
+    is_complete: bool,
+    /// The send time of the read up to which the member has all records.
+    caught_up_at: Option<MonoTime>,
+    /// The member's term in the journal. It can differ from the store's, because a restored store reuses revisions.
     term: Term,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum RequestKind {
     Campaign,
     Renew,
     Append { after: u64 },
@@ -63,74 +63,84 @@ enum Kind {
 impl Shell {
     pub fn new(now: MonoTime) -> Self {
         Self {
-            lease: Lease::new(Duration::from_millis(TTL)),
+            lease: Lease::new(Duration::from_millis(LEASE_TTL_MS)),
             grant: None,
-            leads: false,
-            wants: VecDeque::new(),
+            is_leader: false,
+            pending_effects: VecDeque::new(),
             append: None,
-            asked: BTreeMap::new(),
-            taken: now,
-            answered: now,
-            began: now,
+            pending_requests: BTreeMap::new(),
+            acquired_at: now,
+            last_response: now,
+            started_at: now,
             free_since: None,
-            trouble: None,
+            store_error: None,
             unproven: None,
-            full: None,
-            is_whole: false,
-            caught_up: None,
+            full_at: None,
+            is_complete: false,
+            caught_up_at: None,
             term: Term::default(),
         }
     }
 
     pub fn can_lead(&self) -> bool {
-        self.trouble.is_none() && self.unproven.is_none()
+        self.store_error.is_none() && self.unproven.is_none()
     }
 
-    /// Its connection broke.
+    /// Drops all pending requests after a broken connection.
     pub fn forget_requests(&mut self) {
-        self.asked.clear();
-        (self.free_since, self.is_whole) = (None, false);
+        self.pending_requests.clear();
+        (self.free_since, self.is_complete) = (None, false);
     }
 
-    /// Is nothing on its way to the journal?
-    fn is_quiet(&self) -> bool {
-        self.append.is_none() && !self.wants.iter().any(|effect| matches!(effect, Effect::Journal(_)))
+    /// Returns true if no journal write is pending.
+    fn has_no_pending_write(&self) -> bool {
+        self.append.is_none() && !self.pending_effects.iter().any(|effect| matches!(effect, Effect::Journal(_)))
     }
 
-    fn waits_for(&self, kind: Kind, now: MonoTime) -> bool {
-        self.asked.values().any(|(asked, sent)| *asked == kind && now.since(*sent) < PATIENCE)
+    fn is_awaiting(&self, kind: RequestKind, now: MonoTime) -> bool {
+        self.pending_requests
+            .values()
+            .any(|(pending_kind, sent)| *pending_kind == kind && now.since(*sent) < REQUEST_TIMEOUT)
     }
 
-    fn newest(&self, kind: Kind) -> Option<MonoTime> {
-        self.asked.values().filter(|(asked, _)| *asked == kind).map(|(_, sent)| *sent).max()
+    fn last_sent(&self, kind: RequestKind) -> Option<MonoTime> {
+        self.pending_requests.values().filter(|(pending_kind, _)| *pending_kind == kind).map(|(_, sent)| *sent).max()
     }
 }
 
 impl Sim {
     fn shell(&mut self) -> Option<&mut Shell> {
-        self.nodes[self.me].shell.as_mut()
+        self.nodes[self.current].shell.as_mut()
     }
 
-    /// A request leaves. It may be lost, late, or arrive twice.
-    pub fn ask(&mut self, ask: Ask) {
+    /// Sends a request to the store. It may be lost, delayed or duplicated.
+    pub fn send_request(&mut self, operation: Operation) {
         self.requests += 1;
-        let (number, now, node) = (self.requests, self.time().mono, self.me);
-        let kind = match &ask {
-            Ask::Campaign => Kind::Campaign,
-            Ask::Renew { .. } => Kind::Renew,
-            Ask::Append { after, .. } => Kind::Append { after: *after },
-            Ask::Read { .. } => Kind::Read,
-            Ask::Resign { .. } | Ask::PutBack { .. } | Ask::Vouch => Kind::Other,
+        let (number, now, node) = (self.requests, self.local_time().mono, self.current);
+        let kind = match &operation {
+            Operation::Campaign => RequestKind::Campaign,
+            Operation::Renew { .. } => RequestKind::Renew,
+            Operation::Append { after, .. } => RequestKind::Append { after: *after },
+            Operation::Read { .. } => RequestKind::Read,
+            Operation::Resign { .. } | Operation::RestoreRecords { .. } | Operation::WriteMarker => RequestKind::Other,
         };
-        let life = self.nodes[node].life;
+        let incarnation = self.nodes[node].incarnation;
         if let Some(shell) = self.shell() {
-            shell.asked.retain(|_, (_, sent)| now.since(*sent) < Duration::from_secs(30));
-            shell.asked.insert(number, (kind, now));
+            shell.pending_requests.retain(|_, (_, sent)| now.since(*sent) < Duration::from_secs(30));
+            shell.pending_requests.insert(number, (kind, now));
         }
         let has_grant = self.shell().is_some_and(|shell| shell.grant.is_some());
-        let says = self.case.troubles.is_some() && kind == if has_grant { Kind::Renew } else { Kind::Read };
-        let request = Request { number, life, node, sent: self.now, card: says.then(|| self.copy_of(node)), ask };
-        if self.case.links[node].iter().any(|link| link.to_store && link.is_cut(self.now)) {
+        let publishes_info =
+            self.case.store_faults.is_some() && kind == if has_grant { RequestKind::Renew } else { RequestKind::Read };
+        let request = Request {
+            number,
+            incarnation,
+            node,
+            sent_at: self.now,
+            record_count: publishes_info.then(|| self.local_record_count(node)),
+            operation,
+        };
+        if self.case.link_cuts[node].iter().any(|link| link.to_store && link.is_cut(self.now)) {
             return self.trace.count("link to the store cut");
         }
         let wait = self.store_latency();
@@ -139,338 +149,362 @@ impl Sim {
                 0 => return self.trace.count("request lost"),
                 1 => {
                     self.trace.count("request twice");
-                    let again = wait + self.rng.between(10, 12_000);
-                    self.after(again, What::Request(Box::new(request.clone())));
+                    let duplicate_wait = wait + self.rng.between(10, 12_000);
+                    self.schedule_after(duplicate_wait, SimEvent::Request(Box::new(request.clone())));
                 }
                 _ => {
                     self.trace.count("request late");
-                    let late = self.rng.between(500, 12_000);
-                    return self.after(late, What::Request(Box::new(request)));
+                    let delay = self.rng.between(500, 12_000);
+                    return self.schedule_after(delay, SimEvent::Request(Box::new(request)));
                 }
             }
         }
-        self.after(wait, What::Request(Box::new(request)));
+        self.schedule_after(wait, SimEvent::Request(Box::new(request)));
     }
 
     fn store_latency(&mut self) -> u64 {
         if self.rng.chance(self.faults.store) { self.rng.between(50, 900) } else { self.rng.between(2, 15) }
     }
 
-    /// A request arrives at the store, which takes it whole, and answers or not.
-    pub fn arrives(&mut self, request: &Request) -> Result<(), Violation> {
+    /// Handles a request at the store. The request is applied atomically, but its response may be lost.
+    pub fn handle_request(&mut self, request: &Request) -> Result<(), Violation> {
         if self.case.quorum_lost.iter().any(|(from, to)| (*from..*to).contains(&self.now)) {
             self.trace.count("store without a quorum");
             return Ok(());
         }
-        if request.sent < self.restored {
+        if request.sent_at < self.restored_at {
             return Ok(());
         }
-        if self.case.troubles.is_some() && matches!(request.ask, Ask::Append { .. }) {
+        if self.case.store_faults.is_some() && matches!(request.operation, Operation::Append { .. }) {
             self.snapshots.push(self.store.clone());
         }
         let node = request.node;
         let name = self.nodes[node].name;
-        let (said, new) = self.store.answer(self.now, name, request, &self.durable);
-        if matches!(said, Said::Taken { .. }) {
+        let (response, new_records) = self.store.execute(self.now, name, request, &self.durable);
+        if matches!(response, Response::Acquired { .. }) {
             self.trace.count("lease taken");
         }
-        let is_dull = match &said {
-            Said::Held { .. } | Said::Renewed => true,
-            Said::Records { records, .. } => records.is_empty(),
+        let is_routine = match &response {
+            Response::Held { .. } | Response::Renewed => true,
+            Response::Records { records, .. } => records.is_empty(),
             _ => false,
         };
-        self.trace.note(self.now, "store", || match is_dull {
+        self.trace.record(self.now, "store", || match is_routine {
             true => String::new(),
-            false => format!("{name} {:.160} => {:.60}", format!("{:?}", request.ask), format!("{said:?}")),
+            false => format!("{name} {:.160} => {:.60}", format!("{:?}", request.operation), format!("{response:?}")),
         });
-        self.stored(new)?;
-        if self.case.links[node].iter().any(|link| !link.to_store && link.is_cut(self.now)) {
+        self.commit_appended(new_records)?;
+        if self.case.link_cuts[node].iter().any(|link| !link.to_store && link.is_cut(self.now)) {
             self.trace.count("link from the store cut");
             return Ok(());
         }
         let wait = self.store_latency();
         if self.rng.chance(self.faults.store) {
             self.trace.count("answer of the store lost");
-            if matches!(said, Said::Appended) {
+            if matches!(response, Response::Appended) {
                 self.trace.count("append of unknown outcome");
             }
             return Ok(());
         }
-        self.after(wait, What::Response(request.life, request.number, Box::new(said)));
+        self.schedule_after(wait, SimEvent::Response(request.incarnation, request.number, Box::new(response)));
         Ok(())
     }
 
-    /// A member looks after its lease and its requests.
-    pub fn beat(&mut self, life: u64) -> Result<(), Violation> {
-        let wait = BEAT * 1_000 / self.nodes[self.me].clock.rate;
-        self.after(wait, What::Beat(life));
-        let now = self.time().mono;
-        let has_brain = self.nodes[self.me].brain.is_some();
-        let seq = self.nodes[self.me].check.shadow.seq;
-        let has_troubles = self.case.troubles.is_some();
-        if has_troubles && !has_brain && self.shell().is_some() {
+    /// Services the member's lease and pending requests.
+    pub fn heartbeat(&mut self, incarnation: u64) -> Result<(), Violation> {
+        let wait = HEARTBEAT_MS * 1_000 / self.nodes[self.current].clock.rate;
+        self.schedule_after(wait, SimEvent::Heartbeat(incarnation));
+        let now = self.local_time().mono;
+        let has_engine = self.nodes[self.current].engine.is_some();
+        let seq = self.nodes[self.current].checker.durable_ledger.seq;
+        let has_store_faults = self.case.store_faults.is_some();
+        if has_store_faults && !has_engine && self.shell().is_some() {
             let copy = self.durable[..seq as usize].to_vec();
-            return self.boots(&copy);
+            return self.boot_member(&copy);
         }
         let Some(shell) = self.shell() else { return Ok(()) };
-        if !has_brain {
-            if !shell.waits_for(Kind::Read, now) {
-                self.ask(Ask::Read { after: 0 });
+        if !has_engine {
+            if !shell.is_awaiting(RequestKind::Read, now) {
+                self.send_request(Operation::Read { after: 0 });
             }
             return Ok(());
         }
-        let is_full = shell.full.is_some_and(|at| now.since(at) < OUT_OF_REACH);
-        let trouble = match now.since(shell.answered) > OUT_OF_REACH {
+        let is_full = shell.full_at.is_some_and(|at| now.since(at) < STORE_UNREACHABLE_AFTER);
+        let store_error = match now.since(shell.last_response) > STORE_UNREACHABLE_AFTER {
             true => Some("no answer".to_owned()),
             false if is_full => Some(format!("it is full: {}", crate::troubles::REMEDY)),
             false => shell.unproven.clone(),
         };
-        if trouble != shell.trouble {
-            // The shell pages a further reason, the brain the first one.
-            if let (Some(_), Some(why)) = (std::mem::replace(&mut shell.trouble, trouble.clone()), &trouble) {
-                self.follow_advice(why);
+        if store_error != shell.store_error {
+            // The engine pages for the first error, and the shell pages for later ones.
+            if let (Some(_), Some(reason)) =
+                (std::mem::replace(&mut shell.store_error, store_error.clone()), &store_error)
+            {
+                self.follow_advice(reason);
             }
             self.trace.count("store out of reach");
-            self.feed(Event::StoreReached { trouble })?;
+            self.deliver_event(Event::StoreReached { trouble: store_error })?;
         }
         let Some(shell) = self.shell() else { return Ok(()) };
         let Some((_, lease)) = shell.grant else {
-            let due = |newest: Option<MonoTime>, every| newest.is_none_or(|sent| now.since(sent) >= every);
+            let due = |newest: Option<MonoTime>, interval| newest.is_none_or(|sent| now.since(sent) >= interval);
             let free_for = shell.free_since.map_or(Duration::ZERO, |since| now.since(since));
-            let ttl = Duration::from_millis(TTL);
-            let may = may_campaign(ttl, now.since(shell.began), free_for) && (shell.is_whole || !has_troubles);
-            let campaign = may && due(shell.newest(Kind::Campaign), PATIENCE);
-            let read = due(shell.newest(Kind::Read), Duration::from_millis(400));
-            if campaign && !self.yields() {
-                self.ask(Ask::Campaign);
+            let ttl = Duration::from_millis(LEASE_TTL_MS);
+            let is_eligible =
+                may_campaign(ttl, now.since(shell.started_at), free_for) && (shell.is_complete || !has_store_faults);
+            let campaign = is_eligible && due(shell.last_sent(RequestKind::Campaign), REQUEST_TIMEOUT);
+            let read = due(shell.last_sent(RequestKind::Read), Duration::from_millis(400));
+            if campaign && !self.should_yield() {
+                self.send_request(Operation::Campaign);
             }
             if read {
-                self.ask(Ask::Read { after: seq });
+                self.send_request(Operation::Read { after: seq });
             }
             return Ok(());
         };
-        if let Err(why) = shell.lease.may_act(now) {
-            return self.step_down(&why.to_string());
+        if let Err(reason) = shell.lease.may_act(now) {
+            return self.step_down(&reason.to_string());
         }
-        let again = shell.append.as_ref().filter(|(_, sent)| now.since(*sent) >= PATIENCE).map(|(ask, _)| ask.clone());
-        let renew = shell.newest(Kind::Renew).is_none_or(|sent| now.since(sent) >= shell.lease.renewal_interval());
-        let waits = (!shell.leads || (has_troubles && renew)) && !shell.waits_for(Kind::Read, now);
+        let resend = shell
+            .append
+            .as_ref()
+            .filter(|(_, sent)| now.since(*sent) >= REQUEST_TIMEOUT)
+            .map(|(operation, _)| operation.clone());
+        let renew =
+            shell.last_sent(RequestKind::Renew).is_none_or(|sent| now.since(sent) >= shell.lease.renewal_interval());
+        let needs_read =
+            (!shell.is_leader || (has_store_faults && renew)) && !shell.is_awaiting(RequestKind::Read, now);
         if renew {
-            self.ask(Ask::Renew { lease });
+            self.send_request(Operation::Renew { lease });
         }
-        if waits {
-            self.ask(Ask::Read { after: seq });
+        if needs_read {
+            self.send_request(Operation::Read { after: seq });
         }
-        if let Some(ask) = again {
+        if let Some(operation) = resend {
             self.trace.count("append sent again");
             if let Some((_, sent)) = self.shell().and_then(|shell| shell.append.as_mut()) {
                 *sent = now;
             }
-            self.ask(ask);
+            self.send_request(operation);
         }
         Ok(())
     }
 
-    /// An answer of the store.
-    pub fn hears(&mut self, number: u64, said: Said) -> Result<(), Violation> {
-        let now = self.time().mono;
-        let Some(shell) = self.nodes[self.me].shell.as_mut() else { return Ok(()) };
-        let Some((kind, sent)) = shell.asked.remove(&number) else { return Ok(()) };
-        shell.answered = now;
-        match &said {
-            Said::Held { .. } | Said::Records { look: Look { leader: Some(_), .. }, .. } => shell.free_since = None,
-            Said::Records { .. } => drop(shell.free_since.get_or_insert(now)),
+    /// Handles a response from the store.
+    pub fn handle_response(&mut self, number: u64, response: Response) -> Result<(), Violation> {
+        let now = self.local_time().mono;
+        let Some(shell) = self.nodes[self.current].shell.as_mut() else { return Ok(()) };
+        let Some((kind, sent)) = shell.pending_requests.remove(&number) else { return Ok(()) };
+        shell.last_response = now;
+        match &response {
+            Response::Held { .. } | Response::Records { snapshot: Snapshot { leader: Some(_), .. }, .. } => {
+                shell.free_since = None
+            }
+            Response::Records { .. } => drop(shell.free_since.get_or_insert(now)),
             _ => {}
         }
-        match said {
-            Said::Taken { term, lease } if shell.grant.is_none() => {
-                shell.lease.taken(term, sent);
+        match response {
+            Response::Acquired { term, lease } if shell.grant.is_none() => {
+                shell.lease.on_acquired(term, sent);
                 shell.grant = Some((term, lease));
-                shell.taken = now;
-                let seq = self.nodes[self.me].check.shadow.seq;
-                self.ask(Ask::Read { after: seq });
+                shell.acquired_at = now;
+                let seq = self.nodes[self.current].checker.durable_ledger.seq;
+                self.send_request(Operation::Read { after: seq });
             }
-            // A second campaign, which was overtaken: nobody renews it.
-            Said::Taken { .. } | Said::Done => {}
-            Said::Full => {
-                shell.full = Some(now);
+            // A superseded second campaign won a lease. That lease is never renewed.
+            Response::Acquired { .. } | Response::Done => {}
+            Response::Full => {
+                shell.full_at = Some(now);
                 self.trace.count("store full");
                 self.resign();
                 return self.step_down(&format!("it is full: {}", crate::troubles::REMEDY));
             }
-            Said::Held { by } => return self.feed(Event::Follows { leader: Some(by.into()) }),
-            Said::Renewed => {
+            Response::Held { by } => return self.deliver_event(Event::Follows { leader: Some(by.into()) }),
+            Response::Renewed => {
                 if let Some((term, _)) = shell.grant {
-                    shell.lease.renewed(term, sent);
+                    shell.lease.on_renewed(term, sent);
                 }
             }
-            Said::NoSuchLease if shell.grant.is_some() && kind == Kind::Renew => {
+            Response::NoSuchLease if shell.grant.is_some() && kind == RequestKind::Renew => {
                 return self.step_down("no such lease");
             }
-            Said::NoSuchLease => {}
-            Said::Appended => {
-                // An answer to what was sent twice may come when the next append is out already.
-                let is_out = matches!(&shell.append, Some((Ask::Append { after, .. }, _)) if kind == Kind::Append { after: *after });
-                return if is_out { self.appended() } else { Ok(()) };
+            Response::NoSuchLease => {}
+            Response::Appended => {
+                // The response to a duplicated append may arrive after the next append was sent.
+                let is_pending = matches!(&shell.append, Some((Operation::Append { after, .. }, _)) if kind == RequestKind::Append { after: *after });
+                return if is_pending { self.on_appended() } else { Ok(()) };
             }
-            Said::Overtaken if shell.append.is_some() => return self.step_down("the journal was written by another"),
-            Said::Overtaken => {}
-            Said::Records { records, look } => return self.reads(records, &look, sent),
+            Response::CompareFailed if shell.append.is_some() => {
+                return self.step_down("the journal was written by another");
+            }
+            Response::CompareFailed => {}
+            Response::Records { records, snapshot } => return self.on_journal_read(records, &snapshot, sent),
         }
         Ok(())
     }
 
-    fn appended(&mut self) -> Result<(), Violation> {
+    fn on_appended(&mut self) -> Result<(), Violation> {
         let Some(shell) = self.shell() else { return Ok(()) };
-        let Some((Ask::Append { records, .. }, _)) = shell.append.take() else { return Ok(()) };
+        let Some((Operation::Append { records, .. }, _)) = shell.append.take() else { return Ok(()) };
         for record in &records {
-            self.nodes[self.me].check.durable(record)?;
+            self.nodes[self.current].checker.on_durable(record)?;
         }
-        if self.now < crate::setup::CHAOS && self.rng.chance(self.faults.crash / 4) {
+        if self.now < crate::setup::FAULTS_END_MS && self.rng.chance(self.faults.crash / 4) {
             self.crash("crash after an append");
             return Ok(());
         }
-        self.pump()?;
-        if self.calm { self.end_pause() } else { Ok(()) }
+        self.drain_effects()?;
+        if self.faults_stopped { self.end_pause() } else { Ok(()) }
     }
 
-    /// The journal as it is, or what of it is new.
-    fn reads(&mut self, records: Vec<Record>, look: &Look, sent: MonoTime) -> Result<(), Violation> {
-        let (now, has_troubles) = (self.time(), self.case.troubles.is_some());
-        if self.nodes[self.me].brain.is_none() {
-            return self.boots(&records);
+    /// Handles the result of a journal read, which holds the whole journal or its new records.
+    fn on_journal_read(&mut self, records: Vec<Record>, snapshot: &Snapshot, sent: MonoTime) -> Result<(), Violation> {
+        let (now, has_store_faults) = (self.local_time(), self.case.store_faults.is_some());
+        if self.nodes[self.current].engine.is_none() {
+            return self.boot_member(&records);
         }
-        let is_restored = self.sees_restore(look);
-        let node = &mut self.nodes[self.me];
-        let known = node.check.shadow.seq;
+        let is_restored = self.detects_restore(snapshot);
+        let node = &mut self.nodes[self.current];
+        let known_seq = node.checker.durable_ledger.seq;
         let Some(shell) = node.shell.as_mut() else { return Ok(()) };
-        if shell.grant.is_some() && (look.end < look.after || (is_restored && !shell.leads)) {
+        if shell.grant.is_some() && (snapshot.end < snapshot.after || (is_restored && !shell.is_leader)) {
             self.resign();
             return self.step_down("the store was set back");
         }
-        if shell.leads {
-            if is_restored && look.leader == Some(node.name) && shell.lease.may_act(now.mono).is_ok() {
-                self.ask(Ask::Vouch);
+        if shell.is_leader {
+            if is_restored && snapshot.leader == Some(node.name) && shell.lease.may_act(now.mono).is_ok() {
+                self.send_request(Operation::WriteMarker);
             }
             return Ok(());
         }
         let leaderless = shell.free_since.map_or(Duration::ZERO, |since| now.mono.since(since));
-        let within = shell.caught_up.replace(sent).filter(|_| has_troubles).map(|at| now.mono.since(at));
-        let records: Vec<Record> = records.into_iter().filter(|record| record.seq > known).collect();
-        // All of the journal as it is now: nobody else has appended since the lease was taken.
+        let max_age = shell.caught_up_at.replace(sent).filter(|_| has_store_faults).map(|at| now.mono.since(at));
+        let records: Vec<Record> = records.into_iter().filter(|record| record.seq > known_seq).collect();
+        // This read has the whole journal, since no other member can have appended after the lease was acquired.
         let term = shell.grant.map(|(term, _)| term).filter(|_| shell.lease.may_act(now.mono).is_ok());
-        let takes_over = term.filter(|_| sent >= shell.taken);
+        let takes_over = term.filter(|_| sent >= shell.acquired_at);
         if !records.is_empty() {
-            self.nodes[self.me].check.replicated(now, &records, within)?;
-            self.feed(Event::Replicated { records, within })?;
-            self.is_as_the_journal()?;
+            self.nodes[self.current].checker.on_replicated(now, &records, max_age)?;
+            self.deliver_event(Event::Replicated { records, within: max_age })?;
+            self.check_ledger_if_idle()?;
         }
         let Some(term) = takes_over else {
-            let whole = if has_troubles && look.leader.is_none() { self.is_whole(look, leaderless) } else { Ok(false) };
+            let completeness = if has_store_faults && snapshot.leader.is_none() {
+                self.check_journal_complete(snapshot, leaderless)
+            } else {
+                Ok(false)
+            };
             if let Some(shell) = self.shell() {
-                (shell.is_whole, shell.unproven) = (whole == Ok(true), whole.err());
+                (shell.is_complete, shell.unproven) = (completeness == Ok(true), completeness.err());
             }
-            return self.feed(Event::Follows { leader: look.leader.map(Into::into) });
+            return self.deliver_event(Event::Follows { leader: snapshot.leader.map(Into::into) });
         };
-        let term = term.max(next_term(&self.nodes[self.me].check.shadow));
+        let term = term.max(next_term(&self.nodes[self.current].checker.durable_ledger));
         if let Some(shell) = self.shell() {
-            (shell.leads, shell.term) = (true, term);
+            (shell.is_leader, shell.term) = (true, term);
         }
         self.trace.count("took over");
-        self.nodes[self.me].check.leads(now);
-        self.feed(Event::Leads { term })?;
+        self.nodes[self.current].checker.on_elected(now);
+        self.deliver_event(Event::Leads { term })?;
         self.end_pause()
     }
 
-    /// A new life begins with all of the journal, and follows.
-    fn boots(&mut self, records: &[Record]) -> Result<(), Violation> {
-        let now = self.time();
-        let settings = self.mutation.settings(self.nodes[self.me].settings.clone());
-        let brain = Brain::new(settings, records, now);
-        let mut brain = brain.map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
-        brain.join();
-        let (life, name) = (self.nodes[self.me].life, self.nodes[self.me].name);
-        self.trace.note(self.now, "begin", || format!("{name}, life {life}, follows from record {}", records.len()));
-        let node = &mut self.nodes[self.me];
-        node.check.reads(records)?;
-        node.check.begins(now);
-        let effects = brain.begin(now, "sim");
-        node.brain = Some(brain);
-        self.wants(effects)?;
-        self.feed(Event::JournalReadable { format: self.case.format })
+    /// Starts a new incarnation as a follower, from the whole journal.
+    fn boot_member(&mut self, records: &[Record]) -> Result<(), Violation> {
+        let now = self.local_time();
+        let settings = self.mutation.mutate_settings(self.nodes[self.current].settings.clone());
+        let engine = Engine::new(settings, records, now);
+        let mut engine = engine.map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
+        engine.join();
+        let (incarnation, name) = (self.nodes[self.current].incarnation, self.nodes[self.current].name);
+        self.trace
+            .record(self.now, "begin", || format!("{name}, life {incarnation}, follows from record {}", records.len()));
+        let node = &mut self.nodes[self.current];
+        node.checker.load_journal(records)?;
+        node.checker.on_start(now);
+        let effects = engine.begin(now, "sim");
+        node.engine = Some(engine);
+        self.enqueue_effects(effects)?;
+        self.deliver_event(Event::JournalReadable { format: self.case.journal_format })
     }
 
-    /// What the brain wants is done in its order, each after what stands before it is durable (S2).
-    pub fn wants(&mut self, effects: Vec<Effect>) -> Result<(), Violation> {
+    /// Queues the engine's effects. Each is executed in order, once the records before it are durable (S2).
+    pub fn enqueue_effects(&mut self, effects: Vec<Effect>) -> Result<(), Violation> {
         if let Some(shell) = self.shell() {
-            shell.wants.extend(effects);
+            shell.pending_effects.extend(effects);
         }
-        self.pump()
+        self.drain_effects()
     }
 
-    fn pump(&mut self) -> Result<(), Violation> {
-        let life = self.nodes[self.me].life;
-        while self.nodes[self.me].life == life {
-            let (after, now) = (self.nodes[self.me].check.shadow.seq, self.time().mono);
+    fn drain_effects(&mut self) -> Result<(), Violation> {
+        let incarnation = self.nodes[self.current].incarnation;
+        while self.nodes[self.current].incarnation == incarnation {
+            let (after, now) = (self.nodes[self.current].checker.durable_ledger.seq, self.local_time().mono);
             let Some(shell) = self.shell() else { return Ok(()) };
             if shell.append.is_some() {
                 return Ok(());
             }
-            let Some(effect) = shell.wants.pop_front() else { break };
-            let outside = matches!(effect, Effect::Journal(_) | Effect::Call(_));
+            let Some(effect) = shell.pending_effects.pop_front() else { break };
+            let is_external = matches!(effect, Effect::Journal(_) | Effect::Call(_));
             if let Effect::Journal(records) = effect {
                 let Some((term, _)) = shell.grant else {
                     return Err(Violation::new("S3", "one that does not lead writes".to_owned()));
                 };
-                let ask = Ask::Append { term, after, records };
-                shell.append = Some((ask.clone(), now));
-                self.ask(ask);
+                let operation = Operation::Append { term, after, records };
+                shell.append = Some((operation.clone(), now));
+                self.send_request(operation);
             } else {
-                self.carry_out_one(effect)?;
+                self.dispatch_one(effect)?;
             }
-            if outside && self.now < crate::setup::CHAOS && self.rng.chance(self.faults.crash / 4) {
+            if is_external && self.now < crate::setup::FAULTS_END_MS && self.rng.chance(self.faults.crash / 4) {
                 self.crash("crash between effects");
             }
         }
-        self.is_as_the_journal()
+        self.check_ledger_if_idle()
     }
 
-    /// Where nothing is on its way, the brain believes what is durable.
-    fn is_as_the_journal(&self) -> Result<(), Violation> {
-        let node = &self.nodes[self.me];
-        match (&node.brain, &node.shell) {
-            (Some(brain), Some(shell)) if shell.is_quiet() => node.check.quiet(brain.ledger()),
+    /// Checks that the engine's ledger equals the durable one if no write is pending.
+    fn check_ledger_if_idle(&self) -> Result<(), Violation> {
+        let node = &self.nodes[self.current];
+        match (&node.engine, &node.shell) {
+            (Some(engine), Some(shell)) if shell.has_no_pending_write() => {
+                node.checker.check_ledger_matches(engine.ledger())
+            }
             _ => Ok(()),
         }
     }
 
-    /// It leads no more.
-    pub fn step_down(&mut self, why: &str) -> Result<(), Violation> {
-        let now = self.time();
-        let name = self.nodes[self.me].name;
-        let node = &mut self.nodes[self.me];
-        let (Some(shell), Some(brain)) = (node.shell.as_mut(), node.brain.as_mut()) else { return Ok(()) };
-        shell.lease.lost();
+    /// Gives up leadership.
+    pub fn step_down(&mut self, reason: &str) -> Result<(), Violation> {
+        let now = self.local_time();
+        let name = self.nodes[self.current].name;
+        let node = &mut self.nodes[self.current];
+        let (Some(shell), Some(engine)) = (node.shell.as_mut(), node.engine.as_mut()) else { return Ok(()) };
+        shell.lease.on_lost();
         shell.grant = None;
-        shell.wants.clear();
+        shell.pending_effects.clear();
         shell.append = None;
-        if !std::mem::replace(&mut shell.leads, false) {
+        if !std::mem::replace(&mut shell.is_leader, false) {
             return Ok(());
         }
-        let effects = brain.step_down(now, node.check.shadow.clone(), &Resigned::Lost { why: why.to_owned() });
-        node.check.steps_down(now);
-        self.trace.note(self.now, "steps down", || format!("{name}: {why}"));
+        let effects = engine.step_down(
+            now,
+            node.checker.durable_ledger.clone(),
+            &StepDownReason::Lost { why: reason.to_owned() },
+        );
+        node.checker.on_step_down(now);
+        self.trace.record(self.now, "steps down", || format!("{name}: {reason}"));
         self.trace.count("stepped down");
         for effect in effects {
             ensure(!matches!(effect, Effect::Journal(_) | Effect::Call(_)), "S3", || {
                 format!("{name} steps down, and wants {effect:?}")
             })?;
-            self.carry_out_one(effect)?;
+            self.dispatch_one(effect)?;
         }
-        self.is_as_the_journal()
+        self.check_ledger_if_idle()
     }
 
-    /// At no time two members may act (S3), and whoever may, holds the key of the store.
+    /// Checks that at most one member may act at any time (S3), and that this member holds the store's leader key.
     pub fn check_leaders(&mut self) -> Result<(), Violation> {
         let mut acting = None;
         for node in &self.nodes {
@@ -481,26 +515,27 @@ impl Sim {
             }
         }
         // A leader learns of a restore with its next renewal.
-        let is_restored = self.restored > 0 && self.now < self.restored + TTL;
+        let is_restored = self.restored_at > 0 && self.now < self.restored_at + LEASE_TTL_MS;
         let Some((name, term)) = acting.filter(|_| !is_restored) else { return Ok(()) };
-        let held = self.store.holder(self.now);
-        ensure(held.is_some_and(|held| held.term == term), "S3", || {
-            format!("{name} may act in term {term}, and the store says {held:?}")
+        let holder = self.store.holder(self.now);
+        ensure(holder.is_some_and(|holder| holder.term == term), "S3", || {
+            format!("{name} may act in term {term}, and the store says {holder:?}")
         })
     }
 
-    /// The lease of this member at a call: `None` where it is the only daemon.
-    pub fn lease_holds(&mut self) -> Option<Result<Term, String>> {
-        let now = self.time().mono;
+    /// Returns this member's term if its lease allows a call, or the reason that it does not. Returns `None` for a
+    /// single daemon.
+    pub fn lease_status(&mut self) -> Option<Result<Term, String>> {
+        let now = self.local_time().mono;
         let shell = self.shell()?;
-        Some(shell.lease.may_act(now).map(|_| shell.term).map_err(|why| why.to_string()))
+        Some(shell.lease.may_act(now).map(|_| shell.term).map_err(|reason| reason.to_string()))
     }
 
-    /// It goes: gives back what it holds.
+    /// Releases the lease, if this member holds it.
     pub fn resign(&mut self) {
         if let Some((term, _)) = self.shell().and_then(|shell| shell.grant) {
             self.trace.count("resigned");
-            self.ask(Ask::Resign { term });
+            self.send_request(Operation::Resign { term });
         }
     }
 }

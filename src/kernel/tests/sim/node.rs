@@ -1,85 +1,85 @@
-//! One daemon of the simulated world: its clocks, its life, its brain, and what checks it.
+//! One simulated daemon: its clocks, incarnation, engine and checker.
 
 use std::collections::BTreeMap;
 
-use failoverd_kernel::Brain;
+use failoverd_kernel::Engine;
 use failoverd_kernel::model::*;
 
 use crate::check::Checker;
 use crate::member::Shell;
 
 /// 2026-01-05T00:00:00Z
-const START: i64 = 1_767_571_200_000;
+const START_WALL_MS: i64 = 1_767_571_200_000;
 
-/// How a daemon's clocks stand to the world's.
+/// A daemon's clocks relative to simulation time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// How fast its clocks run, in thousandths.
+    /// The clock rate, in thousandths.
     pub rate: u64,
-    /// How much longer than the world its machine has been up, in milliseconds.
-    pub ahead: u64,
-    /// How far its wall clock is set forward, in milliseconds.
-    pub set: i64,
+    /// The host's uptime at the start of the simulation, in milliseconds.
+    pub uptime_offset: u64,
+    /// The offset of the wall clock, in milliseconds. Positive is forward.
+    pub wall_offset: i64,
 }
 
 impl Clock {
-    /// Its monotonic clock at a time of the world.
+    /// Returns the monotonic time at the simulation time `at`.
     pub fn mono(&self, at: u64) -> MonoTime {
-        MonoTime((at + self.ahead) * 1_000 * self.rate)
+        MonoTime((at + self.uptime_offset) * 1_000 * self.rate)
     }
 
-    /// The first millisecond of the world at which its monotonic clock is there.
-    pub fn world(&self, at: MonoTime) -> u64 {
-        at.0.div_ceil(1_000 * self.rate).saturating_sub(self.ahead)
+    /// Returns the first simulation millisecond at which the monotonic clock has reached `at`.
+    pub fn to_sim_time(&self, at: MonoTime) -> u64 {
+        at.0.div_ceil(1_000 * self.rate).saturating_sub(self.uptime_offset)
     }
 
     pub fn now(&self, at: u64) -> Now {
-        let run = (at * self.rate / 1_000) as i64;
-        Now { mono: self.mono(at), wall: WallTime(START + run + self.set) }
+        let elapsed_ms = (at * self.rate / 1_000) as i64;
+        Now { mono: self.mono(at), wall: WallTime(START_WALL_MS + elapsed_ms + self.wall_offset) }
     }
 }
 
 pub struct Node {
     pub name: &'static str,
     pub clock: Clock,
-    pub brain: Option<Brain>,
-    /// Unique among all lives of all daemons.
-    pub life: u64,
-    pub check: Checker,
-    /// The settings of its next life.
+    pub engine: Option<Engine>,
+    /// The incarnation number, unique across all daemons.
+    pub incarnation: u64,
+    pub checker: Checker,
+    /// The settings for the next incarnation.
     pub settings: Settings,
-    /// What a reload loads.
-    pub other: Settings,
-    /// What was last said of each probe, for the trace.
-    pub said: BTreeMap<String, Health>,
-    /// It stands still (SIGSTOP) until then.
+    /// The settings that a reload loads.
+    pub reload_settings: Settings,
+    /// The last traced health of each probe.
+    pub traced_health: BTreeMap<String, Health>,
+    /// The time until which the process is frozen (SIGSTOP).
     pub frozen_until: Option<u64>,
-    /// The disk takes nothing until then.
+    /// The time until which the disk is full.
     pub full_until: u64,
-    /// Where it is one of several.
+    /// The member state, if the daemon is part of a cluster.
     pub shell: Option<Shell>,
 }
 
 impl Node {
-    pub fn new(name: &'static str, clock: Clock, settings: &Settings, other: &Settings) -> Self {
-        let named = |settings: &Settings| Settings { name: name.into(), ..settings.clone() };
+    pub fn new(name: &'static str, clock: Clock, settings: &Settings, reload_settings: &Settings) -> Self {
+        let with_name = |settings: &Settings| Settings { name: name.into(), ..settings.clone() };
         Self {
             name,
             clock,
-            brain: None,
-            life: 0,
-            check: Checker::new(named(settings)),
-            settings: named(settings),
-            other: named(other),
-            said: BTreeMap::new(),
+            engine: None,
+            incarnation: 0,
+            checker: Checker::new(with_name(settings)),
+            settings: with_name(settings),
+            reload_settings: with_name(reload_settings),
+            traced_health: BTreeMap::new(),
             frozen_until: None,
             full_until: 0,
             shell: None,
         }
     }
 
-    /// Does it decide: alone, or as the one of several that leads?
-    pub fn decides(&self) -> bool {
-        self.brain.is_some() && self.shell.as_ref().is_none_or(|shell| shell.leads)
+    /// Returns true if the daemon makes decisions: it is running, and is either the only daemon or the leader.
+    pub fn is_deciding(&self) -> bool {
+        self.engine.is_some() && self.shell.as_ref().is_none_or(|shell| shell.is_leader)
     }
 }

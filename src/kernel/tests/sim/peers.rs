@@ -1,4 +1,4 @@
-//! What is seen: our own attempts and the witnesses' votes, and what goes wrong on the way.
+//! Simulated probe attempts and witness votes, with their faults.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,81 +6,82 @@ use std::time::Duration;
 use failoverd_kernel::Event;
 use failoverd_kernel::model::*;
 
-use crate::setup::{ANCHOR, INTERVAL, PRIMARY, Peer, STANDBY};
-use crate::sim::{Sim, What};
+use crate::setup::{ANCHOR, PRIMARY_PROBES, PROBE_INTERVAL_MS, Peer, STANDBY};
+use crate::sim::{Sim, SimEvent};
 
-/// A witness with a hysteresis of two.
+/// A witness that votes Down after two consecutive failures.
 pub struct PeerState {
     peer: Peer,
-    seen: BTreeMap<&'static str, (u32, Option<u64>)>,
+    failures: BTreeMap<&'static str, (u32, Option<u64>)>,
 }
 
 impl PeerState {
     pub fn new(peer: Peer) -> Self {
-        Self { peer, seen: BTreeMap::new() }
+        Self { peer, failures: BTreeMap::new() }
     }
 }
 
-/// As whom the standby follows.
+/// Returns the standby's replication identity.
 fn follower() -> Follower {
     Follower { name: Some("standby".into()), slot: None }
 }
 
 impl Sim {
-    /// How far the standby really is behind. It falls behind by a second a second.
+    /// Returns the standby's actual lag. While replication is stuck, the lag grows by one second per second.
     pub fn true_lag(&self, at: u64) -> u64 {
-        match self.case.stuck {
+        match self.case.replication_stall {
             Some((from, to)) if (from..to).contains(&at) => 100 + at - from,
             _ => 100,
         }
     }
 
-    /// What is really lost where the primary fell at that time.
-    pub fn true_loss(&self, fell: u64) -> u64 {
-        let waited = self.case.synchronous_until.is_some_and(|until| fell < until);
-        if waited { 0 } else { self.true_lag(fell) }
+    /// Returns the actual data loss if the primary failed at `failed_at`.
+    pub fn true_loss(&self, failed_at: u64) -> u64 {
+        let was_synchronous = self.case.synchronous_until.is_some_and(|until| failed_at < until);
+        if was_synchronous { 0 } else { self.true_lag(failed_at) }
     }
 
-    /// What the primary says of its commits. They hang while the replication stands still.
-    fn commits_wait(&self) -> Option<bool> {
-        let stuck = self.case.stuck.is_some_and(|(from, to)| (from..to).contains(&self.now));
+    /// Returns the primary's `synchronous` fact. It is `None` while commits hang because replication is stuck.
+    fn synchronous_fact(&self) -> Option<bool> {
+        let stuck = self.case.replication_stall.is_some_and(|(from, to)| (from..to).contains(&self.now));
         match self.case.synchronous_until {
             Some(until) if self.now < until => (!stuck).then_some(true),
             _ => Some(false),
         }
     }
 
-    /// How far the log of the database is: it writes a byte each millisecond, but for commits that hang.
-    fn written(&self, at: u64) -> u64 {
-        let waits = self.case.synchronous_until.is_some_and(|until| at < until);
-        match self.case.stuck {
-            Some((from, to)) if waits && (from..to).contains(&at) => from,
+    /// Returns the primary's log offset. The primary writes one byte per millisecond, except while commits hang.
+    fn primary_offset(&self, at: u64) -> u64 {
+        let is_synchronous = self.case.synchronous_until.is_some_and(|until| at < until);
+        match self.case.replication_stall {
+            Some((from, to)) if is_synchronous && (from..to).contains(&at) => from,
             _ => at,
         }
     }
 
-    /// How much of it the standby has.
-    fn received(&self) -> u64 {
-        let last = self.case.weather.down_since(self.now).unwrap_or(self.now);
-        self.written(last).min(last.saturating_sub(self.true_lag(last)))
+    /// Returns the log offset that the standby has received.
+    fn standby_offset(&self) -> u64 {
+        let last = self.case.outages.down_since(self.now).unwrap_or(self.now);
+        self.primary_offset(last).min(last.saturating_sub(self.true_lag(last)))
     }
 
-    fn sees(&self, probe: &str) -> Observation {
-        let cut_off = self.me == 0 && self.case.cut_off.is_some_and(|(from, to)| (from..to).contains(&self.now));
+    fn observe_probe(&self, probe: &str) -> Observation {
+        let is_isolated =
+            self.current == 0 && self.case.isolation.is_some_and(|(from, to)| (from..to).contains(&self.now));
         let up = match probe {
             ANCHOR | STANDBY => true,
             _ => self.case.is_up(probe, self.now),
         };
-        if (cut_off && probe != STANDBY) || !up {
+        if (is_isolated && probe != STANDBY) || !up {
             return Observation::down(CauseKind::Timeout, "");
         }
         let facts = match probe {
-            STANDBY => self.standby_says(),
+            STANDBY => self.standby_facts(),
             "db" => Facts {
                 role: Some(Role::Primary),
-                synchronous: self.commits_wait(),
-                offset: self.case.tells_logs.then(|| self.written(self.now)),
-                waits_for: if self.commits_wait() == Some(true) { vec![follower()] } else { Vec::new() },
+                synchronous: self.synchronous_fact(),
+                offset: self.case.reports_offsets.then(|| self.primary_offset(self.now)),
+                waits_for: if self.synchronous_fact() == Some(true) { vec![follower()] } else { Vec::new() },
                 ..Facts::default()
             },
             _ => return Observation::up(Duration::from_millis(5)),
@@ -88,8 +89,8 @@ impl Sim {
         Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
     }
 
-    fn standby_says(&self) -> Facts {
-        let lag = match self.case.weather.down_since(self.now) {
+    fn standby_facts(&self) -> Facts {
+        let lag = match self.case.outages.down_since(self.now) {
             None => Some(self.true_lag(self.now)),
             Some(_) if self.case.standby_lies => Some(0),
             Some(_) => None,
@@ -100,31 +101,31 @@ impl Sim {
             streaming: Some(lag.is_some()),
             lag,
             follower: Some(follower()),
-            offset: self.case.tells_logs.then(|| self.received()),
+            offset: self.case.reports_offsets.then(|| self.standby_offset()),
             ..Facts::default()
         }
     }
 
-    pub fn attempt_on_schedule(&mut self, probe: &ProbeName) {
-        let wait = INTERVAL - 100 + self.rng.below(101);
-        self.after(wait, What::Attempt(self.me, probe.clone()));
-        self.attempt(probe);
+    pub fn run_scheduled_probe(&mut self, probe: &ProbeName) {
+        let wait = PROBE_INTERVAL_MS - 100 + self.rng.below(101);
+        self.schedule_after(wait, SimEvent::Probe(self.current, probe.clone()));
+        self.run_probe(probe);
     }
 
     fn is_silent(&self) -> bool {
-        self.me == 0 && self.case.silence.is_some_and(|(from, to)| (from..to).contains(&self.now))
+        self.current == 0 && self.case.silence.is_some_and(|(from, to)| (from..to).contains(&self.now))
     }
 
-    /// One attempt, which begins now.
-    pub fn attempt(&mut self, probe: &ProbeName) {
-        let node = &self.nodes[self.me];
-        if node.brain.is_none() || node.frozen_until.is_some() {
+    /// Starts one probe attempt.
+    pub fn run_probe(&mut self, probe: &ProbeName) {
+        let node = &self.nodes[self.current];
+        if node.engine.is_none() || node.frozen_until.is_some() {
             return;
         }
         if self.is_silent() {
             return self.trace.count("silence");
         }
-        let mut observation = self.sees(probe.as_str());
+        let mut observation = self.observe_probe(probe.as_str());
         let mut wait =
             if observation.health() == Health::Up { self.rng.between(2, 60) } else { self.rng.between(2, 1_000) };
         let mut copies = 1;
@@ -152,31 +153,32 @@ impl Sim {
                 }
             }
         }
-        let (life, started) = (self.nodes[self.me].life, self.time().mono);
+        let (incarnation, started) = (self.nodes[self.current].incarnation, self.local_time().mono);
         for copy in 0..copies {
             let event = Event::Observed { probe: probe.clone(), started, observation: observation.clone() };
-            self.after(wait + copy * 700, What::Deliver(life, Box::new(event)));
+            self.schedule_after(wait + copy * 700, SimEvent::Deliver(incarnation, Box::new(event)));
         }
     }
 
-    /// A witness looks at everything and sends its votes.
-    pub fn peer_looks(&mut self, index: usize) {
-        let wait = INTERVAL - 50 + self.rng.below(101);
-        self.after(wait, What::PeerLooks(index));
-        if self.case.witness_falls && !self.case.weather.is_up(self.now) {
+    /// Runs one probe round of a witness and sends its votes.
+    pub fn run_witness_round(&mut self, index: usize) {
+        let wait = PROBE_INTERVAL_MS - 50 + self.rng.below(101);
+        self.schedule_after(wait, SimEvent::WitnessRound(index));
+        if self.case.witness_in_primary && !self.case.outages.is_up(self.now) {
             return self.trace.count("a witness that fell with its region");
         }
-        let partition = index == 0 && self.case.peer_cut_off.is_some_and(|(from, to)| (from..to).contains(&self.now));
+        let partition =
+            index == 0 && self.case.witness_partition.is_some_and(|(from, to)| (from..to).contains(&self.now));
         if partition {
             self.trace.count("partition of a witness");
         }
-        for probe in PRIMARY.into_iter().chain([STANDBY]) {
+        for probe in PRIMARY_PROBES.into_iter().chain([STANDBY]) {
             let up = probe == STANDBY || (self.case.is_up(probe, self.now) && !partition);
             let now = self.now;
-            let state = &mut self.peers[index];
-            let (bad, first_bad) = state.seen.entry(probe).or_default();
-            (*bad, *first_bad) = if up { (0, None) } else { (*bad + 1, first_bad.or(Some(now))) };
-            if *bad == 1 {
+            let state = &mut self.witnesses[index];
+            let (failure_count, first_bad) = state.failures.entry(probe).or_default();
+            (*failure_count, *first_bad) = if up { (0, None) } else { (*failure_count + 1, first_bad.or(Some(now))) };
+            if *failure_count == 1 {
                 continue;
             }
             let (health, first_bad) = if up { (Health::Up, None) } else { (Health::Down, *first_bad) };
@@ -187,7 +189,7 @@ impl Sim {
                 self.trace.count("a witness lied");
             }
             for node in 0..self.nodes.len() {
-                self.me = node;
+                self.current = node;
                 let clock = self.nodes[node].clock;
                 self.send_vote(Event::PeerVote {
                     vantage: vantage.into(),
@@ -204,7 +206,7 @@ impl Sim {
     }
 
     fn send_vote(&mut self, vote: Event) {
-        let life = self.nodes[self.me].life;
+        let incarnation = self.nodes[self.current].incarnation;
         let mut wait = self.rng.between(5, 200);
         if self.is_silent() {
             return;
@@ -221,10 +223,10 @@ impl Sim {
                 }
                 _ => {
                     self.trace.count("vote twice");
-                    self.after(wait + 900, What::Deliver(life, Box::new(vote.clone())));
+                    self.schedule_after(wait + 900, SimEvent::Deliver(incarnation, Box::new(vote.clone())));
                 }
             }
         }
-        self.after(wait, What::Deliver(life, Box::new(vote)));
+        self.schedule_after(wait, SimEvent::Deliver(incarnation, Box::new(vote)));
     }
 }

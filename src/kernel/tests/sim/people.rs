@@ -1,4 +1,4 @@
-//! Operators, who do what they like, and sometimes two at once.
+//! Simulated operators who send random commands, sometimes two at once.
 
 use failoverd_kernel::journal::run::StepState;
 use failoverd_kernel::model::*;
@@ -10,31 +10,31 @@ use crate::sim::Sim;
 use crate::trace::Violation;
 
 impl Sim {
-    pub fn operator(&mut self) -> Result<(), Violation> {
-        self.me = self.somebody();
-        let Some(command) = self.some_command() else { return Ok(()) };
-        self.command("ann", command)?;
+    pub fn run_operator(&mut self) -> Result<(), Violation> {
+        self.current = self.pick_daemon();
+        let Some(command) = self.random_command() else { return Ok(()) };
+        self.send_command("ann", command)?;
         if self.rng.chance(300) {
             self.trace.count("two operators at once");
-            if let Some(command) = self.some_command() {
-                self.command("bob", command)?;
+            if let Some(command) = self.random_command() {
+                self.send_command("bob", command)?;
             }
         }
         Ok(())
     }
 
-    fn some_command(&mut self) -> Option<Command> {
-        let ledger = self.nodes[self.me].brain.as_ref()?.ledger();
+    fn random_command(&mut self) -> Option<Command> {
+        let ledger = self.nodes[self.current].engine.as_ref()?.ledger();
         let incident = ledger.incidents.values().rev().find(|incident| incident.closed.is_none()).map(|i| i.id.clone());
         let run = ledger.active_runs().next();
-        let parked = run.and_then(|run| {
-            let place = run.steps.iter().position(|step| matches!(step.state, StepState::Parked { .. }))?;
-            Some(run.plan.steps[place].name.clone())
+        let stopped_step = run.and_then(|run| {
+            let index = run.steps.iter().position(|step| matches!(step.state, StepState::Parked { .. }))?;
+            Some(run.plan.steps[index].name.clone())
         });
         let running = run.is_some();
-        let named = run.map(|run| (run.id.clone(), run.paused.is_some()));
+        let active_run = run.map(|run| (run.id.clone(), run.paused.is_some()));
         let loss = self.rng.chance(300).then_some(HumanDuration::secs(30));
-        if let Some(step) = parked.filter(|_| self.rng.chance(700)) {
+        if let Some(step) = stopped_step.filter(|_| self.rng.chance(700)) {
             let retry = self.rng.chance(700);
             return Some(if retry {
                 Command::StepRetry { run: None, all: false, step }
@@ -49,7 +49,7 @@ impl Sim {
                 1 => Command::Ack { incident },
                 2 => Command::Approve {
                     incident,
-                    plan_hash: Some(self.nodes[self.me].check.settings.plans[0].hash()),
+                    plan_hash: Some(self.nodes[self.current].checker.settings.plans[0].hash()),
                     epoch: None,
                     allow_data_loss: loss,
                 },
@@ -62,7 +62,7 @@ impl Sim {
             5 | 6 if running => Command::Abort { run: None, all: false },
             7 if running => Command::StepApprove { run: None, step: "ask".into() },
             8 => Command::Mode { mode: *self.rng.pick(&[None, Some(Mode::Auto), Some(Mode::Approve)]) },
-            9 if self.rng.chance(500) => match named {
+            9 if self.rng.chance(500) => match active_run {
                 Some((run, true)) => Command::ResumeRun { run },
                 Some((run, false)) => Command::PauseRun { run },
                 None => Command::Abort { run: None, all: true },
@@ -76,8 +76,8 @@ impl Sim {
             },
             10 => Command::StepDone { run: None, step: "task".into(), note: None },
             11 if self.rng.chance(500) => Command::Execute {
-                plan: self.nodes[self.me].check.settings.plans[0].name.clone(),
-                parameters: Given::new(),
+                plan: self.nodes[self.current].checker.settings.plans[0].name.clone(),
+                parameters: Arguments::new(),
                 kind: *self.rng.pick(&[RunKind::Graceful, RunKind::Ungraceful]),
                 allow_data_loss: loss,
                 incident: None,
@@ -88,14 +88,14 @@ impl Sim {
         })
     }
 
-    /// Whom an operator turns to: mostly the one that leads.
-    fn somebody(&mut self) -> usize {
-        let leader = self.nodes.iter().position(Node::decides);
+    /// Picks the daemon that an operator contacts, usually the leader.
+    fn pick_daemon(&mut self) -> usize {
+        let leader = self.nodes.iter().position(Node::is_deciding);
         let any = self.rng.below(self.nodes.len() as u64) as usize;
         leader.filter(|_| self.rng.chance(900)).unwrap_or(any)
     }
 
-    pub fn command(&mut self, by: &str, command: Command) -> Result<(), Violation> {
+    pub fn send_command(&mut self, by: &str, command: Command) -> Result<(), Violation> {
         self.trace.count(match &command {
             Command::Pause => "command: pause",
             Command::Resume => "command: resume",
@@ -122,6 +122,6 @@ impl Sim {
             Command::AnswerMany { .. } => "command: answer many",
             Command::TokenCreate { .. } | Command::TokenRevoke { .. } => "command: token",
         });
-        self.feed(Event::Command { by: by.to_owned(), role: access::Role::Approver, command })
+        self.deliver_event(Event::Command { by: by.to_owned(), role: access::Role::Approver, command })
     }
 }

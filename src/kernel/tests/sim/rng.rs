@@ -1,4 +1,4 @@
-//! SplitMix64: a seed, and nothing else, decides what happens.
+//! A SplitMix64 generator, so that the seed alone determines a simulation.
 
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
@@ -16,7 +16,7 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// From 0 to `bound` - 1.
+    /// Returns a number in `0..bound`.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound.max(1)
     }
@@ -25,12 +25,12 @@ impl Rng {
         low + self.below(high - low + 1)
     }
 
-    /// So many in a thousand.
+    /// Returns true with a probability of `per_mille` in 1000.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }
 
-    pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
-        &of[self.below(of.len() as u64) as usize]
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+        &items[self.below(items.len() as u64) as usize]
     }
 }

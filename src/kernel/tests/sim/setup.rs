@@ -1,63 +1,63 @@
-//! From a seed to a case: the settings, the weather, and how bad each kind of fault is.
+//! Derives a test case from a seed: the settings, the outage pattern and the fault rates.
 
 use failoverd_kernel::model::*;
 use serde_json::{Value, json};
 
 use crate::rng::Rng;
-use crate::troubles::Troubles;
+use crate::troubles::StoreFaults;
 
-pub const PRIMARY: [&str; 3] = ["api", "db", "cache"];
+pub const PRIMARY_PROBES: [&str; 3] = ["api", "db", "cache"];
 pub const STANDBY: &str = "standby";
 pub const ANCHOR: &str = "anchor";
 pub const SCENARIO: &str = "regional";
-/// A scenario of the same service that wants only the database down.
+/// A scenario of the same service whose condition is only that the database is down.
 pub const NARROW: &str = "narrow";
-/// Another service of the region, with a scenario and a plan of that name; its steps are `billing-…`.
-pub const BESIDE: &str = "billing";
-/// In milliseconds, as all times here.
-pub const INTERVAL: u64 = 2_000;
-/// Until here faults happen; then the world calms down.
-pub const CHAOS: u64 = 120_000;
+/// A second service in the region, with a scenario and a plan of this name. Its steps are named `billing-…`.
+pub const SECOND_SERVICE: &str = "billing";
+/// The probe interval. Like all times here, it is in milliseconds.
+pub const PROBE_INTERVAL_MS: u64 = 2_000;
+/// The time at which fault injection stops.
+pub const FAULTS_END_MS: u64 = 120_000;
 
-/// What the primary region really does.
+/// The actual availability of the primary region.
 #[derive(Clone, Debug)]
-pub enum Weather {
-    Fine,
-    /// Down from here to there.
+pub enum OutagePattern {
+    Healthy,
+    /// Down from the first time until the second.
     Outage(u64, u64),
-    /// Down now and then, for a few seconds each.
+    /// Down repeatedly, for a few seconds each time.
     Flaps(Vec<(u64, u64)>),
 }
 
-impl Weather {
+impl OutagePattern {
     pub fn is_up(&self, at: u64) -> bool {
         match self {
-            Self::Fine => true,
+            Self::Healthy => true,
             Self::Outage(from, to) => at < *from || at >= *to,
-            Self::Flaps(times) => !times.iter().any(|(from, to)| (*from..*to).contains(&at)),
+            Self::Flaps(periods) => !periods.iter().any(|(from, to)| (*from..*to).contains(&at)),
         }
     }
 
-    /// Since when it has been down now.
+    /// Returns the start of the outage that is in progress at `at`, if any.
     pub fn down_since(&self, at: u64) -> Option<u64> {
         match self {
-            Self::Fine => None,
+            Self::Healthy => None,
             Self::Outage(from, to) => (*from..*to).contains(&at).then_some(*from),
-            Self::Flaps(times) => times.iter().find(|(from, to)| (*from..*to).contains(&at)).map(|(from, _)| *from),
+            Self::Flaps(periods) => periods.iter().find(|(from, to)| (*from..*to).contains(&at)).map(|(from, _)| *from),
         }
     }
 }
 
-/// Another vantage.
+/// A witness.
 #[derive(Clone, Debug)]
 pub struct Peer {
     pub name: &'static str,
     pub domain: &'static str,
 }
 
-/// How often things go wrong, in thousandths.
+/// Fault probabilities, in thousandths.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Faults {
+pub struct FaultRates {
     pub observation: u64,
     pub call: u64,
     pub crash: u64,
@@ -65,10 +65,10 @@ pub struct Faults {
     pub clock: u64,
     pub reload: u64,
     pub disk: u64,
-    /// The network before the store of several daemons.
+    /// Faults of the network between the members and their store.
     pub store: u64,
     pub freeze: u64,
-    /// A call waits in the executor.
+    /// Delays of a call in the executor.
     pub executor: u64,
 }
 
@@ -76,82 +76,82 @@ pub struct Faults {
 pub struct Case {
     pub seed: u64,
     pub settings: Settings,
-    /// What a reload loads.
-    pub other: Settings,
+    /// The settings that a reload loads.
+    pub reload_settings: Settings,
     pub peers: Vec<Peer>,
-    pub weather: Weather,
-    /// It is about the database alone.
+    pub outages: OutagePattern,
+    /// True if the outage affects only the database.
     pub only_db: bool,
-    pub faults: Faults,
-    /// Our own line is cut in between; the anchors are silent then too.
-    pub cut_off: Option<(u64, u64)>,
-    /// Nothing that anybody sees reaches the daemon in between.
+    pub faults: FaultRates,
+    /// The period in which the daemon is isolated. Its anchors fail too.
+    pub isolation: Option<(u64, u64)>,
+    /// The period in which no observation or vote reaches the daemon.
     pub silence: Option<(u64, u64)>,
-    /// A partition between one peer and a primary that is up.
-    pub peer_cut_off: Option<(u64, u64)>,
-    /// The replication stands still in between.
-    pub stuck: Option<(u64, u64)>,
-    /// A standby that is cut off says that it has everything.
+    /// The period in which one witness is partitioned from a healthy primary.
+    pub witness_partition: Option<(u64, u64)>,
+    /// The period in which replication is stuck.
+    pub replication_stall: Option<(u64, u64)>,
+    /// True if a disconnected standby reports zero lag.
     pub standby_lies: bool,
-    /// Until when each commit of the primary waits for the standby; `None`: never.
+    /// The time until which the primary commits synchronously. `None` means that it never does.
     pub synchronous_until: Option<u64>,
-    /// Database and standby tell how far their logs are.
-    pub tells_logs: bool,
-    /// The only witness stands in the region that fails, and is silent while it is down.
-    pub witness_falls: bool,
-    /// The daemon is asked to end then, and is gone a little later.
-    pub ending: Option<u64>,
-    /// The journal, the lease or the clock falls into doubt then.
-    pub doubt: Option<u64>,
-    /// One daemon, or three with one store.
+    /// True if the primary and the standby report their log offsets.
+    pub reports_offsets: bool,
+    /// True if the only witness is in the failing region and is silent during the outage.
+    pub witness_in_primary: bool,
+    /// The time at which the daemon is asked to shut down. It exits shortly afterwards.
+    pub shutdown_at: Option<u64>,
+    /// The time at which the journal, the lease or the clock becomes in doubt.
+    pub doubt_at: Option<u64>,
+    /// The number of daemons: one, or three that share a store.
     pub members: usize,
-    /// How fast the clocks of each daemon run, in thousandths.
-    pub rates: [u64; 3],
-    /// The store has no quorum in between.
+    /// The clock rate of each daemon, in thousandths.
+    pub clock_rates: [u64; 3],
+    /// The periods in which the store has no quorum.
     pub quorum_lost: Vec<(u64, u64)>,
-    /// What is cut between each daemon and the store, one way each.
-    pub links: [Vec<Link>; 3],
-    /// Whoever leads dies then.
-    pub leader_dies: Option<u64>,
-    /// A witness that says that the primary is down whenever it likes.
+    /// The one-way link failures between each daemon and the store.
+    pub link_cuts: [Vec<LinkCut>; 3],
+    /// The time at which the current leader crashes.
+    pub leader_crash_at: Option<u64>,
+    /// True if one witness randomly votes that the primary is down.
     pub witness_lies: bool,
-    /// The newest format of the journal that each of several daemons reads: with the first, one run at a time.
-    pub format: u32,
-    /// Targets that cannot hold an epoch.
-    pub forgetful: Vec<&'static str>,
-    pub troubles: Option<Troubles>,
+    /// The newest journal format that all members can read. Format 1 allows only one run at a time.
+    pub journal_format: u32,
+    /// The targets that cannot store an epoch.
+    pub epochless_targets: Vec<&'static str>,
+    pub store_faults: Option<StoreFaults>,
 }
 
-/// One way between a daemon and the store, cut in between.
+/// A period in which one direction of the link between a daemon and the store is cut.
 #[derive(Clone, Debug)]
-pub struct Link {
+pub struct LinkCut {
     pub to_store: bool,
     from: u64,
     to: u64,
 }
 
-impl Link {
+impl LinkCut {
     pub fn is_cut(&self, at: u64) -> bool {
         (self.from..self.to).contains(&at)
     }
 }
 
 impl Case {
-    /// Is a target of the primary region up?
+    /// Returns true if the given target in the primary region is up.
     pub fn is_up(&self, probe: &str, at: u64) -> bool {
-        (self.only_db && probe != "db") || self.weather.is_up(at)
+        (self.only_db && probe != "db") || self.outages.is_up(at)
     }
 
-    /// The scenario that has to act in an outage.
-    pub fn meant(&self) -> &ScenarioSettings {
+    /// Returns the scenario that must act in an outage.
+    pub fn expected_scenario(&self) -> &ScenarioSettings {
         let name = if self.only_db { NARROW } else { SCENARIO };
         self.settings.scenario(&name.into()).expect("a scenario")
     }
 
-    /// A quiet case, in which a real outage has to be acted upon (L1).
+    /// Returns true for a fault-free case, in which a real outage must cause a failover (L1).
     pub fn must_fail_over(&self) -> bool {
         let f = &self.faults;
-        matches!(self.weather, Weather::Outage(..))
+        matches!(self.outages, OutagePattern::Outage(..))
             && f.observation
                 + f.call
                 + f.crash
@@ -164,10 +164,10 @@ impl Case {
                 + f.executor
                 == 0
             && self.settings.mode == Mode::Auto
-            && !self.witness_falls
-            && self.troubles.is_none()
-            && self.cut_off.or(self.peer_cut_off).or(self.stuck).or(self.silence).is_none()
-            && self.doubt.or(self.ending).is_none()
+            && !self.witness_in_primary
+            && self.store_faults.is_none()
+            && self.isolation.or(self.witness_partition).or(self.replication_stall).or(self.silence).is_none()
+            && self.doubt_at.or(self.shutdown_at).is_none()
             && self.settings.quorum <= distinct_domains(&self.peers)
     }
 }
@@ -181,7 +181,7 @@ fn distinct_domains(peers: &[Peer]) -> u32 {
 
 pub fn case(seed: u64) -> Case {
     let mut rng = Rng::new(seed);
-    let quiet = rng.chance(150);
+    let fault_free = rng.chance(150);
     let quorum = if rng.chance(400) { 2 } else { 1 };
     let peers = match (quorum, rng.below(4)) {
         (1, 0..=2) => vec![],
@@ -190,57 +190,57 @@ pub fn case(seed: u64) -> Case {
         _ => vec![Peer { name: "w1", domain: "b" }, Peer { name: "w2", domain: "c" }],
     };
     let settings = settings(&mut rng, quorum);
-    let mut other = settings.clone();
-    other.probes.reverse();
-    other.plans[0].steps[1].timeout = HumanDuration::secs(77);
-    other.plans[0].steps[0].estimate = HumanDuration::secs(3);
+    let mut reload_settings = settings.clone();
+    reload_settings.probes.reverse();
+    reload_settings.plans[0].steps[1].timeout = HumanDuration::secs(77);
+    reload_settings.plans[0].steps[0].estimate = HumanDuration::secs(3);
     let from = rng.between(12_000, 50_000);
-    let weather = match rng.below(10) {
-        0 | 1 if !quiet => Weather::Fine,
-        2 | 3 if !quiet => Weather::Flaps(flaps(&mut rng)),
-        4 if !quiet => Weather::Outage(from, from + rng.between(8_000, 60_000)),
-        _ => Weather::Outage(from, u64::MAX),
+    let outages = match rng.below(10) {
+        0 | 1 if !fault_free => OutagePattern::Healthy,
+        2 | 3 if !fault_free => OutagePattern::Flaps(draw_flaps(&mut rng)),
+        4 if !fault_free => OutagePattern::Outage(from, from + rng.between(8_000, 60_000)),
+        _ => OutagePattern::Outage(from, u64::MAX),
     };
     let span = |rng: &mut Rng, per_mille| {
         let from = rng.between(8_000, 80_000);
         let to = from + rng.between(5_000, 40_000);
-        (rng.chance(per_mille) && !quiet).then_some((from, to))
+        (rng.chance(per_mille) && !fault_free).then_some((from, to))
     };
     let mut case = Case {
         seed,
         only_db: false,
         peers,
-        weather,
-        faults: if quiet { Faults::default() } else { faults(&mut rng) },
-        cut_off: span(&mut rng, 200),
-        peer_cut_off: span(&mut rng, 300),
+        outages,
+        faults: if fault_free { FaultRates::default() } else { draw_fault_rates(&mut rng) },
+        isolation: span(&mut rng, 200),
+        witness_partition: span(&mut rng, 300),
         silence: span(&mut rng, 200),
-        stuck: span(&mut rng, 300),
+        replication_stall: span(&mut rng, 300),
         standby_lies: rng.chance(300),
-        doubt: (!quiet && rng.chance(40)).then(|| rng.between(5_000, 120_000)),
+        doubt_at: (!fault_free && rng.chance(40)).then(|| rng.between(5_000, 120_000)),
         settings,
-        other,
-        // Drawn last, so that a seed stays the story that it was.
+        reload_settings,
+        // Drawn last, so that the earlier values of each seed stay the same.
         synchronous_until: match rng.below(10) {
             0..=2 => Some(u64::MAX),
             3 => Some(rng.between(8_000, 80_000)),
             _ => None,
         },
-        tells_logs: seed.is_multiple_of(2),
-        ending: (rng.chance(120) && !quiet).then(|| rng.between(5_000, 110_000)),
-        witness_falls: false,
+        reports_offsets: seed.is_multiple_of(2),
+        shutdown_at: (rng.chance(120) && !fault_free).then(|| rng.between(5_000, 110_000)),
+        witness_in_primary: false,
         members: 1,
-        rates: [1_000; 3],
+        clock_rates: [1_000; 3],
         quorum_lost: Vec::new(),
-        links: Default::default(),
-        leader_dies: None,
+        link_cuts: Default::default(),
+        leader_crash_at: None,
         witness_lies: false,
-        format: 2,
-        forgetful: Vec::new(),
-        troubles: None,
+        journal_format: 2,
+        epochless_targets: Vec::new(),
+        store_faults: None,
     };
     if rng.chance(250) && !case.settings.anchors.is_empty() {
-        two_regions(&mut case);
+        use_two_regions(&mut case);
     }
     if rng.chance(300) {
         let damping = FlapDamping {
@@ -250,75 +250,76 @@ pub fn case(seed: u64) -> Case {
             max_suppress: HumanDuration::secs(120),
             steady_for: HumanDuration::secs(10),
         };
-        (case.settings.flap_damping, case.other.flap_damping) = (Some(damping), Some(damping));
+        (case.settings.flap_damping, case.reload_settings.flap_damping) = (Some(damping), Some(damping));
     }
-    let narrow = rng.chance(600).then(|| narrow(&mut rng, &case.settings.plans[0].name));
+    let narrow = rng.chance(600).then(|| narrow_scenario(&mut rng, &case.settings.plans[0].name));
     case.only_db = narrow.is_some() && rng.chance(300);
-    let grace = LowerLayers { grace: HumanDuration::secs(rng.between(8, 25)), layer: "Multi-AZ".into() };
-    let patient = [rng.chance(250), rng.chance(250)];
-    for settings in [&mut case.settings, &mut case.other] {
-        settings.scenarios[0].local_failover_first = patient[0].then(|| grace.clone());
-        // The order is one of severity: the narrow one may come first or last.
-        let place = if rng.chance(500) { 0 } else { settings.scenarios.len() };
+    let grace = LocalFailover { grace: HumanDuration::secs(rng.between(8, 25)), layer: "Multi-AZ".into() };
+    let has_grace = [rng.chance(250), rng.chance(250)];
+    for settings in [&mut case.settings, &mut case.reload_settings] {
+        settings.scenarios[0].local_failover_first = has_grace[0].then(|| grace.clone());
+        // Scenarios are ordered by severity, and the narrow one may be first or last.
+        let index = if rng.chance(500) { 0 } else { settings.scenarios.len() };
         if let Some(mut narrow) = narrow.clone() {
-            narrow.local_failover_first = patient[1].then(|| grace.clone());
-            settings.scenarios.insert(place, narrow);
+            narrow.local_failover_first = has_grace[1].then(|| grace.clone());
+            settings.scenarios.insert(index, narrow);
         }
     }
-    several(&mut rng, &mut case, quiet);
+    draw_cluster(&mut rng, &mut case, fault_free);
     if rng.chance(400) {
-        beside(&mut rng, &mut case);
+        add_second_service(&mut rng, &mut case);
     }
-    case.troubles = (case.members > 1 && !quiet && rng.chance(400)).then(|| Troubles::draw(&mut rng));
+    case.store_faults = (case.members > 1 && !fault_free && rng.chance(400)).then(|| StoreFaults::draw(&mut rng));
     case
 }
 
-/// A second service falls with the first, and is failed over beside it; every other time it needs the first.
-fn beside(rng: &mut Rng, case: &mut Case) {
-    let named = |name: &StepName| StepName::from(format!("{BESIDE}-{name}").as_str());
+/// Adds a second service that fails with the first and fails over concurrently. In half of the cases it depends on the
+/// first.
+fn add_second_service(rng: &mut Rng, case: &mut Case) {
+    let prefixed = |name: &StepName| StepName::from(format!("{SECOND_SERVICE}-{name}").as_str());
     let mut plan = plan(rng);
-    plan.name = BESIDE.into();
-    plan.point_of_no_return = plan.point_of_no_return.as_ref().map(named);
+    plan.name = SECOND_SERVICE.into();
+    plan.point_of_no_return = plan.point_of_no_return.as_ref().map(prefixed);
     for step in &mut plan.steps {
-        step.name = named(&step.name);
-        step.after = step.after.iter().map(named).collect();
+        step.name = prefixed(&step.name);
+        step.after = step.after.iter().map(prefixed).collect();
         if let Work::Action(spec) = &mut step.work {
-            spec.target = format!("{BESIDE}-{}", spec.target);
-            spec.service = spec.service.as_ref().map(|_| BESIDE.into());
+            spec.target = format!("{SECOND_SERVICE}-{}", spec.target);
+            spec.service = spec.service.as_ref().map(|_| SECOND_SERVICE.into());
         }
     }
-    let mut scenario = scenario(rng, BESIDE, 2, &plan.name);
-    (scenario.service, scenario.rpo, scenario.replication) = (BESIDE.into(), None, Vec::new());
+    let mut scenario = scenario(rng, SECOND_SERVICE, 2, &plan.name);
+    (scenario.service, scenario.rpo, scenario.replication) = (SECOND_SERVICE.into(), None, Vec::new());
     let after = if rng.chance(500) { vec!["shop".into()] } else { Vec::new() };
     let at_once = rng.chance(200).then_some(1);
-    case.format = if case.members > 1 && rng.chance(200) { 1 } else { 2 };
-    for settings in [&mut case.settings, &mut case.other] {
+    case.journal_format = if case.members > 1 && rng.chance(200) { 1 } else { 2 };
+    for settings in [&mut case.settings, &mut case.reload_settings] {
         settings.plans.push(plan.clone());
         settings.scenarios.push(scenario.clone());
-        settings.services = vec![ServiceSettings { name: BESIDE.into(), slo: None, after: after.clone() }];
+        settings.services = vec![ServiceSettings { name: SECOND_SERVICE.into(), slo: None, after: after.clone() }];
         settings.failovers_at_once = at_once;
     }
 }
 
-/// Three daemons in every other case; and what else can go wrong then.
-fn several(rng: &mut Rng, case: &mut Case, quiet: bool) {
+/// Uses three daemons in half of the cases, and draws the additional faults.
+fn draw_cluster(rng: &mut Rng, case: &mut Case, fault_free: bool) {
     if rng.chance(500) {
-        case.forgetful = vec!["scale", "hook"];
+        case.epochless_targets = vec!["scale", "hook"];
     }
-    case.witness_lies = !quiet && case.settings.quorum > 1 && !case.witness_falls && rng.chance(200);
-    if !quiet && rng.chance(400) {
+    case.witness_lies = !fault_free && case.settings.quorum > 1 && !case.witness_in_primary && rng.chance(200);
+    if !fault_free && rng.chance(400) {
         case.faults.disk = rng.below(12);
     }
     if rng.chance(500) {
         return;
     }
     case.members = 3;
-    case.rates = [rng.between(900, 1_100), rng.between(900, 1_100), rng.between(900, 1_100)];
-    if let (Weather::Outage(from, _), true) = (&case.weather, quiet && rng.chance(500)) {
-        case.leader_dies = Some(from + rng.between(0, 30_000));
+    case.clock_rates = [rng.between(900, 1_100), rng.between(900, 1_100), rng.between(900, 1_100)];
+    if let (OutagePattern::Outage(from, _), true) = (&case.outages, fault_free && rng.chance(500)) {
+        case.leader_crash_at = Some(from + rng.between(0, 30_000));
     }
-    if quiet {
-        case.rates = [1_000; 3];
+    if fault_free {
+        case.clock_rates = [1_000; 3];
         return;
     }
     case.faults.disk = 0;
@@ -338,58 +339,58 @@ fn several(rng: &mut Rng, case: &mut Case, quiet: bool) {
     for node in 0..3 {
         for _ in 0..rng.below(4) {
             let from = rng.between(2_000, 110_000);
-            let to = CHAOS.min(from + rng.between(3_000, 40_000));
-            // A link falls one way, or both.
+            let to = FAULTS_END_MS.min(from + rng.between(3_000, 40_000));
+            // A link fails in one direction or in both.
             for to_store in [true, false] {
                 if rng.chance(650) {
-                    case.links[node].push(Link { to_store, from, to });
+                    case.link_cuts[node].push(LinkCut { to_store, from, to });
                 }
             }
         }
     }
 }
 
-/// A daemon in the backup region and one witness in the primary's, of which both have to agree.
-fn two_regions(case: &mut Case) {
-    case.witness_falls = true;
+/// Configures a daemon in the backup region and one witness in the primary region. The quorum needs both.
+fn use_two_regions(case: &mut Case) {
+    case.witness_in_primary = true;
     case.peers = vec![Peer { name: "w1", domain: "b" }];
-    for settings in [&mut case.settings, &mut case.other] {
+    for settings in [&mut case.settings, &mut case.reload_settings] {
         settings.quorum = 2;
         settings.witnesses = vec![WitnessSettings { name: "w1".into(), domain: "b".into() }];
-        let primaries = settings.probes.iter_mut().filter(|probe| PRIMARY.contains(&probe.name.as_str()));
+        let primaries = settings.probes.iter_mut().filter(|probe| PRIMARY_PROBES.contains(&probe.name.as_str()));
         primaries.for_each(|probe| probe.region = Some("b".into()));
     }
 }
 
-fn narrow(rng: &mut Rng, plan: &PlanName) -> ScenarioSettings {
+fn narrow_scenario(rng: &mut Rng, plan: &PlanName) -> ScenarioSettings {
     let mut narrow = scenario(rng, NARROW, 1, plan);
-    if let Condition::AtLeast { of, .. } = &mut narrow.when {
-        of.retain(|part| part.condition.wanted_down() == ["db".into()]);
+    if let Condition::AtLeast { of: terms, .. } = &mut narrow.when {
+        terms.retain(|part| part.condition.down_probes() == ["db".into()]);
     }
     narrow
 }
 
-fn flaps(rng: &mut Rng) -> Vec<(u64, u64)> {
+fn draw_flaps(rng: &mut Rng) -> Vec<(u64, u64)> {
     let mut at = 10_000;
-    let mut times = Vec::new();
-    while at < CHAOS {
+    let mut periods = Vec::new();
+    while at < FAULTS_END_MS {
         at += rng.between(4_000, 20_000);
         let end = at + rng.between(1_000, 14_000);
-        times.push((at, end));
+        periods.push((at, end));
         at = end;
     }
-    times
+    periods
 }
 
-fn faults(rng: &mut Rng) -> Faults {
-    let mut often = |most: u64| if rng.chance(350) { 0 } else { rng.below(most) };
-    Faults {
-        observation: often(250),
-        call: often(600),
-        crash: often(60),
-        operator: often(300),
-        clock: often(60),
-        reload: often(60),
+fn draw_fault_rates(rng: &mut Rng) -> FaultRates {
+    let mut draw_rate = |max: u64| if rng.chance(350) { 0 } else { rng.below(max) };
+    FaultRates {
+        observation: draw_rate(250),
+        call: draw_rate(600),
+        crash: draw_rate(60),
+        operator: draw_rate(300),
+        clock: draw_rate(60),
+        reload: draw_rate(60),
         disk: 0,
         store: 0,
         freeze: 0,
@@ -399,7 +400,7 @@ fn faults(rng: &mut Rng) -> Faults {
 
 fn settings(rng: &mut Rng, quorum: u32) -> Settings {
     let anchored = rng.chance(500);
-    let mut probes: Vec<ProbeSettings> = PRIMARY.iter().chain([&STANDBY]).map(|name| probe(rng, name)).collect();
+    let mut probes: Vec<ProbeSettings> = PRIMARY_PROBES.iter().chain([&STANDBY]).map(|name| probe(rng, name)).collect();
     if anchored {
         probes.push(probe(rng, ANCHOR));
     }
@@ -440,7 +441,7 @@ fn probe(rng: &mut Rng, name: &str) -> ProbeSettings {
         region: None,
         zone: None,
         target: name.into(),
-        interval: HumanDuration::millis(INTERVAL),
+        interval: HumanDuration::millis(PROBE_INTERVAL_MS),
         fast_interval: HumanDuration::secs(1),
         timeout: HumanDuration::secs(1),
         fall: rng.between(2, 3) as u32,
@@ -452,8 +453,9 @@ fn probe(rng: &mut Rng, name: &str) -> ProbeSettings {
 }
 
 fn scenario(rng: &mut Rng, name: &str, weight: u32, plan: &PlanName) -> ScenarioSettings {
-    let is = |probe: &str, health| Condition::Probe(Subject { probe: probe.into(), is: Is::from(health) });
-    let of = PRIMARY.map(|probe| Weighted { weight: 1, condition: is(probe, Health::Down) }).to_vec();
+    let probe_is =
+        |probe: &str, health| Condition::Probe(Subject { probe: probe.into(), is: ExpectedState::from(health) });
+    let terms = PRIMARY_PROBES.map(|probe| Weighted { weight: 1, condition: probe_is(probe, Health::Down) }).to_vec();
     ScenarioSettings {
         name: name.into(),
         severity: Severity("P0".into()),
@@ -464,9 +466,9 @@ fn scenario(rng: &mut Rng, name: &str, weight: u32, plan: &PlanName) -> Scenario
         failback: None,
         fence_returned: None,
         watches_after: None,
-        when: Condition::AtLeast { weight, of },
+        when: Condition::AtLeast { weight, of: terms },
         unless: vec![],
-        requires: vec![is(STANDBY, Health::Up)],
+        requires: vec![probe_is(STANDBY, Health::Up)],
         confirm_for: HumanDuration::secs(rng.between(4, 9)),
         local_failover_first: None,
         rto: HumanDuration::secs(90),

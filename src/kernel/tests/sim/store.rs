@@ -1,75 +1,75 @@
-//! etcd's double: one linearizable state, leases by its own clock, and a lossy network before it.
+//! A test double of etcd: one linearizable state with leases on its own clock, behind a lossy network.
 //!
-//! What stands here is what etcd documents: a transaction is taken whole or not at all, a key goes with
-//! its lease, a lease lives for its TTL after the newest renewal that arrived. Elections within etcd show
-//! as a time without answers. A full store reads and deletes (<https://etcd.io/docs/v3.5/op-guide/maintenance/>); a
-//! restored one has the keys, leases and revision of its snapshot, and a new log (<https://etcd.io/docs/v3.5/op-guide/recovery/>).
+//! It models what etcd documents. A transaction is atomic, a key is deleted with its lease, and a lease lasts for its
+//! TTL after the latest renewal that arrived. Elections within etcd appear as periods without responses. A full store
+//! still reads and deletes (<https://etcd.io/docs/v3.5/op-guide/maintenance/>). A restored store has the keys, leases
+//! and revision of its snapshot, and a new log (<https://etcd.io/docs/v3.5/op-guide/recovery/>).
 
 use std::collections::BTreeMap;
 
 use failoverd_kernel::journal::restore::{Position, is_restored};
 use failoverd_kernel::model::*;
 
-/// The lease of the leader, in milliseconds of etcd's clock.
-pub const TTL: u64 = 10_000;
+/// The TTL of the leader's lease, in milliseconds of etcd's clock.
+pub const LEASE_TTL_MS: u64 = 10_000;
 
-/// What a member asks.
+/// An operation that a member requests.
 #[derive(Clone, Debug)]
-pub enum Ask {
-    /// Put the leader's key under a new lease, if there is none.
+pub enum Operation {
+    /// Creates the leader key under a new lease, if the key does not exist.
     Campaign,
     Renew {
         lease: u64,
     },
-    /// Append these, if the leader's key is still that of the term and the journal ends there.
+    /// Appends the records, if the leader key still belongs to `term` and the journal ends at `after`.
     Append {
         term: Term,
         after: u64,
         records: Vec<Record>,
     },
-    /// The journal from there on.
+    /// Reads the journal after the given record.
     Read {
         after: u64,
     },
-    /// Give the leader's key back.
+    /// Deletes the leader key.
     Resign {
         term: Term,
     },
-    /// The records of a copy up to `end`, if nobody leads and the journal ends there.
-    PutBack {
+    /// Restores the records of a member's copy up to `end`, if there is no leader and the journal ends at `after`.
+    RestoreRecords {
         after: u64,
         end: u64,
     },
-    /// Write the mark anew.
-    Vouch,
+    /// Rewrites the marker by which a restore is detected.
+    WriteMarker,
 }
 
 #[derive(Clone, Debug)]
 pub struct Request {
     pub number: u64,
-    pub life: u64,
+    pub incarnation: u64,
     pub node: usize,
-    pub sent: u64,
-    /// How many records its sender has, where it says so.
-    pub card: Option<u64>,
-    pub ask: Ask,
+    pub sent_at: u64,
+    /// The number of records that the sender has, if it publishes that.
+    pub record_count: Option<u64>,
+    pub operation: Operation,
 }
 
-/// What a read shows beside the records.
+/// The store state that a read returns with the records.
 #[derive(Clone, Debug)]
-pub struct Look {
+pub struct Snapshot {
     pub leader: Option<&'static str>,
-    /// What was asked for.
+    /// The position after which records were requested.
     pub after: u64,
     pub end: u64,
     pub copies: BTreeMap<VantageId, u64>,
     pub is_restored: bool,
 }
 
-/// What it says.
+/// The store's response to an operation.
 #[derive(Clone, Debug)]
-pub enum Said {
-    Taken {
+pub enum Response {
+    Acquired {
         term: Term,
         lease: u64,
     },
@@ -79,18 +79,18 @@ pub enum Said {
     Renewed,
     NoSuchLease,
     Appended,
-    /// The comparison failed, and the records are not there.
-    Overtaken,
+    /// The comparison failed, and the records are not in the journal.
+    CompareFailed,
     Records {
         records: Vec<Record>,
-        look: Look,
+        snapshot: Snapshot,
     },
     Done,
     Full,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Held {
+pub struct LeaderKey {
     pub name: &'static str,
     pub term: Term,
     lease: u64,
@@ -99,131 +99,139 @@ pub struct Held {
 #[derive(Clone, Debug, Default)]
 pub struct Store {
     leases: BTreeMap<u64, u64>,
-    key: Option<Held>,
+    key: Option<LeaderKey>,
     revision: u64,
-    /// Of its log.
+    /// The index of etcd's Raft log.
     index: u64,
-    mark: Option<Position>,
-    /// The records of each member, and when that card goes with its lease.
-    cards: BTreeMap<&'static str, (u64, u64)>,
-    /// So many records of the journal it holds.
+    marker: Option<Position>,
+    /// Each member's record count, and the time at which that entry's lease expires.
+    record_counts: BTreeMap<&'static str, (u64, u64)>,
+    /// The number of journal records in the store.
     pub end: u64,
     pub is_full: bool,
 }
 
 impl Store {
-    /// Who holds the leader's key at that time.
-    pub fn holder(&mut self, now: u64) -> Option<Held> {
-        self.leases.retain(|_, ends| now < *ends);
+    /// Returns the holder of the leader key at `now`.
+    pub fn holder(&mut self, now: u64) -> Option<LeaderKey> {
+        self.leases.retain(|_, expires_at| now < *expires_at);
         self.key = self.key.filter(|held| self.leases.contains_key(&held.lease));
         self.key
     }
 
-    /// The store that starts from this snapshot at that time.
+    /// Returns the store that starts from this snapshot at `now`.
     pub fn restored(mut self, now: u64) -> Self {
-        self.leases.values_mut().for_each(|ends| *ends = now + TTL);
-        self.cards.values_mut().for_each(|(_, ends)| *ends = now + TTL);
+        self.leases.values_mut().for_each(|expires_at| *expires_at = now + LEASE_TTL_MS);
+        self.record_counts.values_mut().for_each(|(_, expires_at)| *expires_at = now + LEASE_TTL_MS);
         Self { index: 0, is_full: false, ..self }
     }
 
-    fn written(&mut self) -> u64 {
+    fn next_revision(&mut self) -> u64 {
         (self.revision, self.index) = (self.revision + 1, self.index + 1);
         self.revision
     }
 
-    fn vouch(&mut self) {
+    fn write_marker(&mut self) {
         let index = self.index;
-        self.mark = Some(Position { revision: self.written(), index });
+        self.marker = Some(Position { revision: self.next_revision(), index });
     }
 
-    /// `false` where there is no room for it.
-    fn take_card(&mut self, now: u64, name: &'static str, request: &Request) -> bool {
-        self.cards.retain(|_, (_, ends)| now < *ends);
-        let has_lease = !matches!(request.ask, Ask::Renew { lease } if !self.leases.contains_key(&lease));
-        let Some(records) = request.card.filter(|_| has_lease) else { return true };
-        let known = self.cards.get(name).map(|(records, _)| *records);
-        if known < Some(records) && !self.is_full {
-            self.written();
-            self.cards.insert(name, (records, now + TTL));
-        } else if let Some((_, ends)) = self.cards.get_mut(name) {
-            *ends = now + TTL;
+    /// Stores the sender's record count. Returns false if the store is too full for that.
+    fn store_record_count(&mut self, now: u64, name: &'static str, request: &Request) -> bool {
+        self.record_counts.retain(|_, (_, expires_at)| now < *expires_at);
+        let has_lease = !matches!(request.operation, Operation::Renew { lease } if !self.leases.contains_key(&lease));
+        let Some(records) = request.record_count.filter(|_| has_lease) else { return true };
+        let stored = self.record_counts.get(name).map(|(records, _)| *records);
+        if stored < Some(records) && !self.is_full {
+            self.next_revision();
+            self.record_counts.insert(name, (records, now + LEASE_TTL_MS));
+        } else if let Some((_, expires_at)) = self.record_counts.get_mut(name) {
+            *expires_at = now + LEASE_TTL_MS;
         }
-        known >= Some(records) || !self.is_full
+        stored >= Some(records) || !self.is_full
     }
 
-    /// The second are the records that it has taken with it. `journal` holds at least its own.
-    pub fn answer(
+    /// Executes a request and returns the response and the newly appended records. `journal` holds at least the store's
+    /// own records.
+    pub fn execute(
         &mut self,
         now: u64,
         name: &'static str,
         request: &Request,
         journal: &[Record],
-    ) -> (Said, Vec<Record>) {
+    ) -> (Response, Vec<Record>) {
         let (held, journal) = (self.holder(now), &journal[..self.end as usize]);
-        let has_card = self.take_card(now, name, request);
-        let said = match &request.ask {
-            Ask::Read { .. } if !has_card => Said::Full,
-            Ask::Campaign | Ask::Append { .. } | Ask::PutBack { .. } | Ask::Vouch if self.is_full => Said::Full,
-            Ask::Campaign => match held {
-                Some(held) => Said::Held { by: held.name },
+        let has_stored_count = self.store_record_count(now, name, request);
+        let response = match &request.operation {
+            Operation::Read { .. } if !has_stored_count => Response::Full,
+            Operation::Campaign
+            | Operation::Append { .. }
+            | Operation::RestoreRecords { .. }
+            | Operation::WriteMarker
+                if self.is_full =>
+            {
+                Response::Full
+            }
+            Operation::Campaign => match held {
+                Some(held) => Response::Held { by: held.name },
                 None => {
-                    // No id of a lease comes twice, whatever is restored.
-                    let (term, lease) = (Term(self.written()), now * 1_000 + self.revision % 1_000);
-                    self.leases.insert(lease, now + TTL);
-                    self.key = Some(Held { name, term, lease });
-                    if self.mark.is_none() {
-                        self.vouch();
+                    // Lease IDs are never reused, even after a restore.
+                    let (term, lease) = (Term(self.next_revision()), now * 1_000 + self.revision % 1_000);
+                    self.leases.insert(lease, now + LEASE_TTL_MS);
+                    self.key = Some(LeaderKey { name, term, lease });
+                    if self.marker.is_none() {
+                        self.write_marker();
                     }
-                    Said::Taken { term, lease }
+                    Response::Acquired { term, lease }
                 }
             },
-            Ask::Renew { lease } => match self.leases.get_mut(lease) {
-                Some(ends) => {
-                    *ends = now + TTL;
-                    Said::Renewed
+            Operation::Renew { lease } => match self.leases.get_mut(lease) {
+                Some(expires_at) => {
+                    *expires_at = now + LEASE_TTL_MS;
+                    Response::Renewed
                 }
-                None => Said::NoSuchLease,
+                None => Response::NoSuchLease,
             },
-            Ask::Append { term, after, records } => {
-                let there = journal.get(*after as usize..*after as usize + records.len());
-                if there == Some(records.as_slice()) {
-                    // The transaction was sent before, and had been taken.
-                    Said::Appended
+            Operation::Append { term, after, records } => {
+                let existing = journal.get(*after as usize..*after as usize + records.len());
+                if existing == Some(records.as_slice()) {
+                    // This is a duplicate of a transaction that already succeeded.
+                    Response::Appended
                 } else if held.is_some_and(|held| held.term == *term) && self.end == *after {
-                    self.written();
+                    self.next_revision();
                     self.end += records.len() as u64;
-                    return (Said::Appended, records.clone());
+                    return (Response::Appended, records.clone());
                 } else {
-                    Said::Overtaken
+                    Response::CompareFailed
                 }
             }
-            Ask::Read { after } => {
+            Operation::Read { after } => {
                 let now = Position { revision: self.revision, index: self.index };
-                let look = Look {
+                let snapshot = Snapshot {
                     leader: held.map(|held| held.name),
                     after: *after,
                     end: self.end,
-                    copies: self.cards.iter().map(|(name, (records, _))| ((*name).into(), *records)).collect(),
-                    is_restored: self.mark.is_some_and(|mark| is_restored(mark, now)),
+                    copies: self.record_counts.iter().map(|(name, (records, _))| ((*name).into(), *records)).collect(),
+                    is_restored: self.marker.is_some_and(|marker| is_restored(marker, now)),
                 };
-                Said::Records { records: journal.get(*after as usize..).unwrap_or_default().to_vec(), look }
+                Response::Records { records: journal.get(*after as usize..).unwrap_or_default().to_vec(), snapshot }
             }
-            Ask::Resign { term } => {
+            Operation::Resign { term } => {
                 self.key = self.key.filter(|held| held.term != *term);
-                Said::Done
+                Response::Done
             }
-            Ask::PutBack { after, end } => {
+            Operation::RestoreRecords { after, end } => {
                 if held.is_none() && self.end == *after {
                     self.end = *end;
-                    self.vouch();
+                    self.write_marker();
                 }
-                Said::Done
+                Response::Done
             }
-            Ask::Vouch => {
-                self.vouch();
-                Said::Done
+            Operation::WriteMarker => {
+                self.write_marker();
+                Response::Done
             }
         };
-        (said, Vec::new())
+        (response, Vec::new())
     }
 }

@@ -1,27 +1,27 @@
-//! What happened: a hash always, words when a seed failed and is run again.
+//! The trace of a simulation: always a hash, plus text when a failed seed is rerun.
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// A broken promise.
+/// A violated promise.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Violation {
-    /// `S4`, `L2`, …
+    /// The promise's tag, such as `S4` or `L2`.
     pub promise: &'static str,
-    pub what: String,
+    pub message: String,
 }
 
 impl Violation {
-    pub fn new(promise: &'static str, what: impl Into<String>) -> Self {
-        Self { promise, what: what.into() }
+    pub fn new(promise: &'static str, message: impl Into<String>) -> Self {
+        Self { promise, message: message.into() }
     }
 }
 
-pub fn ensure(holds: bool, promise: &'static str, what: impl FnOnce() -> String) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation::new(promise, what())) }
+pub fn ensure(condition: bool, promise: &'static str, message: impl FnOnce() -> String) -> Result<(), Violation> {
+    if condition { Ok(()) } else { Err(Violation::new(promise, message())) }
 }
 
-/// How many of the newest lines are kept, unless all are asked for.
-pub const KEPT: usize = 90;
+/// Default number of most recent lines to retain.
+pub const DEFAULT_MAX_LINES: usize = 90;
 
 #[derive(Debug)]
 pub struct Trace {
@@ -29,7 +29,7 @@ pub struct Trace {
     pub events: u64,
     pub counts: BTreeMap<&'static str, u64>,
     pub verbose: bool,
-    pub kept: usize,
+    pub max_lines: usize,
     lines: VecDeque<String>,
 }
 
@@ -40,29 +40,29 @@ impl Trace {
             events: 0,
             counts: BTreeMap::new(),
             verbose,
-            kept: KEPT,
+            max_lines: DEFAULT_MAX_LINES,
             lines: VecDeque::new(),
         }
     }
 
-    /// Something of a kind happened at a time.
-    pub fn note(&mut self, at: u64, kind: &'static str, words: impl FnOnce() -> String) {
+    /// Records an event of `kind` at time `at`. The description is built only in verbose mode.
+    pub fn record(&mut self, at: u64, kind: &'static str, description: impl FnOnce() -> String) {
         self.events += 1;
         for byte in kind.bytes().chain(at.to_le_bytes()) {
             self.hash = (self.hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
         }
-        let words = if self.verbose { words() } else { String::new() };
-        if !words.is_empty() {
-            if self.lines.len() == self.kept {
+        let description = if self.verbose { description() } else { String::new() };
+        if !description.is_empty() {
+            if self.lines.len() == self.max_lines {
                 self.lines.pop_front();
             }
-            let words: String = words.chars().take(260).collect();
-            self.lines.push_back(format!("{:>9.3} {kind}: {words}", at as f64 / 1000.0));
+            let description: String = description.chars().take(260).collect();
+            self.lines.push_back(format!("{:>9.3} {kind}: {description}", at as f64 / 1000.0));
         }
     }
 
-    pub fn count(&mut self, what: &'static str) {
-        *self.counts.entry(what).or_default() += 1;
+    pub fn count(&mut self, label: &'static str) {
+        *self.counts.entry(label).or_default() += 1;
     }
 
     pub fn text(&self) -> String {

@@ -1,158 +1,165 @@
-//! A store that is restored, emptied or full, and clocks that were wrong from the start: the faults, what a member does about
-//! them (a double of `state::etcd::keeper` around the real rules), and the person who does what the page says.
+//! Faults of a store that is restored, emptied or full, and clocks that are skewed from the start. Includes the
+//! members' responses (a test double of the etcd elector around the real rules) and the operator who follows the page's
+//! advice.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use failoverd_kernel::journal::campaign::proven;
-use failoverd_kernel::journal::peers::{Peers, Standing};
+use failoverd_kernel::journal::campaign::verify_journal;
+use failoverd_kernel::journal::peers::{PeerStatus, Peers};
 use failoverd_kernel::journal::restore::Copies;
 use failoverd_kernel::model::*;
 
 use crate::mutation::Mutation;
 use crate::rng::Rng;
-use crate::setup::CHAOS;
-use crate::sim::{Sim, What};
-use crate::store::{Ask, Look, Store, TTL};
+use crate::setup::FAULTS_END_MS;
+use crate::sim::{Sim, SimEvent};
+use crate::store::{LEASE_TTL_MS, Operation, Snapshot, Store};
 use crate::trace::Violation;
 
-/// What a page about a full store tells people to do.
+/// The advice in a page about a full store.
 pub const REMEDY: &str = "make room";
 
 #[derive(Clone, Debug)]
-pub struct Troubles {
-    /// How far each wall clock is set forward, in milliseconds.
-    pub clocks: [i64; 3],
-    /// The store is restored from any earlier snapshot then, or made anew.
+pub struct StoreFaults {
+    /// The offset of each wall clock, in milliseconds. Positive is forward.
+    pub clock_offsets: [i64; 3],
+    /// The times at which the store is restored from a random earlier snapshot, or recreated empty.
     pub restores: Vec<u64>,
-    /// At the first change the leader dies, and the store is restored to what the others have read.
+    /// True if the leader crashes at the first change and the store is restored to what the other members have read.
     pub loses_a_run: bool,
-    /// It takes no writes from then on, until somebody makes room.
-    pub fills: Option<u64>,
+    /// The time from which the store rejects writes, until an operator frees space.
+    pub full_at: Option<u64>,
 }
 
-impl Troubles {
+impl StoreFaults {
     pub fn draw(rng: &mut Rng) -> Self {
-        let at = |rng: &mut Rng| rng.between(5_000, CHAOS - 10_000);
+        let draw_time = |rng: &mut Rng| rng.between(5_000, FAULTS_END_MS - 10_000);
         Self {
-            clocks: [(); 3].map(|()| *rng.pick(&[0, 0, 0, 0, 3_600_000, -3_600_000])),
-            restores: (0..rng.below(3)).map(|_| at(rng)).collect(),
+            clock_offsets: [(); 3].map(|()| *rng.pick(&[0, 0, 0, 0, 3_600_000, -3_600_000])),
+            restores: (0..rng.below(3)).map(|_| draw_time(rng)).collect(),
             loses_a_run: rng.chance(500),
-            fills: rng.chance(400).then(|| at(rng)),
+            full_at: rng.chance(400).then(|| draw_time(rng)),
         }
     }
 }
 
 impl Sim {
-    /// How many records a member has in its own copy, which outlives it.
-    pub fn copy_of(&self, node: usize) -> u64 {
-        self.nodes[node].check.shadow.seq
+    /// Returns the number of records in a member's local copy, which survives a crash.
+    pub fn local_record_count(&self, node: usize) -> u64 {
+        self.nodes[node].checker.durable_ledger.seq
     }
 
-    pub fn restore_any(&mut self) {
+    pub fn restore_random_snapshot(&mut self) {
         let snapshot = self.rng.below(self.snapshots.len() as u64 + 1) as usize;
         let snapshot = self.snapshots.get(snapshot).filter(|_| self.rng.chance(800)).cloned();
         self.trace.count(if snapshot.is_some() { "store restored" } else { "store made anew" });
-        self.restore(snapshot);
+        self.restore_store(snapshot);
     }
 
-    /// A change has just left.
-    pub fn may_lose_the_run(&mut self) {
-        let Some(troubles) = self.case.troubles.as_mut().filter(|_| self.now < CHAOS) else { return };
-        if !std::mem::take(&mut troubles.loses_a_run) {
+    /// Called just after a change is sent. Crashes the leader and restores the store if the case asks for that.
+    pub fn maybe_lose_run(&mut self) {
+        let Some(faults) = self.case.store_faults.as_mut().filter(|_| self.now < FAULTS_END_MS) else { return };
+        if !std::mem::take(&mut faults.loses_a_run) {
             return;
         }
-        let known = (0..3).filter(|node| *node != self.me).map(|node| self.copy_of(node)).max().unwrap_or(0);
-        let Some(snapshot) = self.snapshots.iter().rfind(|snapshot| snapshot.end == known).cloned() else { return };
-        self.nodes[self.me].full_until = self.now + self.rng.between(20_000, 60_000);
+        let replicated =
+            (0..3).filter(|node| *node != self.current).map(|node| self.local_record_count(node)).max().unwrap_or(0);
+        let Some(snapshot) = self.snapshots.iter().rfind(|snapshot| snapshot.end == replicated).cloned() else {
+            return;
+        };
+        self.nodes[self.current].full_until = self.now + self.rng.between(20_000, 60_000);
         self.crash("only a dead leader knows of a change");
-        self.restore(Some(snapshot));
+        self.restore_store(Some(snapshot));
     }
 
-    fn restore(&mut self, snapshot: Option<Store>) {
-        self.restored = self.now + self.rng.between(200, 12_000);
-        self.store = snapshot.unwrap_or_default().restored(self.restored);
-        let (end, until) = (self.store.end, self.restored);
-        self.trace.note(self.now, "restore", || format!("to record {end}, out of reach until {until}"));
+    fn restore_store(&mut self, snapshot: Option<Store>) {
+        self.restored_at = self.now + self.rng.between(200, 12_000);
+        self.store = snapshot.unwrap_or_default().restored(self.restored_at);
+        let (end, until) = (self.store.end, self.restored_at);
+        self.trace.record(self.now, "restore", || format!("to record {end}, out of reach until {until}"));
         // Every connection breaks.
         self.nodes.iter_mut().filter_map(|node| node.shell.as_mut()).for_each(crate::member::Shell::forget_requests);
-        // What is in no copy was not acted on.
-        let kept = (0..3).map(|node| self.copy_of(node)).fold(end, u64::max);
-        self.durable.truncate(kept as usize);
+        // A record that is in no copy was never acted on.
+        let retained = (0..3).map(|node| self.local_record_count(node)).fold(end, u64::max);
+        self.durable.truncate(retained as usize);
         self.ledger = failoverd_kernel::journal::ledger::Ledger::replay(&self.durable).expect("it replayed before");
-        self.snapshots.retain(|snapshot| snapshot.end <= kept);
+        self.snapshots.retain(|snapshot| snapshot.end <= retained);
     }
 
-    /// Somebody reads a page, and does what it says.
+    /// Simulates an operator who reads a page and follows its advice.
     pub fn follow_advice(&mut self, page: &str) {
         if page.contains(REMEDY) {
             let wait = self.rng.between(2_000, 20_000);
-            self.after(wait, What::MakeRoom);
+            self.schedule_after(wait, SimEvent::FreeStoreSpace);
         }
     }
 
-    /// A member that does not lead has caught up with a store in which nobody does. `Ok(true)`: it may be led on.
-    pub fn is_whole(&mut self, look: &Look, leaderless: Duration) -> Result<bool, String> {
-        let (own, members) = (self.copy_of(self.me), self.members());
-        let copies = Copies { members: &members, said: &look.copies, leaderless, ttl: Duration::from_millis(TTL) };
-        if copies.puts_back(&members[self.me], own, look.end) {
+    /// Checks the journal of a leaderless store that a follower has caught up with. Returns `Ok(true)` if it is
+    /// complete, so that the member may campaign.
+    pub fn check_journal_complete(&mut self, snapshot: &Snapshot, leaderless: Duration) -> Result<bool, String> {
+        let (local_count, members) = (self.local_record_count(self.current), self.member_ids());
+        let copies =
+            Copies { members: &members, said: &snapshot.copies, leaderless, ttl: Duration::from_millis(LEASE_TTL_MS) };
+        if copies.should_write_back(&members[self.current], local_count, snapshot.end) {
             self.trace.count("copy put back");
-            self.ask(Ask::PutBack { after: look.end, end: own });
+            self.send_request(Operation::RestoreRecords { after: snapshot.end, end: local_count });
             return Ok(false);
         }
-        if own > look.end {
+        if local_count > snapshot.end {
             return Err("set back".to_owned());
         }
-        proven(look.end, &members, &look.copies).map_err(|why| why.to_string())?;
-        if !self.sees_restore(look) {
+        verify_journal(snapshot.end, &members, &snapshot.copies).map_err(|reason| reason.to_string())?;
+        if !self.detects_restore(snapshot) {
             return Ok(true);
         }
-        copies.are_all_known().map_err(|why| why.to_string())?;
+        copies.check_all_reported().map_err(|reason| reason.to_string())?;
         self.trace.count("a restore lost nothing");
-        self.ask(Ask::Vouch);
+        self.send_request(Operation::WriteMarker);
         Ok(false)
     }
 
-    pub fn sees_restore(&self, look: &Look) -> bool {
-        look.is_restored && self.mutation != Mutation::RestoreUnseen
+    pub fn detects_restore(&self, snapshot: &Snapshot) -> bool {
+        snapshot.is_restored && self.mutation != Mutation::RestoreUndetected
     }
 
-    fn members(&self) -> Vec<VantageId> {
+    fn member_ids(&self) -> Vec<VantageId> {
         self.nodes.iter().map(|node| node.name.into()).collect()
     }
 
-    /// Does this member leave the lead to one whose clock is right?
-    pub fn yields(&mut self) -> bool {
-        if self.case.troubles.is_none() {
+    /// Returns true if this member yields leadership to one with a correct clock.
+    pub fn should_yield(&mut self) -> bool {
+        if self.case.store_faults.is_none() {
             return false;
         }
-        let (now, members) = (self.time(), self.members());
-        let mut peers = Peers::new(members[self.me].clone(), &members, BTreeSet::new());
-        for (place, node) in self.nodes.iter().enumerate().filter(|(place, _)| *place != self.me) {
-            let standing = node.shell.as_ref().filter(|_| node.frozen_until.is_none()).map(|shell| Standing {
+        let (now, members) = (self.local_time(), self.member_ids());
+        let mut peers = Peers::new(members[self.current].clone(), &members, BTreeSet::new());
+        for (index, node) in self.nodes.iter().enumerate().filter(|(index, _)| *index != self.current) {
+            let status = node.shell.as_ref().filter(|_| node.frozen_until.is_none()).map(|shell| PeerStatus {
                 wall: node.clock.now(self.now).wall,
-                records: self.copy_of(place),
+                records: self.local_record_count(index),
                 can_lead: shell.can_lead(),
                 apart: false,
                 awaited: BTreeSet::new(),
             });
-            peers.heard(&members[place], (now.mono, now.mono), standing);
+            peers.record_response(&members[index], (now.mono, now.mono), status);
         }
-        let yields = peers.yields(now).is_some();
+        let yields = peers.yield_reason(now).is_some();
         if yields {
             self.trace.count("a wrong clock yields");
         }
         yields
     }
 
-    /// The store has taken these behind its end. Where a copy goes on differently, a run may be carried out twice (S1).
-    pub fn stored(&mut self, records: Vec<Record>) -> Result<(), Violation> {
+    /// Commits records that the store has appended. If they conflict with a member's copy, a run could be executed
+    /// twice (S1).
+    pub fn commit_appended(&mut self, records: Vec<Record>) -> Result<(), Violation> {
         for record in records {
             match self.durable.get(record.seq as usize - 1) {
-                None => self.becomes_durable(record)?,
-                Some(known) if *known == record => {}
-                Some(known) => {
-                    return Err(Violation::new("S1", format!("{record:?} is written in the place of {known:?}")));
+                None => self.commit_record(record)?,
+                Some(existing) if *existing == record => {}
+                Some(existing) => {
+                    return Err(Violation::new("S1", format!("{record:?} is written in the place of {existing:?}")));
                 }
             }
         }

@@ -1,5 +1,5 @@
-//! What the observations that were handed to the brain say, worked out a second time and plainly:
-//! the simulator's own idea of votes, quorum and confirmation.
+//! A second, simple implementation of votes, quorum and confirmation, computed from the observations that the engine
+//! received.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,145 +7,155 @@ use std::time::Duration;
 use failoverd_kernel::model::*;
 
 #[derive(Clone, Debug, Default)]
-struct Own {
+struct LocalProbe {
     newest: Option<MonoTime>,
     health: Option<Health>,
     good: u32,
     bad: u32,
     unknown: u32,
     first_bad: Option<MonoTime>,
-    supported: MonoTime,
+    supported_at: MonoTime,
     last_up: Option<MonoTime>,
-    /// Since when none was good, whatever was dropped meanwhile.
-    failing: Option<MonoTime>,
+    /// The start of the current series of failures. A tilt does not reset it.
+    failing_since: Option<MonoTime>,
 }
 
 #[derive(Clone, Debug)]
-struct Theirs {
+struct WitnessVote {
     domain: FailureDomain,
     health: Health,
-    seen: MonoTime,
+    observed_at: MonoTime,
     first_bad: Option<MonoTime>,
 }
 
 #[derive(Debug, Default)]
 pub struct Votes {
-    own: BTreeMap<ProbeName, Own>,
-    theirs: BTreeMap<(ProbeName, VantageId), Theirs>,
-    /// When each of their domains last saw the database up, whatever became of its vote since.
-    theirs_up: BTreeMap<FailureDomain, MonoTime>,
+    local: BTreeMap<ProbeName, LocalProbe>,
+    witness_votes: BTreeMap<(ProbeName, VantageId), WitnessVote>,
+    /// The time at which each witness domain last saw the database up, regardless of its later votes.
+    witness_last_up: BTreeMap<FailureDomain, MonoTime>,
     tilt_until: Option<MonoTime>,
-    /// When this life began.
+    /// The start time of this incarnation.
     pub started: MonoTime,
-    /// Since when the condition of each scenario has held, by quorum.
-    held: BTreeMap<ScenarioName, MonoTime>,
-    /// The same, or by what is left where the only witness may have fallen with the region.
-    held_by_those_left: BTreeMap<ScenarioName, MonoTime>,
-    /// What our own attempts saw, up or down, by when they began.
-    looks: BTreeMap<ProbeName, (MonoTime, Health)>,
-    /// How far behind the standby said that it was.
+    /// The time since which each scenario's condition has been met by quorum.
+    met_since: BTreeMap<ScenarioName, MonoTime>,
+    /// Like `met_since`, but by the remaining vantages if the only witness may have failed with the region.
+    met_without_quorum_since: BTreeMap<ScenarioName, MonoTime>,
+    /// The start time and result of each probe's last conclusive local attempt.
+    last_attempts: BTreeMap<ProbeName, (MonoTime, Health)>,
+    /// The lags that the standby reported.
     lags: Vec<(MonoTime, Duration)>,
-    /// What the primary last said of its commits: do they wait for the standby?
-    waits: Option<(MonoTime, bool)>,
-    /// How far the database's log was, each time that it was asked.
-    written: Vec<(MonoTime, u64)>,
-    /// How much of it the standby had when it was last asked.
-    received: Option<(MonoTime, u64)>,
+    /// The primary's last report of synchronous commit.
+    synchronous: Option<(MonoTime, bool)>,
+    /// The primary's log offset at each observation.
+    primary_offsets: Vec<(MonoTime, u64)>,
+    /// The standby's received log offset at its last observation.
+    standby_offset: Option<(MonoTime, u64)>,
 }
 
 impl Votes {
-    pub fn new_life(&mut self) {
+    pub fn reset(&mut self) {
         *self = Self::default();
     }
 
-    /// What the journal hands down to a new life.
-    pub fn recall(&mut self, now: Now, known: &ReplicationEvidence) {
+    /// Restores the replication state that the journal passes to a new incarnation.
+    pub fn restore_evidence(&mut self, now: Now, evidence: &ReplicationEvidence) {
         let mono = |at: WallTime| now.mono_of(at).min(now.mono);
-        let db = self.own.entry("db".into()).or_default();
-        db.last_up = db.last_up.or(known.primary_up.map(mono));
-        if known.synchronous && known.down_since.is_some() && self.waits.is_none() {
-            self.waits = Some((now.mono, true));
+        let db = self.local.entry("db".into()).or_default();
+        db.last_up = db.last_up.or(evidence.primary_up.map(mono));
+        if evidence.synchronous && evidence.down_since.is_some() && self.synchronous.is_none() {
+            self.synchronous = Some((now.mono, true));
         }
-        if let Some((at, lag)) = known.lag.filter(|_| self.lags.is_empty()) {
+        if let Some((at, lag)) = evidence.lag.filter(|_| self.lags.is_empty()) {
             self.lags.push((mono(at), lag.time));
         }
     }
 
-    pub fn observed(&mut self, settings: &ProbeSettings, started: MonoTime, observation: &Observation) {
-        let own = self.own.entry(settings.name.clone()).or_default();
-        if own.newest.is_some_and(|newest| started <= newest) {
+    pub fn record_observation(&mut self, settings: &ProbeSettings, started: MonoTime, observation: &Observation) {
+        let local = self.local.entry(settings.name.clone()).or_default();
+        if local.newest.is_some_and(|newest| started <= newest) {
             return;
         }
-        own.newest = Some(started);
+        local.newest = Some(started);
         let health = observation.health();
-        // One that could not look takes nothing back of what was seen.
+        // An Unknown observation does not replace an earlier result.
         if health != Health::Unknown {
-            self.looks.insert(settings.name.clone(), (started, health));
+            self.last_attempts.insert(settings.name.clone(), (started, health));
         }
         if let Some(lag) = observation.facts().and_then(|facts| facts.lag) {
             self.lags.push((started, lag.time));
         }
-        if let Some(waits) = observation.facts().and_then(|facts| facts.synchronous) {
-            self.waits = Some((started, waits));
+        if let Some(is_synchronous) = observation.facts().and_then(|facts| facts.synchronous) {
+            self.synchronous = Some((started, is_synchronous));
         }
         match observation.facts().map(|facts| (facts.role, facts.offset)) {
-            Some((Some(Role::Primary), Some(offset))) => self.written.push((started, offset)),
-            Some((Some(Role::Replica), Some(offset))) => self.received = Some((started, offset)),
+            Some((Some(Role::Primary), Some(offset))) => self.primary_offsets.push((started, offset)),
+            Some((Some(Role::Replica), Some(offset))) => self.standby_offset = Some((started, offset)),
             _ => {}
         }
-        let same = own.health == Some(health);
+        let is_unchanged = local.health == Some(health);
         let concluded = match health {
             Health::Up => {
-                (own.bad, own.unknown, own.good, own.last_up) = (0, 0, own.good + 1, Some(started));
-                own.failing = None;
-                own.good >= settings.rise || own.health.is_none() || same
+                (local.bad, local.unknown, local.good, local.last_up) = (0, 0, local.good + 1, Some(started));
+                local.failing_since = None;
+                local.good >= settings.rise || local.health.is_none() || is_unchanged
             }
             Health::Down => {
-                if own.bad == 0 && !same {
-                    own.first_bad = Some(started);
+                if local.bad == 0 && !is_unchanged {
+                    local.first_bad = Some(started);
                 }
-                own.failing.get_or_insert(started);
-                (own.good, own.unknown, own.bad) = (0, 0, own.bad + 1);
-                own.bad >= settings.fall || same
+                local.failing_since.get_or_insert(started);
+                (local.good, local.unknown, local.bad) = (0, 0, local.bad + 1);
+                local.bad >= settings.fall || is_unchanged
             }
             Health::Unknown => {
-                own.unknown += 1;
-                own.unknown >= settings.fall && !same
+                local.unknown += 1;
+                local.unknown >= settings.fall && !is_unchanged
             }
         };
         if concluded {
-            (own.health, own.supported) = (Some(health), started);
+            (local.health, local.supported_at) = (Some(health), started);
             match health {
-                Health::Up => own.first_bad = None,
+                Health::Up => local.first_bad = None,
                 Health::Down => {}
-                Health::Unknown => (own.good, own.bad, own.first_bad, own.failing) = (0, 0, None, None),
+                Health::Unknown => (local.good, local.bad, local.first_bad, local.failing_since) = (0, 0, None, None),
             }
         }
     }
 
-    pub fn voted(&mut self, event: &failoverd_kernel::Event, now: MonoTime) {
+    pub fn record_vote(&mut self, event: &failoverd_kernel::Event, now: MonoTime) {
         let failoverd_kernel::Event::PeerVote { vantage, domain, probe, health, seen, first_bad, .. } = event else {
             return;
         };
-        let vote = Theirs { domain: domain.clone(), health: *health, seen: *seen.min(&now), first_bad: *first_bad };
+        let vote = WitnessVote {
+            domain: domain.clone(),
+            health: *health,
+            observed_at: *seen.min(&now),
+            first_bad: *first_bad,
+        };
         if vote.health == Health::Up && probe.as_str() == "db" {
-            let known = self.theirs_up.entry(vote.domain.clone()).or_insert(vote.seen);
-            *known = vote.seen.max(*known);
+            let last_up = self.witness_last_up.entry(vote.domain.clone()).or_insert(vote.observed_at);
+            *last_up = vote.observed_at.max(*last_up);
         }
         let key = (probe.clone(), vantage.clone());
-        if self.theirs.get(&key).is_none_or(|known| known.seen < vote.seen) {
-            self.theirs.insert(key, vote);
+        if self.witness_votes.get(&key).is_none_or(|previous| previous.observed_at < vote.observed_at) {
+            self.witness_votes.insert(key, vote);
         }
     }
 
-    pub fn stalled(&mut self, until: MonoTime) {
-        for own in self.own.values_mut() {
-            let kept = Own { newest: own.newest, last_up: own.last_up, failing: own.failing, ..Own::default() };
-            *own = kept;
+    pub fn record_stall(&mut self, until: MonoTime) {
+        for local in self.local.values_mut() {
+            let retained = LocalProbe {
+                newest: local.newest,
+                last_up: local.last_up,
+                failing_since: local.failing_since,
+                ..LocalProbe::default()
+            };
+            *local = retained;
         }
-        self.theirs.clear();
-        self.held.clear();
-        self.held_by_those_left.clear();
+        self.witness_votes.clear();
+        self.met_since.clear();
+        self.met_without_quorum_since.clear();
         self.tilt_until = Some(until);
     }
 
@@ -153,223 +163,243 @@ impl Votes {
         self.tilt_until.is_some_and(|until| now < until)
     }
 
-    /// Do so many failure domains agree that the probe is down, each of them with one voice?
+    /// Returns true if a quorum of failure domains, each with one vote, agrees that the probe is down.
     fn is_down(&self, settings: &Settings, probe: &str, now: MonoTime) -> bool {
         let name = ProbeName::from(probe);
         let Some(max_age) = settings.probe(&name).map(|probe| probe.max_age.get()) else { return false };
         let mut domains: BTreeMap<FailureDomain, Vec<Health>> = BTreeMap::new();
-        if let Some((own, health)) = self.own.get(&name).and_then(|own| Some((own, own.health?)))
-            && now.since(own.supported) <= max_age
+        if let Some((local, health)) = self.local.get(&name).and_then(|local| Some((local, local.health?)))
+            && now.since(local.supported_at) <= max_age
         {
-            let cut_off = health == Health::Down && !self.anchors_answer(settings, own.first_bad.unwrap_or(now));
-            domains.entry(settings.domain.clone()).or_default().push(if cut_off { Health::Unknown } else { health });
+            let is_isolated = health == Health::Down && !self.anchors_are_up(settings, local.first_bad.unwrap_or(now));
+            domains.entry(settings.domain.clone()).or_default().push(if is_isolated {
+                Health::Unknown
+            } else {
+                health
+            });
         }
-        for ((_, _), vote) in self.theirs.iter().filter(|((of, _), _)| *of == name) {
-            if now.since(vote.seen) <= max_age {
+        for ((_, _), vote) in self.witness_votes.iter().filter(|((voted_probe, _), _)| *voted_probe == name) {
+            if now.since(vote.observed_at) <= max_age {
                 domains.entry(vote.domain.clone()).or_default().push(vote.health);
             }
         }
-        let agree = |wanted| domains.values().filter(|voices| voices.iter().all(|voice| *voice == wanted)).count();
-        let need = settings.quorum as usize;
-        !self.in_tilt(now) && agree(Health::Down) >= need && agree(Health::Up) < need
+        let agree = |wanted| {
+            domains.values().filter(|healths| healths.iter().all(|domain_vote| *domain_vote == wanted)).count()
+        };
+        let quorum = settings.quorum as usize;
+        !self.in_tilt(now) && agree(Health::Down) >= quorum && agree(Health::Up) < quorum
     }
 
-    /// Ours and everybody's that is heard says that the probe is down, and whoever is silent stands where it
-    /// does.
+    /// Returns true if the local vote is Down and the only witness is silent and in the probe's region.
     fn is_presumed_down(&self, settings: &Settings, probe: &str, now: MonoTime) -> bool {
         let name = ProbeName::from(probe);
-        let Some(asked) = settings.probe(&name).filter(|_| !self.in_tilt(now) && !settings.anchors.is_empty()) else {
+        let Some(probe_settings) = settings.probe(&name).filter(|_| !self.in_tilt(now) && !settings.anchors.is_empty())
+        else {
             return false;
         };
-        let max_age = asked.max_age.get();
-        let own = self.own.get(&name).filter(|own| own.health == Some(Health::Down));
-        let looks = own.is_some_and(|own| {
-            now.since(own.supported) <= max_age && self.anchors_answer(settings, own.first_bad.unwrap_or(now))
+        let max_age = probe_settings.max_age.get();
+        let local = self.local.get(&name).filter(|local| local.health == Some(Health::Down));
+        let is_locally_down = local.is_some_and(|local| {
+            now.since(local.supported_at) <= max_age && self.anchors_are_up(settings, local.first_bad.unwrap_or(now))
         });
         let silent = |witness: &WitnessSettings| {
-            let votes = self.theirs.iter().filter(|((_, vantage), _)| *vantage == witness.name);
-            let last = votes.map(|(_, vote)| vote.seen).max().unwrap_or(self.started);
+            let votes = self.witness_votes.iter().filter(|((_, vantage), _)| *vantage == witness.name);
+            let last = votes.map(|(_, vote)| vote.observed_at).max().unwrap_or(self.started);
             now.since(last) > max_age
         };
-        let fell =
-            |witness: &WitnessSettings| asked.region.as_ref().is_some_and(|r| r.as_str() == witness.domain.as_str());
-        looks
+        let in_failed_region = |witness: &WitnessSettings| {
+            probe_settings.region.as_ref().is_some_and(|r| r.as_str() == witness.domain.as_str())
+        };
+        is_locally_down
             && settings.quorum == 2
             && settings.witnesses.len() == 1
-            && settings.witnesses.iter().all(|w| silent(w) && fell(w))
+            && settings.witnesses.iter().all(|w| silent(w) && in_failed_region(w))
     }
 
-    fn fell(&self, settings: &Settings, probe: &str, now: MonoTime) -> bool {
+    fn has_failed(&self, settings: &Settings, probe: &str, now: MonoTime) -> bool {
         self.is_down(settings, probe, now) || self.is_presumed_down(settings, probe, now)
     }
 
-    fn anchors_answer(&self, settings: &Settings, since: MonoTime) -> bool {
-        let answering = settings.anchors.iter().filter_map(|anchor| self.own.get(anchor));
-        let answering = answering.filter(|own| own.health == Some(Health::Up) && own.last_up >= Some(since));
-        answering.count() >= settings.anchors_at_least as usize
+    fn anchors_are_up(&self, settings: &Settings, since: MonoTime) -> bool {
+        let responding = settings.anchors.iter().filter_map(|anchor| self.local.get(anchor));
+        let responding = responding.filter(|local| local.health == Some(Health::Up) && local.last_up >= Some(since));
+        responding.count() >= settings.anchors_at_least as usize
     }
 
-    /// What is down, by quorum, of what the scenario wants down.
-    pub fn explained(&self, settings: &Settings, scenario: &ScenarioSettings, now: MonoTime) -> BTreeSet<ProbeName> {
-        let wanted = scenario.when.wanted_down().into_iter();
+    /// Returns the probes of the scenario's condition that are down by quorum.
+    pub fn explained_probes(
+        &self,
+        settings: &Settings,
+        scenario: &ScenarioSettings,
+        now: MonoTime,
+    ) -> BTreeSet<ProbeName> {
+        let wanted = scenario.when.down_probes().into_iter();
         wanted.filter(|probe| self.is_down(settings, probe.as_str(), now)).collect()
     }
 
-    /// To be called with each event: since when has each scenario's condition held?
-    pub fn keep_time(&mut self, settings: &Settings, now: MonoTime) {
-        let anybody = self.own.values().any(|own| own.health == Some(Health::Down))
-            || self.theirs.values().any(|vote| vote.health == Health::Down);
-        if !anybody {
-            self.held_by_those_left.clear();
-            return self.held.clear();
+    /// Updates the time since which each scenario's condition has been met. Must be called for every event.
+    pub fn update_confirmation(&mut self, settings: &Settings, now: MonoTime) {
+        let any_down = self.local.values().any(|local| local.health == Some(Health::Down))
+            || self.witness_votes.values().any(|vote| vote.health == Health::Down);
+        if !any_down {
+            self.met_without_quorum_since.clear();
+            return self.met_since.clear();
         }
         for scenario in &settings.scenarios {
-            let wanted = scenario.when.wanted_down();
+            let wanted = scenario.when.down_probes();
             let count = |is_down: &dyn Fn(&str) -> bool| wanted.iter().filter(|probe| is_down(probe.as_str())).count();
             let by_quorum = count(&|probe| self.is_down(settings, probe, now));
-            let by_those_left = count(&|probe| self.fell(settings, probe, now));
-            let enough = weight(&scenario.when) as usize;
-            for (held, down) in [(&mut self.held, by_quorum), (&mut self.held_by_those_left, by_those_left)] {
-                if down >= enough {
-                    held.entry(scenario.name.clone()).or_insert(now);
+            let without_quorum = count(&|probe| self.has_failed(settings, probe, now));
+            let required = required_weight(&scenario.when) as usize;
+            for (met_since, down) in
+                [(&mut self.met_since, by_quorum), (&mut self.met_without_quorum_since, without_quorum)]
+            {
+                if down >= required {
+                    met_since.entry(scenario.name.clone()).or_insert(now);
                 } else {
-                    held.remove(&scenario.name);
+                    met_since.remove(&scenario.name);
                 }
             }
         }
     }
 
-    /// For how long its condition has held without interruption; `None` where it does not.
-    /// `by_person`: by what is left of a quorum.
-    pub fn held_for(&self, scenario: &ScenarioName, by_person: bool, now: MonoTime) -> Option<Duration> {
-        let held = if by_person { &self.held_by_those_left } else { &self.held };
-        held.get(scenario).map(|since| now.since(*since))
+    /// Returns how long the scenario's condition has been met without interruption, or `None` if it is not met. If
+    /// `without_quorum` is true, the remaining vantages are enough.
+    pub fn met_for(&self, scenario: &ScenarioName, without_quorum: bool, now: MonoTime) -> Option<Duration> {
+        let met_since = if without_quorum { &self.met_without_quorum_since } else { &self.met_since };
+        met_since.get(scenario).map(|since| now.since(*since))
     }
 
-    /// Since when our own attempts at a probe that is not down have failed, without a good one.
+    /// Returns the start of the current series of local failures of a probe that is not down by quorum.
     pub fn doubted_since(&self, settings: &Settings, probe: &ProbeName, now: MonoTime) -> Option<MonoTime> {
-        let own = self.own.get(probe)?;
-        own.first_bad.filter(|_| !self.is_down(settings, probe.as_str(), now))
+        let local = self.local.get(probe)?;
+        local.first_bad.filter(|_| !self.is_down(settings, probe.as_str(), now))
     }
 
-    /// Did our own attempts since then, or a quorum of others where we could not look, see it down?
-    pub fn looked_down(&self, settings: &Settings, least: (&[&str], usize), since: MonoTime, now: MonoTime) -> bool {
+    /// Returns true if enough probes were seen down since `since`, locally or, without a local result, by a quorum of
+    /// witnesses.
+    pub fn precheck_saw_down(
+        &self,
+        settings: &Settings,
+        minimum: (&[&str], usize),
+        since: MonoTime,
+        now: MonoTime,
+    ) -> bool {
         let confirmed = |probe: &str| {
             let name = ProbeName::from(probe);
-            match self.looks.get(&name).filter(|(started, _)| *started >= since) {
+            match self.last_attempts.get(&name).filter(|(started, _)| *started >= since) {
                 Some((_, Health::Up)) => return false,
-                Some((_, Health::Down)) if self.anchors_answer(settings, since) => return true,
+                Some((_, Health::Down)) if self.anchors_are_up(settings, since) => return true,
                 _ => {}
             }
-            let others = self
-                .theirs
-                .iter()
-                .filter(|((of, _), vote)| *of == name && vote.health == Health::Down && vote.domain != settings.domain);
+            let others = self.witness_votes.iter().filter(|((voted_probe, _), vote)| {
+                *voted_probe == name && vote.health == Health::Down && vote.domain != settings.domain
+            });
             let max_age = settings.probes[0].max_age.get();
             let mut domains: Vec<_> =
-                others.filter(|(_, v)| now.since(v.seen) <= max_age).map(|(_, v)| &v.domain).collect();
+                others.filter(|(_, v)| now.since(v.observed_at) <= max_age).map(|(_, v)| &v.domain).collect();
             domains.sort_unstable();
             domains.dedup();
             domains.len() >= settings.quorum as usize
         };
-        let (probes, weight) = least;
+        let (probes, weight) = minimum;
         probes.iter().filter(|probe| confirmed(probe)).count() >= weight
     }
 
-    /// Since when everybody who says that the database is down has seen it so; `None` where it is not
+    /// Returns the time since which every vantage that votes the database Down has seen it down, or `None` if it is not
     /// down.
-    pub fn database_fell(&self, settings: &Settings, now: MonoTime) -> Option<MonoTime> {
-        if !self.fell(settings, "db", now) {
+    pub fn database_failed_at(&self, settings: &Settings, now: MonoTime) -> Option<MonoTime> {
+        if !self.has_failed(settings, "db", now) {
             return None;
         }
-        let db = self.own.get(&"db".into());
+        let db = self.local.get(&"db".into());
         let max_age = settings.probe(&"db".into())?.max_age.get();
-        let own = db.filter(|db| db.health == Some(Health::Down) && now.since(db.supported) <= max_age);
-        let theirs = self.their_votes_on_the_database().filter(|vote| now.since(vote.seen) <= max_age);
-        let bad = own.and_then(|db| db.failing).max(theirs.filter_map(|vote| vote.first_bad).max())?;
-        // Whoever answered anybody after that may have taken writes.
-        let well = self.eyes(settings, now).into_iter().max();
-        Some(well.map_or(bad, |well| well.max(bad)))
+        let local = db.filter(|db| db.health == Some(Health::Down) && now.since(db.supported_at) <= max_age);
+        let witnesses = self.database_votes().filter(|vote| now.since(vote.observed_at) <= max_age);
+        let bad = local.and_then(|db| db.failing_since).max(witnesses.filter_map(|vote| vote.first_bad).max())?;
+        // A database that responded to any vantage after that may have accepted writes.
+        let last_up = self.last_up_times(settings, now).into_iter().max();
+        Some(last_up.map_or(bad, |last_up| last_up.max(bad)))
     }
 
-    /// When the database was last seen up: by us, and by each domain of others.
-    fn eyes(&self, settings: &Settings, now: MonoTime) -> Vec<MonoTime> {
-        self.own_eyes().into_iter().chain(self.their_eyes(settings, now)).collect()
+    /// Returns the times at which the database was last seen up, locally and by each witness domain.
+    fn last_up_times(&self, settings: &Settings, now: MonoTime) -> Vec<MonoTime> {
+        self.local_last_up().into_iter().chain(self.witness_last_up_times(settings, now)).collect()
     }
 
-    fn own_eyes(&self) -> Option<MonoTime> {
-        self.own.get(&"db".into()).and_then(|db| db.last_up)
+    fn local_last_up(&self) -> Option<MonoTime> {
+        self.local.get(&"db".into()).and_then(|db| db.last_up)
     }
 
-    fn their_eyes(&self, settings: &Settings, now: MonoTime) -> Vec<MonoTime> {
+    fn witness_last_up_times(&self, settings: &Settings, now: MonoTime) -> Vec<MonoTime> {
         let Some(probe) = settings.probe(&"db".into()) else { return Vec::new() };
-        let mut all = self.theirs_up.clone();
-        for vote in self.their_votes_on_the_database().filter(|vote| now.since(vote.seen) <= probe.max_age.get()) {
+        let mut by_domain = self.witness_last_up.clone();
+        for vote in self.database_votes().filter(|vote| now.since(vote.observed_at) <= probe.max_age.get()) {
             // A witness that saw it down saw it up at the attempt before.
             let Some(up) = vote.first_bad.map(|bad| bad.minus(probe.interval.get())) else { continue };
-            let known = all.entry(vote.domain.clone()).or_insert(up);
-            *known = up.max(*known);
+            let last_up = by_domain.entry(vote.domain.clone()).or_insert(up);
+            *last_up = up.max(*last_up);
         }
-        let mut all: Vec<MonoTime> = all.into_values().collect();
-        all.sort_unstable();
-        all
+        let mut by_domain: Vec<MonoTime> = by_domain.into_values().collect();
+        by_domain.sort_unstable();
+        by_domain
     }
 
-    /// Until when the database was up for certain: by our own eyes, or as a quorum of others says, one of whom may
-    /// lie.
-    fn well(&self, settings: &Settings, now: MonoTime) -> Option<MonoTime> {
-        let theirs = self.their_eyes(settings, now);
-        let enough = theirs.len().checked_sub(settings.quorum.max(1) as usize);
-        self.own_eyes().max(enough.map(|place| theirs[place]))
+    /// Returns the last time at which the database was certainly up: seen locally, or by a quorum of witnesses, since
+    /// one witness may lie.
+    fn certainly_up_until(&self, settings: &Settings, now: MonoTime) -> Option<MonoTime> {
+        let witnesses = self.witness_last_up_times(settings, now);
+        let quorum_index = witnesses.len().checked_sub(settings.quorum.max(1) as usize);
+        self.local_last_up().max(quorum_index.map(|index| witnesses[index]))
     }
 
-    fn their_votes_on_the_database(&self) -> impl Iterator<Item = &Theirs> {
-        self.theirs.iter().filter(|((of, _), _)| of.as_str() == "db").map(|(_, vote)| vote)
+    fn database_votes(&self) -> impl Iterator<Item = &WitnessVote> {
+        self.witness_votes.iter().filter(|((voted_probe, _), _)| voted_probe.as_str() == "db").map(|(_, vote)| vote)
     }
 
-    /// What a promotion would lose, as far as anything that was seen or handed down tells: what the
-    /// standby did not have when it was last asked before the database fell, and all since then.
-    pub fn loss(&self, settings: &Settings, now: MonoTime) -> Option<Duration> {
-        let until = self.database_fell(settings, now).unwrap_or(now);
-        if self.waited(settings, until) {
+    /// Returns the loss that a promotion would cause, based on observations and restored state. This is the standby's
+    /// lag at its last observation before the database failed, plus the time since then.
+    pub fn predicted_loss(&self, settings: &Settings, now: MonoTime) -> Option<Duration> {
+        let until = self.database_failed_at(settings, now).unwrap_or(now);
+        if self.was_synchronous(settings, until) {
             return Some(Duration::ZERO);
         }
-        if let (Some((_, has)), false) = (self.received, self.written.is_empty()) {
-            return self.written.iter().rev().find(|(_, end)| *end <= has).map(|(at, _)| until.since(*at));
+        if let (Some((_, received)), false) = (self.standby_offset, self.primary_offsets.is_empty()) {
+            return self.primary_offsets.iter().rev().find(|(_, end)| *end <= received).map(|(at, _)| until.since(*at));
         }
-        let well = self.well(settings, now)?;
-        let (at, lag) = self.lags.iter().rev().find(|(at, _)| *at <= well)?;
+        let last_up = self.certainly_up_until(settings, now)?;
+        let (at, lag) = self.lags.iter().rev().find(|(at, _)| *at <= last_up)?;
         Some(*lag + until.since(*at))
     }
 
-    /// Did commits wait for the standby when the primary last said so, before then?
-    pub fn waited(&self, settings: &Settings, until: MonoTime) -> bool {
+    /// Returns true if the primary's last report before `until` showed synchronous commit.
+    pub fn was_synchronous(&self, settings: &Settings, until: MonoTime) -> bool {
         let max_age = settings.probe(&"db".into()).map_or(Duration::ZERO, |probe| probe.max_age.get());
-        // What the standby lacks although it was asked later did not wait for it.
+        // Writes that the standby still lacked at a later observation were not synchronous.
         let timeout = settings.probe(&"db".into()).map_or(Duration::ZERO, |probe| probe.timeout.get());
-        // The first position beyond may be that of commits that wait.
-        let ran_ahead = self.received.is_some_and(|(asked, has)| {
-            let mut beyond = self.written.iter().filter(|(_, end)| *end > has);
+        // The first offset beyond the standby's may belong to commits that are still waiting.
+        let ran_ahead = self.standby_offset.is_some_and(|(observed_at, received)| {
+            let mut beyond = self.primary_offsets.iter().filter(|(_, end)| *end > received);
             let first = beyond.next().map(|(_, end)| *end);
-            beyond.find(|(_, end)| Some(*end) != first).is_some_and(|(at, _)| *at <= asked.minus(timeout))
+            beyond.find(|(_, end)| Some(*end) != first).is_some_and(|(at, _)| *at <= observed_at.minus(timeout))
         });
-        self.waits.is_some_and(|(at, waits)| waits && at >= until.minus(max_age)) && !ran_ahead
+        self.synchronous.is_some_and(|(at, is_synchronous)| is_synchronous && at >= until.minus(max_age)) && !ran_ahead
     }
 
-    /// Was this lag measured, then?
+    /// Returns true if this lag was measured at `at`.
     pub fn was_measured(&self, at: MonoTime, lag: Duration) -> bool {
-        // The journal keeps milliseconds.
-        let near = |known: MonoTime| known.since(at).max(at.since(known)) <= Duration::from_millis(2);
-        let reckoned = self.written.iter().any(|(known, _)| {
-            let (lag, known) = (lag.as_millis(), at.since(*known).as_millis());
-            lag.abs_diff(known) <= 2
+        // The journal stores times in milliseconds.
+        let near = |sample: MonoTime| sample.since(at).max(at.since(sample)) <= Duration::from_millis(2);
+        let derived = self.primary_offsets.iter().any(|(sample, _)| {
+            let (lag, sample) = (lag.as_millis(), at.since(*sample).as_millis());
+            lag.abs_diff(sample) <= 2
         });
-        reckoned || self.lags.iter().any(|(known, value)| near(*known) && *value == lag)
+        derived || self.lags.iter().any(|(sample, value)| near(*sample) && *value == lag)
     }
 }
 
-/// So many of what a scenario names have to be down.
-fn weight(when: &Condition) -> u32 {
+/// Returns the number of a condition's probes that must be down.
+fn required_weight(when: &Condition) -> u32 {
     match when {
         Condition::AtLeast { weight, .. } => *weight,
         _ => 1,

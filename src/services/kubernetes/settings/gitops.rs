@@ -1,10 +1,10 @@
 //! The parameters of `kubernetes.suspend` and `kubernetes.resume`.
 
-use super::{in_cluster, placed};
+use super::{check_namespaced_name, in_cluster};
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing, Verb};
-use crate::services::action::objects::{Objects, Plural};
-use crate::settings::common::{file_is_there, one_of};
+use crate::services::action::needs::{RequiredPermissions, Requirement, Verb};
+use crate::services::action::objects::{ObjectSelection, ResourceType};
+use crate::settings::common::{validate_exactly_one, validate_file};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -32,18 +32,18 @@ in_cluster! {
     }
 }
 
-/// A kind of object that keeps others as Git has them.
+/// A kind of GitOps object that reconciles other objects with Git.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Controller {
-    /// Its key in the file.
+    /// The configuration key.
     pub key: &'static str,
-    /// Who makes it.
+    /// The product name.
     pub product: &'static str,
-    /// Its kind.
+    /// The Kubernetes kind.
     pub kind: &'static str,
-    /// Its API group.
+    /// The API group.
     pub group: &'static str,
-    /// The versions that are tried, the newest first.
+    /// The API versions to try, newest first.
     pub versions: &'static [&'static str],
 }
 
@@ -77,14 +77,14 @@ impl Controller {
         format!("{}s.{}", self.kind.to_lowercase(), self.group)
     }
 
-    /// One of them, for people.
-    pub fn named(self, name: &str) -> String {
+    /// Describes an object of this kind for operators.
+    pub fn describe(self, name: &str) -> String {
         format!("{} {} {name}", self.product, self.kind)
     }
 }
 
 impl KubernetesSuspend {
-    fn all(&self) -> [(Controller, Option<&str>); 3] {
+    fn candidates(&self) -> [(Controller, Option<&str>); 3] {
         [
             (Controller::APPLICATION, self.application.as_deref()),
             (Controller::KUSTOMIZATION, self.kustomization.as_deref()),
@@ -92,38 +92,48 @@ impl KubernetesSuspend {
         ]
     }
 
-    /// What it names, with `namespace/name`.
+    /// Returns the kind and the `namespace/name` of the configured object.
     pub(crate) fn object(&self) -> (Controller, &str) {
-        self.all().into_iter().find_map(|(kind, place)| Some((kind, place?))).unwrap_or((Controller::APPLICATION, ""))
+        self.candidates()
+            .into_iter()
+            .find_map(|(kind, qualified_name)| Some((kind, qualified_name?)))
+            .unwrap_or((Controller::APPLICATION, ""))
     }
 
-    /// Where the parent of a Flux object may be.
-    fn parents(&self) -> Vec<Objects> {
-        if self.application.is_some() { Vec::new() } else { vec![self.cluster().everywhere()] }
+    /// Returns the scope in which the parent of a Flux object may be found.
+    fn parents(&self) -> Vec<ObjectSelection> {
+        if self.application.is_some() { Vec::new() } else { vec![self.cluster().all_namespaces()] }
     }
 
-    /// Is it what a finding of readiness is about? Argo CD does not always tell its own namespace.
+    /// True if a readiness finding with this subject refers to the configured object. Argo CD does not always record
+    /// its own namespace.
     pub fn is_subject(&self, subject: &str) -> bool {
-        let (kind, place) = self.object();
-        [place, place.rsplit('/').next().unwrap_or_default()].iter().any(|name| kind.named(name) == subject)
+        let (kind, qualified_name) = self.object();
+        [qualified_name, qualified_name.rsplit('/').next().unwrap_or_default()]
+            .iter()
+            .any(|name| kind.describe(name) == subject)
     }
 }
 
-impl Needing for KubernetesSuspend {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes_named(&[Verb::Get, Verb::Patch], |it| {
-            let (kind, place) = it.object();
-            (Plural { resource: kind.resource(), cluster_wide: false, guessed: false }, it.cluster().object(place))
+impl RequiredPermissions for KubernetesSuspend {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes_named(&[Verb::Get, Verb::Patch], |params| {
+            let (kind, qualified_name) = params.object();
+            (
+                ResourceType { resource: kind.resource(), cluster_wide: false, guessed: false },
+                params.cluster().object(qualified_name),
+            )
         }),
-        Need::kubernetes(&[Verb::Get], "applicationsets.argoproj.io", |it: &Self| {
-            it.application.iter().map(|place| it.cluster().around(place)).collect()
+        Requirement::kubernetes(&[Verb::Get], "applicationsets.argoproj.io", |params: &Self| {
+            params.application.iter().map(|qualified_name| params.cluster().namespace_of(qualified_name)).collect()
         })
-        .dispensable("for readiness, with `application`"),
-        Need::kubernetes(&[Verb::Get], "applications.argoproj.io", Self::parents)
-            .dispensable("for readiness, with Flux"),
-        Need::kubernetes(&[Verb::Get], "kustomizations.kustomize.toolkit.fluxcd.io", Self::parents)
-            .dispensable("likewise"),
-        Need::kubernetes(&[Verb::Get], "helmreleases.helm.toolkit.fluxcd.io", Self::parents).dispensable("likewise"),
+        .optional("for readiness, with `application`"),
+        Requirement::kubernetes(&[Verb::Get], "applications.argoproj.io", Self::parents)
+            .optional("for readiness, with Flux"),
+        Requirement::kubernetes(&[Verb::Get], "kustomizations.kustomize.toolkit.fluxcd.io", Self::parents)
+            .optional("likewise"),
+        Requirement::kubernetes(&[Verb::Get], "helmreleases.helm.toolkit.fluxcd.io", Self::parents)
+            .optional("likewise"),
     ];
 }
 
@@ -133,13 +143,13 @@ impl Parameters for KubernetesSuspend {
     }
 
     fn target(&self) -> String {
-        let (kind, place) = self.object();
-        kind.named(place) + &self.cluster().shown()
+        let (kind, qualified_name) = self.object();
+        kind.describe(qualified_name) + &self.cluster().context_suffix()
     }
 
     fn touches(&self) -> Vec<Touch> {
-        let (kind, place) = self.object();
-        self.cluster().object(place).touches(&kind.resource())
+        let (kind, qualified_name) = self.object();
+        self.cluster().object(qualified_name).touches(&kind.resource())
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -147,12 +157,16 @@ impl Parameters for KubernetesSuspend {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        one_of(report, at, &self.all().map(|(kind, place)| (kind.key, place.is_some())));
-        for (kind, place) in self.all() {
-            if let Some(place) = place {
-                placed(report, &at.key(kind.key), "bad_name", kind.kind, place);
+        validate_exactly_one(
+            report,
+            at,
+            &self.candidates().map(|(kind, qualified_name)| (kind.key, qualified_name.is_some())),
+        );
+        for (kind, qualified_name) in self.candidates() {
+            if let Some(qualified_name) = qualified_name {
+                check_namespaced_name(report, &at.key(kind.key), "bad_name", kind.kind, qualified_name);
             }
         }
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }

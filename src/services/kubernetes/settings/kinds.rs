@@ -1,9 +1,9 @@
-//! The resources of Kubernetes' own kinds, as RBAC names them.
+//! Maps built-in Kubernetes kinds to their RBAC resource names.
 
-use crate::services::action::objects::Plural;
+use crate::services::action::objects::ResourceType;
 
-/// Group, kind, plural, and whether it has no namespace.
-const KNOWN: &[(&str, &str, &str, bool)] = &[
+/// The group, kind and plural of each built-in kind, and whether it is cluster-scoped.
+const BUILTIN_KINDS: &[(&str, &str, &str, bool)] = &[
     ("", "ConfigMap", "configmaps", false),
     ("", "Endpoints", "endpoints", false),
     ("", "Namespace", "namespaces", true),
@@ -36,24 +36,29 @@ const KNOWN: &[(&str, &str, &str, bool)] = &[
     ("storage.k8s.io", "StorageClass", "storageclasses", true),
 ];
 
-/// The resource of a kind, or of a plural; `api_version` (`cert-manager.io/v1`) tells the group of a foreign
-/// one.
-pub fn plural(kind: &str, api_version: Option<&str>) -> Plural {
-    let wanted = api_version.map(|version| version.split_once('/').map_or("", |(group, _)| group));
-    let known = KNOWN.iter().find(|(group, known, plural, _)| {
-        (known.eq_ignore_ascii_case(kind) || plural.eq_ignore_ascii_case(kind)) && wanted.is_none_or(|of| of == *group)
+/// Returns the resource for a kind or plural. `api_version` (such as `cert-manager.io/v1`) supplies the group of a
+/// custom kind.
+pub fn plural(kind: &str, api_version: Option<&str>) -> ResourceType {
+    let requested_group = api_version.map(|version| version.split_once('/').map_or("", |(group, _)| group));
+    let builtin = BUILTIN_KINDS.iter().find(|(group, builtin, plural, _)| {
+        (builtin.eq_ignore_ascii_case(kind) || plural.eq_ignore_ascii_case(kind))
+            && requested_group.is_none_or(|requested| requested == *group)
     });
-    if let Some((group, _, plural, cluster_wide)) = known {
-        return Plural { resource: with_group(plural, group), cluster_wide: *cluster_wide, guessed: false };
+    if let Some((group, _, plural, cluster_wide)) = builtin {
+        return ResourceType { resource: with_group(plural, group), cluster_wide: *cluster_wide, guessed: false };
     }
-    let one = kind.to_ascii_lowercase();
-    let vowel = |c: char| "aeiou".contains(c);
-    let plural = match one.strip_suffix('y') {
-        Some(stem) if !stem.ends_with(vowel) => format!("{stem}ies"),
-        _ if ["s", "x", "ch", "sh"].iter().any(|end| one.ends_with(end)) => format!("{one}es"),
-        _ => format!("{one}s"),
+    let singular = kind.to_ascii_lowercase();
+    let is_vowel = |c: char| "aeiou".contains(c);
+    let plural = match singular.strip_suffix('y') {
+        Some(stem) if !stem.ends_with(is_vowel) => format!("{stem}ies"),
+        _ if ["s", "x", "ch", "sh"].iter().any(|suffix| singular.ends_with(suffix)) => format!("{singular}es"),
+        _ => format!("{singular}s"),
     };
-    Plural { resource: with_group(&plural, wanted.unwrap_or_default()), cluster_wide: false, guessed: true }
+    ResourceType {
+        resource: with_group(&plural, requested_group.unwrap_or_default()),
+        cluster_wide: false,
+        guessed: true,
+    }
 }
 
 fn with_group(plural: &str, group: &str) -> String {

@@ -1,4 +1,4 @@
-//! Kubernetes.
+//! Parameters of the `kubernetes.*` actions.
 
 mod gitops;
 pub mod kinds;
@@ -17,7 +17,7 @@ pub use scale::KubernetesScale;
 pub use waits::{KubernetesEndpointsReady, KubernetesPodsReady, KubernetesWait};
 pub use workloads::{KubernetesRolloutRestart, KubernetesRolloutStatus, KubernetesRolloutUndo, KubernetesSetEnv};
 
-/// Parameters that name a cluster: the two keys that all of them share, and their own.
+/// Declares a parameter struct with the shared keys `kubeconfig` and `context`, followed by its own fields.
 macro_rules! in_cluster {
     (
         $(#[$about:meta])*
@@ -38,7 +38,7 @@ macro_rules! in_cluster {
         }
 
         impl $name {
-            /// The cluster that it works on.
+            /// Returns the cluster that the action applies to.
             pub fn cluster(&self) -> $crate::settings::KubernetesCluster {
                 $crate::settings::KubernetesCluster {
                     kubeconfig: self.kubeconfig.clone(),
@@ -50,40 +50,40 @@ macro_rules! in_cluster {
 }
 pub(crate) use in_cluster;
 
-/// Is it a name that Kubernetes takes (RFC 1123)?
+/// True if this is a valid Kubernetes name (RFC 1123).
 pub(crate) fn is_name(text: &str) -> bool {
     !text.is_empty()
         && text.len() <= 253
         && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.')
 }
 
-/// A namespace or another name that stands alone.
-pub(crate) fn name(report: &mut Report<'_>, at: &Path, what: &str, text: &str) {
+/// Validates a namespace or another unqualified name.
+pub(crate) fn check_name(report: &mut Report<'_>, at: &Path, kind: &str, text: &str) {
     if !is_name(text) {
         report.error(
             "bad_name",
             at,
-            format!("{text:?} does not name a {what}"),
+            format!("{text:?} does not name a {kind}"),
             "names have lower-case letters, digits, `-` and `.`",
         );
     }
 }
 
-/// `namespace/name`.
-pub(crate) fn placed(report: &mut Report<'_>, at: &Path, code: &'static str, what: &str, text: &str) {
-    let well = text.split_once('/').is_some_and(|(namespace, name)| is_name(namespace) && is_name(name));
-    if !well {
+/// Validates a name of the form `namespace/name`.
+pub(crate) fn check_namespaced_name(report: &mut Report<'_>, at: &Path, code: &'static str, kind: &str, text: &str) {
+    let is_valid = text.split_once('/').is_some_and(|(namespace, name)| is_name(namespace) && is_name(name));
+    if !is_valid {
         report.error(
             code,
             at,
-            format!("{text:?} does not name a {what}"),
+            format!("{text:?} does not name a {kind}"),
             format!("write `namespace/name`, for example `default/{}`", text.rsplit('/').next().unwrap_or("api")),
         );
     }
 }
 
-/// A label selector; one without a word in it would mean everything.
-pub(crate) fn selector(report: &mut Report<'_>, at: &Path, selector: Option<&str>) {
+/// Rejects a blank label selector, which would match everything.
+pub(crate) fn check_selector(report: &mut Report<'_>, at: &Path, selector: Option<&str>) {
     if selector.is_some_and(|selector| selector.trim().is_empty()) {
         report.error(
             "empty_selector",
@@ -94,8 +94,8 @@ pub(crate) fn selector(report: &mut Report<'_>, at: &Path, selector: Option<&str
     }
 }
 
-/// Does a variable or key of this name hold a secret? `DB_PASSWORD` does as `PASSWORD` does.
-fn looks_secret(name: &str) -> bool {
-    let ends = name.match_indices(['_', '-', '.']).map(|(place, separator)| &name[place + separator.len()..]);
-    std::iter::once(name).chain(ends).any(is_secret_key)
+/// True if a variable or key name suggests a secret. Suffixes count, so `DB_PASSWORD` matches like `PASSWORD`.
+fn is_secret_name(name: &str) -> bool {
+    let suffixes = name.match_indices(['_', '-', '.']).map(|(index, separator)| &name[index + separator.len()..]);
+    std::iter::once(name).chain(suffixes).any(is_secret_key)
 }

@@ -1,13 +1,13 @@
-//! What changes objects other than a Deployment.
+//! Parameters of the actions that change objects other than Deployments.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::{in_cluster, looks_secret, name, placed, selector};
-use crate::services::action::needs::{Endpoint, Need, Needing, Verb};
-use crate::services::action::objects::Objects;
+use super::{check_name, check_namespaced_name, check_selector, in_cluster, is_secret_name};
+use crate::services::action::needs::{Endpoint, RequiredPermissions, Requirement, Verb};
+use crate::services::action::objects::ObjectSelection;
 use crate::services::{Output, Parameters};
-use crate::settings::common::{file_is_there, one_of};
+use crate::settings::common::{validate_exactly_one, validate_file};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use crate::settings::secret::SecretText;
@@ -32,15 +32,17 @@ in_cluster! {
 }
 
 impl KubernetesSecret {
-    fn on(&self) -> Vec<Objects> {
+    fn objects(&self) -> Vec<ObjectSelection> {
         vec![self.cluster().object(&self.secret)]
     }
 }
 
-impl Needing for KubernetesSecret {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get, Verb::Patch], "secrets", Self::on),
-        Need::kubernetes(&[Verb::Create], "secrets", |it| vec![it.cluster().around(&it.secret)]),
+impl RequiredPermissions for KubernetesSecret {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get, Verb::Patch], "secrets", Self::objects),
+        Requirement::kubernetes(&[Verb::Create], "secrets", |params| {
+            vec![params.cluster().namespace_of(&params.secret)]
+        }),
     ];
 }
 
@@ -55,11 +57,11 @@ impl Parameters for KubernetesSecret {
 
     fn target(&self) -> String {
         let keys: Vec<_> = self.data.keys().map(String::as_str).collect();
-        format!("Secret {}{}: {}", self.secret, self.cluster().shown(), keys.join(", "))
+        format!("Secret {}{}: {}", self.secret, self.cluster().context_suffix(), keys.join(", "))
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().flat_map(|on| on.touches("secrets")).collect()
+        self.objects().iter().flat_map(|objects| objects.touches("secrets")).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -67,7 +69,7 @@ impl Parameters for KubernetesSecret {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        placed(report, &at.key("secret"), "bad_secret", "Secret", &self.secret);
+        check_namespaced_name(report, &at.key("secret"), "bad_secret", "Secret", &self.secret);
         if self.data.is_empty() {
             report.error("empty", &at.key("data"), "no key is written", "write data = { host = \"…\" }");
         }
@@ -81,8 +83,8 @@ impl Parameters for KubernetesSecret {
                     "keys have letters, digits, `-`, `_` and `.`",
                 );
             }
-            let plain = matches!(value, SecretText::Plain(text) if looks_secret(key) || crate::outside::redact::redact(text, &[]) != *text);
-            if plain {
+            let is_plain_secret = matches!(value, SecretText::Plain(text) if is_secret_name(key) || crate::outside::redact::redact(text, &[]) != *text);
+            if is_plain_secret {
                 report.error_in_secret(
                     "plain_secret",
                     &at,
@@ -91,7 +93,7 @@ impl Parameters for KubernetesSecret {
                 );
             }
         }
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }
 
@@ -119,10 +121,10 @@ in_cluster! {
     }
 }
 
-impl Needing for KubernetesApply {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::words("`get` and `patch` on each of the resources, and `create` where they are missing"),
-        Need::call(|apply| Endpoint::Kubernetes(apply.cluster())),
+impl RequiredPermissions for KubernetesApply {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::manual("`get` and `patch` on each of the resources, and `create` where they are missing"),
+        Requirement::call(|apply| Endpoint::Kubernetes(apply.cluster())),
     ];
 }
 
@@ -136,11 +138,11 @@ impl Parameters for KubernetesApply {
     }
 
     fn target(&self) -> String {
-        format!("the manifests of {}{}", self.path.display(), self.cluster().shown())
+        format!("the manifests of {}{}", self.path.display(), self.cluster().context_suffix())
     }
 
     fn touches(&self) -> Vec<Touch> {
-        // Which objects they are stands in the files: any of the namespace, or without one any at all.
+        // The objects are known only from the files, so assume any in the namespace, or any at all without one.
         vec![self.cluster().touch(self.namespace.as_deref())]
     }
 
@@ -150,22 +152,22 @@ impl Parameters for KubernetesApply {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         if let Some(namespace) = &self.namespace {
-            name(report, &at.key("namespace"), "namespace", namespace);
+            check_name(report, &at.key("namespace"), "namespace", namespace);
         }
-        file_is_there(report, &at.key("path"), Some(&self.path));
-        let rendered = ["kustomization.yaml", "kustomization.yml", "Kustomization"]
+        validate_file(report, &at.key("path"), Some(&self.path));
+        let is_rendered = ["kustomization.yaml", "kustomization.yml", "Kustomization"]
             .iter()
             .all(|name| !self.path.join(name).exists());
-        if report.inspects() && !rendered {
-            let folder = self.path.display();
+        if report.inspects() && !is_rendered {
+            let dir = self.path.display();
             report.error(
                 "not_rendered",
                 &at.key("path"),
-                format!("{folder} holds a kustomization, which is not rendered here"),
-                format!("render it beforehand and name the result: kubectl kustomize {folder} > rendered.yaml"),
+                format!("{dir} holds a kustomization, which is not rendered here"),
+                format!("render it beforehand and name the result: kubectl kustomize {dir} > rendered.yaml"),
             );
         }
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }
 
@@ -184,21 +186,23 @@ in_cluster! {
 }
 
 impl KubernetesCreateJob {
-    /// What it hands on.
+    /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] =
         &[Output { name: "job", meaning: "the name of the Job", sample: "data-replay-0123456789" }];
 }
 
 impl KubernetesCreateJob {
-    fn on(&self) -> Vec<Objects> {
+    fn objects(&self) -> Vec<ObjectSelection> {
         vec![self.cluster().object(&self.cron_job)]
     }
 }
 
-impl Needing for KubernetesCreateJob {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get], "cronjobs.batch", Self::on),
-        Need::kubernetes(&[Verb::Get, Verb::Create], "jobs.batch", |it| vec![it.cluster().around(&it.cron_job)]),
+impl RequiredPermissions for KubernetesCreateJob {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get], "cronjobs.batch", Self::objects),
+        Requirement::kubernetes(&[Verb::Get, Verb::Create], "jobs.batch", |params| {
+            vec![params.cluster().namespace_of(&params.cron_job)]
+        }),
     ];
 }
 
@@ -208,11 +212,11 @@ impl Parameters for KubernetesCreateJob {
     }
 
     fn target(&self) -> String {
-        format!("a Job of CronJob {}{}", self.cron_job, self.cluster().shown())
+        format!("a Job of CronJob {}{}", self.cron_job, self.cluster().context_suffix())
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().flat_map(|on| on.touches("cronjobs.batch")).collect()
+        self.objects().iter().flat_map(|objects| objects.touches("cronjobs.batch")).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -224,8 +228,8 @@ impl Parameters for KubernetesCreateJob {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        placed(report, &at.key("cron_job"), "bad_cron_job", "CronJob", &self.cron_job);
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        check_namespaced_name(report, &at.key("cron_job"), "bad_cron_job", "CronJob", &self.cron_job);
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }
 
@@ -249,17 +253,19 @@ in_cluster! {
 }
 
 impl KubernetesCordon {
-    fn on(&self) -> Vec<Objects> {
+    fn objects(&self) -> Vec<ObjectSelection> {
         let (cluster, names, labels) = (self.cluster(), self.nodes.clone(), self.selector.clone());
-        vec![Objects { cluster, namespace: None, names, labels }]
+        vec![ObjectSelection { cluster, namespace: None, names, labels }]
     }
 }
 
-impl Needing for KubernetesCordon {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get, Verb::Patch], "nodes", Self::on),
-        Need::kubernetes(&[Verb::List], "nodes", |it: &Self| it.selector.iter().flat_map(|_| it.on()).collect())
-            .only("with `selector`"),
+impl RequiredPermissions for KubernetesCordon {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get, Verb::Patch], "nodes", Self::objects),
+        Requirement::kubernetes(&[Verb::List], "nodes", |params: &Self| {
+            params.selector.iter().flat_map(|_| params.objects()).collect()
+        })
+        .conditional("with `selector`"),
     ];
 }
 
@@ -269,12 +275,12 @@ impl Parameters for KubernetesCordon {
     }
 
     fn target(&self) -> String {
-        let which = self.selector.as_ref().map_or_else(|| self.nodes.join(", "), |labels| format!("with {labels}"));
-        format!("nodes {which}{}", self.cluster().shown())
+        let selection = self.selector.as_ref().map_or_else(|| self.nodes.join(", "), |labels| format!("with {labels}"));
+        format!("nodes {selection}{}", self.cluster().context_suffix())
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().flat_map(|on| on.touches("nodes")).collect()
+        self.objects().iter().flat_map(|objects| objects.touches("nodes")).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -282,12 +288,12 @@ impl Parameters for KubernetesCordon {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        one_of(report, at, &[("nodes", !self.nodes.is_empty()), ("selector", self.selector.is_some())]);
+        validate_exactly_one(report, at, &[("nodes", !self.nodes.is_empty()), ("selector", self.selector.is_some())]);
         for (index, node) in self.nodes.iter().enumerate() {
-            name(report, &at.key("nodes").index(index), "node", node);
+            check_name(report, &at.key("nodes").index(index), "node", node);
         }
-        selector(report, &at.key("selector"), self.selector.as_deref());
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        check_selector(report, &at.key("selector"), self.selector.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }
 
@@ -310,15 +316,15 @@ in_cluster! {
 }
 
 impl KubernetesDeletePods {
-    fn on(&self) -> Vec<Objects> {
-        vec![self.cluster().all_of(&self.namespace, Some(&self.selector))]
+    fn objects(&self) -> Vec<ObjectSelection> {
+        vec![self.cluster().in_namespace(&self.namespace, Some(&self.selector))]
     }
 }
 
-impl Needing for KubernetesDeletePods {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::List, Verb::Delete], "pods", Self::on),
-        Need::kubernetes(&[Verb::Get, Verb::Create], "configmaps", Self::on),
+impl RequiredPermissions for KubernetesDeletePods {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::List, Verb::Delete], "pods", Self::objects),
+        Requirement::kubernetes(&[Verb::Get, Verb::Create], "configmaps", Self::objects),
     ];
 }
 
@@ -328,11 +334,11 @@ impl Parameters for KubernetesDeletePods {
     }
 
     fn target(&self) -> String {
-        format!("the pods of {} with {}{}", self.namespace, self.selector, self.cluster().shown())
+        format!("the pods of {} with {}{}", self.namespace, self.selector, self.cluster().context_suffix())
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().flat_map(|on| on.touches("pods")).collect()
+        self.objects().iter().flat_map(|objects| objects.touches("pods")).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -340,8 +346,8 @@ impl Parameters for KubernetesDeletePods {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        name(report, &at.key("namespace"), "namespace", &self.namespace);
-        selector(report, &at.key("selector"), Some(&self.selector));
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        check_name(report, &at.key("namespace"), "namespace", &self.namespace);
+        check_selector(report, &at.key("selector"), Some(&self.selector));
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }

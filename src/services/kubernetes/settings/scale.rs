@@ -2,13 +2,13 @@
 
 use kube::core::ApiResource;
 
-use super::{in_cluster, placed};
+use super::{check_namespaced_name, in_cluster};
 use crate::services::Parameters;
 use crate::services::action::count::{Count, Like};
-use crate::services::action::needs::{Need, Needing, Verb};
-use crate::services::action::objects::Objects;
+use crate::services::action::needs::{RequiredPermissions, Requirement, Verb};
+use crate::services::action::objects::ObjectSelection;
 use crate::services::kubernetes::cluster::{deployments, resource};
-use crate::settings::common::{file_is_there, one_of};
+use crate::settings::common::{validate_exactly_one, validate_file};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -49,86 +49,95 @@ in_cluster! {
 }
 
 impl KubernetesScale {
-    /// The resource that it scales, and `namespace/name`.
+    /// Returns the resource and the `namespace/name` of the workload to scale.
     pub(crate) fn workload(&self) -> (ApiResource, &str) {
         match (&self.statefulset, &self.rollout) {
-            (Some(place), _) => (resource("apps", "v1", "StatefulSet", "statefulsets"), place),
-            (None, Some(place)) => (resource("argoproj.io", "v1alpha1", "Rollout", "rollouts"), place),
+            (Some(name), _) => (resource("apps", "v1", "StatefulSet", "statefulsets"), name),
+            (None, Some(name)) => (resource("argoproj.io", "v1alpha1", "Rollout", "rollouts"), name),
             (None, None) => (deployments(), self.deployment.as_deref().unwrap_or_default()),
         }
     }
 
-    /// The workload whose capacity it follows.
-    pub(crate) fn there(&self, like: &Like) -> Self {
-        let named = |own: &Option<String>| own.as_ref().map(|own| like.name.as_ref().unwrap_or(own).clone());
+    /// Returns the parameters of the workload whose capacity is mirrored.
+    pub(crate) fn source_workload(&self, like: &Like) -> Self {
+        let source_name = |name: &Option<String>| name.as_ref().map(|name| like.name.as_ref().unwrap_or(name).clone());
         Self {
             context: Some(like.like.clone()),
-            deployment: named(&self.deployment),
-            statefulset: named(&self.statefulset),
-            rollout: named(&self.rollout),
+            deployment: source_name(&self.deployment),
+            statefulset: source_name(&self.statefulset),
+            rollout: source_name(&self.rollout),
             ..self.clone()
         }
     }
 
-    fn deployments(&self) -> Vec<Objects> {
-        self.deployment.iter().map(|place| self.cluster().object(place)).collect()
+    fn deployments(&self) -> Vec<ObjectSelection> {
+        self.deployment.iter().map(|name| self.cluster().object(name)).collect()
     }
 
-    fn statefulsets(&self) -> Vec<Objects> {
-        self.statefulset.iter().map(|place| self.cluster().object(place)).collect()
+    fn statefulsets(&self) -> Vec<ObjectSelection> {
+        self.statefulset.iter().map(|name| self.cluster().object(name)).collect()
     }
 
-    fn rollouts(&self) -> Vec<Objects> {
-        self.rollout.iter().map(|place| self.cluster().object(place)).collect()
+    fn rollouts(&self) -> Vec<ObjectSelection> {
+        self.rollout.iter().map(|name| self.cluster().object(name)).collect()
     }
 
-    fn measured(&self, of: fn(&Self) -> Vec<Objects>) -> Vec<Objects> {
-        self.replicas.like().map(|like| of(&self.there(like))).unwrap_or_default()
+    fn source_objects(&self, select: fn(&Self) -> Vec<ObjectSelection>) -> Vec<ObjectSelection> {
+        self.replicas.like().map(|like| select(&self.source_workload(like))).unwrap_or_default()
     }
 
-    fn namespace(&self) -> Vec<Objects> {
-        vec![self.cluster().around(self.workload().1)]
+    fn namespace(&self) -> Vec<ObjectSelection> {
+        vec![self.cluster().namespace_of(self.workload().1)]
     }
 
-    fn autoscalers(&self) -> Vec<Objects> {
+    fn autoscalers(&self) -> Vec<ObjectSelection> {
         if self.keep_limits { Vec::new() } else { self.namespace() }
     }
 
-    fn everywhere(&self) -> Vec<Objects> {
-        vec![self.cluster().everywhere()]
+    fn all_namespaces(&self) -> Vec<ObjectSelection> {
+        vec![self.cluster().all_namespaces()]
     }
 }
 
-impl Needing for KubernetesScale {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", Self::deployments),
-        Need::kubernetes(&[Verb::Get, Verb::Patch], "statefulsets.apps", Self::statefulsets).only("with `statefulset`"),
-        Need::kubernetes(&[Verb::Get, Verb::Patch], "rollouts.argoproj.io", Self::rollouts).only("with `rollout`"),
-        Need::kubernetes(&[Verb::List], "pods", Self::namespace)
-            .dispensable("to see them end, or why they do not start"),
-        Need::kubernetes(&[Verb::List], "events", Self::namespace).dispensable("for pods that are refused"),
-        Need::kubernetes(&[Verb::List], "horizontalpodautoscalers.autoscaling", Self::namespace)
-            .dispensable("for the limits"),
-        Need::kubernetes(&[Verb::List], "scaledobjects.keda.sh", Self::namespace).dispensable("likewise"),
-        Need::kubernetes(&[Verb::Patch], "horizontalpodautoscalers.autoscaling", Self::autoscalers)
-            .dispensable("without `keep_limits`"),
-        Need::kubernetes(&[Verb::Patch], "scaledobjects.keda.sh", Self::autoscalers).dispensable("likewise"),
-        Need::kubernetes(&[Verb::List], "resourcequotas", Self::namespace).dispensable("for readiness"),
-        Need::kubernetes(&[Verb::List], "limitranges", Self::namespace).dispensable("likewise"),
-        Need::kubernetes(&[Verb::Get], "applications.argoproj.io", Self::everywhere).dispensable("likewise"),
-        Need::kubernetes(&[Verb::Get], "kustomizations.kustomize.toolkit.fluxcd.io", Self::everywhere)
-            .dispensable("likewise"),
-        Need::kubernetes(&[Verb::Get], "helmreleases.helm.toolkit.fluxcd.io", Self::everywhere).dispensable("likewise"),
-        Need::kubernetes(&[Verb::Get], "deployments.apps", |it: &Self| {
-            it.rollout.iter().flat_map(|_| it.namespace()).collect()
+impl RequiredPermissions for KubernetesScale {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", Self::deployments),
+        Requirement::kubernetes(&[Verb::Get, Verb::Patch], "statefulsets.apps", Self::statefulsets)
+            .conditional("with `statefulset`"),
+        Requirement::kubernetes(&[Verb::Get, Verb::Patch], "rollouts.argoproj.io", Self::rollouts)
+            .conditional("with `rollout`"),
+        Requirement::kubernetes(&[Verb::List], "pods", Self::namespace)
+            .optional("to see them end, or why they do not start"),
+        Requirement::kubernetes(&[Verb::List], "events", Self::namespace).optional("for pods that are refused"),
+        Requirement::kubernetes(&[Verb::List], "horizontalpodautoscalers.autoscaling", Self::namespace)
+            .optional("for the limits"),
+        Requirement::kubernetes(&[Verb::List], "scaledobjects.keda.sh", Self::namespace).optional("likewise"),
+        Requirement::kubernetes(&[Verb::Patch], "horizontalpodautoscalers.autoscaling", Self::autoscalers)
+            .optional("without `keep_limits`"),
+        Requirement::kubernetes(&[Verb::Patch], "scaledobjects.keda.sh", Self::autoscalers).optional("likewise"),
+        Requirement::kubernetes(&[Verb::List], "resourcequotas", Self::namespace).optional("for readiness"),
+        Requirement::kubernetes(&[Verb::List], "limitranges", Self::namespace).optional("likewise"),
+        Requirement::kubernetes(&[Verb::Get], "applications.argoproj.io", Self::all_namespaces).optional("likewise"),
+        Requirement::kubernetes(&[Verb::Get], "kustomizations.kustomize.toolkit.fluxcd.io", Self::all_namespaces)
+            .optional("likewise"),
+        Requirement::kubernetes(&[Verb::Get], "helmreleases.helm.toolkit.fluxcd.io", Self::all_namespaces)
+            .optional("likewise"),
+        Requirement::kubernetes(&[Verb::Get], "deployments.apps", |params: &Self| {
+            params.rollout.iter().flat_map(|_| params.namespace()).collect()
         })
-        .dispensable("for the `workloadRef` of a Rollout"),
-        Need::kubernetes(&[Verb::Get], "deployments.apps", |it: &Self| it.measured(Self::deployments))
-            .dispensable("in the cluster of `like`"),
-        Need::kubernetes(&[Verb::Get], "statefulsets.apps", |it: &Self| it.measured(Self::statefulsets))
-            .dispensable("likewise"),
-        Need::kubernetes(&[Verb::Get], "rollouts.argoproj.io", |it: &Self| it.measured(Self::rollouts))
-            .dispensable("likewise"),
+        .optional("for the `workloadRef` of a Rollout"),
+        Requirement::kubernetes(&[Verb::Get], "deployments.apps", |params: &Self| {
+            params.source_objects(Self::deployments)
+        })
+        .optional("in the cluster of `like`"),
+        Requirement::kubernetes(&[Verb::Get], "statefulsets.apps", |params: &Self| {
+            params.source_objects(Self::statefulsets)
+        })
+        .optional("likewise"),
+        Requirement::kubernetes(&[Verb::Get], "rollouts.argoproj.io", |params: &Self| {
+            params.source_objects(Self::rollouts)
+        })
+        .optional("likewise"),
     ];
 }
 
@@ -138,13 +147,13 @@ impl Parameters for KubernetesScale {
     }
 
     fn target(&self) -> String {
-        let (kind, place) = self.workload();
-        format!("{} {place}{} to {} replicas", kind.kind, self.cluster().shown(), self.replicas)
+        let (kind, name) = self.workload();
+        format!("{} {name}{} to {} replicas", kind.kind, self.cluster().context_suffix(), self.replicas)
     }
 
     fn touches(&self) -> Vec<Touch> {
-        let (kind, place) = self.workload();
-        self.cluster().object(place).touches(&format!("{}.{}", kind.plural, kind.group))
+        let (kind, name) = self.workload();
+        self.cluster().object(name).touches(&format!("{}.{}", kind.plural, kind.group))
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -152,17 +161,17 @@ impl Parameters for KubernetesScale {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        let (resource, place) = self.workload();
+        let (resource, workload_name) = self.workload();
         let kind = resource.kind.as_str();
         let keys = [("deployment", &self.deployment), ("statefulset", &self.statefulset), ("rollout", &self.rollout)];
-        let keys = keys.map(|(key, place)| (key, place.is_some()));
-        one_of(report, at, &keys);
+        let keys = keys.map(|(key, workload_name)| (key, workload_name.is_some()));
+        validate_exactly_one(report, at, &keys);
         if keys.iter().any(|(_, is_given)| *is_given) {
-            placed(report, &at.key(&kind.to_lowercase()), "bad_deployment", kind, place);
+            check_namespaced_name(report, &at.key(&kind.to_lowercase()), "bad_deployment", kind, workload_name);
         }
-        self.replicas.check(&at.key("replicas"), report);
+        self.replicas.validate(&at.key("replicas"), report);
         if let Some(name) = self.replicas.like().and_then(|like| like.name.as_ref()) {
-            placed(report, &at.key("replicas").key("name"), "bad_deployment", kind, name);
+            check_namespaced_name(report, &at.key("replicas").key("name"), "bad_deployment", kind, name);
         }
         if self.replicas == Count::Fixed(0) && !self.exact {
             report.warn(
@@ -172,6 +181,6 @@ impl Parameters for KubernetesScale {
                 "write how many are needed to serve, or add `exact = true` to stop it",
             );
         }
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }

@@ -1,16 +1,16 @@
-//! What looks only, until it is as it should be.
+//! Parameters of the read-only actions that wait for a condition.
 
 use serde_json::Value;
 
 use super::kinds::plural;
-use super::{in_cluster, name, placed, selector};
+use super::{check_name, check_namespaced_name, check_selector, in_cluster};
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing, Verb};
-use crate::services::action::objects::Objects;
-use crate::settings::common::{at_least_one, file_is_there, one_of};
+use crate::services::action::needs::{RequiredPermissions, Requirement, Verb};
+use crate::services::action::objects::ObjectSelection;
+use crate::settings::common::{validate_at_least_one, validate_exactly_one, validate_file};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
-use kernel::model::{EffectKind, HumanDuration, OPEN, Touch};
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 in_cluster! {
     /// `kubernetes.wait` waits until an object has a condition, or a field of it has a value. It changes nothing. If
@@ -39,13 +39,13 @@ in_cluster! {
     }
 }
 
-impl Needing for KubernetesWait {
-    const NEEDS: &'static [Need<Self>] = &[Need::kubernetes_named(&[Verb::Get], |wait| {
-        let (kind, name) = wait.resource.split_once('/').unwrap_or((OPEN, OPEN));
+impl RequiredPermissions for KubernetesWait {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::kubernetes_named(&[Verb::Get], |wait| {
+        let (kind, name) = wait.resource.split_once('/').unwrap_or((UNRESOLVED, UNRESOLVED));
         let (cluster, names, labels) = (wait.cluster(), vec![name.to_owned()], None);
         (
             plural(kind, wait.api_version.as_deref()),
-            Objects { cluster, namespace: wait.namespace.clone(), names, labels },
+            ObjectSelection { cluster, namespace: wait.namespace.clone(), names, labels },
         )
     })];
 }
@@ -56,10 +56,10 @@ impl Parameters for KubernetesWait {
     }
 
     fn target(&self) -> String {
-        let place = self.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
+        let prefix = self.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
         let (condition, pointer) = (self.condition.as_deref(), self.pointer.as_deref());
-        let until = condition.or(pointer).unwrap_or_default();
-        format!("{place}{}{}: {until}", self.resource, self.cluster().shown())
+        let expectation = condition.or(pointer).unwrap_or_default();
+        format!("{prefix}{}{}: {expectation}", self.resource, self.cluster().context_suffix())
     }
 
     fn touches(&self) -> Vec<Touch> {
@@ -80,7 +80,11 @@ impl Parameters for KubernetesWait {
                 "write `kind/name`, for example `deployment/api`",
             );
         }
-        one_of(report, at, &[("condition", self.condition.is_some()), ("pointer", self.pointer.is_some())]);
+        validate_exactly_one(
+            report,
+            at,
+            &[("condition", self.condition.is_some()), ("pointer", self.pointer.is_some())],
+        );
         if self.pointer.is_some() != self.equals.is_some() {
             report.error("missing_key", at, "`pointer` and `equals` go together", "add the other one");
         }
@@ -88,9 +92,9 @@ impl Parameters for KubernetesWait {
             report.error("bad_pointer", &at.key("pointer"), "a JSON pointer begins with `/`", "write `/status/phase`");
         }
         if let Some(namespace) = &self.namespace {
-            name(report, &at.key("namespace"), "namespace", namespace);
+            check_name(report, &at.key("namespace"), "namespace", namespace);
         }
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }
 
@@ -114,9 +118,10 @@ in_cluster! {
     }
 }
 
-impl Needing for KubernetesPodsReady {
-    const NEEDS: &'static [Need<Self>] =
-        &[Need::kubernetes(&[Verb::List], "pods", |it| vec![it.cluster().all_of(&it.namespace, None)])];
+impl RequiredPermissions for KubernetesPodsReady {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::kubernetes(&[Verb::List], "pods", |params| {
+        vec![params.cluster().in_namespace(&params.namespace, None)]
+    })];
 }
 
 impl Parameters for KubernetesPodsReady {
@@ -126,7 +131,7 @@ impl Parameters for KubernetesPodsReady {
 
     fn target(&self) -> String {
         let labels = self.selector.as_ref().map(|selector| format!(" with {selector}")).unwrap_or_default();
-        format!("the pods of {}{labels}{}", self.namespace, self.cluster().shown())
+        format!("the pods of {}{labels}{}", self.namespace, self.cluster().context_suffix())
     }
 
     fn touches(&self) -> Vec<Touch> {
@@ -138,10 +143,10 @@ impl Parameters for KubernetesPodsReady {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        name(report, &at.key("namespace"), "namespace", &self.namespace);
-        selector(report, &at.key("selector"), self.selector.as_deref());
-        at_least_one(report, &at.key("at_least"), self.at_least);
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        check_name(report, &at.key("namespace"), "namespace", &self.namespace);
+        check_selector(report, &at.key("selector"), self.selector.as_deref());
+        validate_at_least_one(report, &at.key("at_least"), self.at_least);
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }
 
@@ -162,19 +167,19 @@ in_cluster! {
 }
 
 impl KubernetesEndpointsReady {
-    fn all(&self) -> Vec<Objects> {
-        self.namespace.iter().map(|of| self.cluster().all_of(of, None)).collect()
+    fn namespace_objects(&self) -> Vec<ObjectSelection> {
+        self.namespace.iter().map(|namespace| self.cluster().in_namespace(namespace, None)).collect()
     }
 }
 
-impl Needing for KubernetesEndpointsReady {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get], "endpoints", |it: &Self| {
-            it.service.iter().map(|one| it.cluster().object(one)).collect()
+impl RequiredPermissions for KubernetesEndpointsReady {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get], "endpoints", |params: &Self| {
+            params.service.iter().map(|service| params.cluster().object(service)).collect()
         })
-        .only("with `service`"),
-        Need::kubernetes(&[Verb::List], "endpoints", Self::all).only("with `namespace`"),
-        Need::kubernetes(&[Verb::List], "services", Self::all).only("with `namespace`"),
+        .conditional("with `service`"),
+        Requirement::kubernetes(&[Verb::List], "endpoints", Self::namespace_objects).conditional("with `namespace`"),
+        Requirement::kubernetes(&[Verb::List], "services", Self::namespace_objects).conditional("with `namespace`"),
     ];
 }
 
@@ -184,7 +189,7 @@ impl Parameters for KubernetesEndpointsReady {
     }
 
     fn target(&self) -> String {
-        let cluster = self.cluster().shown();
+        let cluster = self.cluster().context_suffix();
         match (&self.service, &self.namespace) {
             (Some(service), _) => format!("endpoints of Service {service}{cluster}"),
             (None, namespace) => format!("endpoints of {}{cluster}", namespace.as_deref().unwrap_or_default()),
@@ -200,13 +205,17 @@ impl Parameters for KubernetesEndpointsReady {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        one_of(report, at, &[("service", self.service.is_some()), ("namespace", self.namespace.is_some())]);
+        validate_exactly_one(
+            report,
+            at,
+            &[("service", self.service.is_some()), ("namespace", self.namespace.is_some())],
+        );
         if let Some(service) = &self.service {
-            placed(report, &at.key("service"), "bad_service", "Service", service);
+            check_namespaced_name(report, &at.key("service"), "bad_service", "Service", service);
         }
         if let Some(namespace) = &self.namespace {
-            name(report, &at.key("namespace"), "namespace", namespace);
+            check_name(report, &at.key("namespace"), "namespace", namespace);
         }
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }

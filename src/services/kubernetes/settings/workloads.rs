@@ -1,12 +1,12 @@
-//! What changes a Deployment.
+//! Parameters of the actions on Deployments.
 
 use std::collections::BTreeMap;
 
-use super::{in_cluster, looks_secret, name, placed, selector};
+use super::{check_name, check_namespaced_name, check_selector, in_cluster, is_secret_name};
 use crate::services::Parameters;
-use crate::services::action::needs::{Need, Needing, Verb};
-use crate::services::action::objects::Objects;
-use crate::settings::common::{at_least_one, file_is_there, one_of};
+use crate::services::action::needs::{RequiredPermissions, Requirement, Verb};
+use crate::services::action::objects::ObjectSelection;
+use crate::settings::common::{validate_at_least_one, validate_exactly_one, validate_file};
 use crate::settings::path::Path;
 use crate::settings::report::Report;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -44,13 +44,14 @@ in_cluster! {
 }
 
 impl KubernetesSetEnv {
-    fn on(&self) -> Vec<Objects> {
+    fn objects(&self) -> Vec<ObjectSelection> {
         vec![self.cluster().object(&self.deployment)]
     }
 }
 
-impl Needing for KubernetesSetEnv {
-    const NEEDS: &'static [Need<Self>] = &[Need::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", Self::on)];
+impl RequiredPermissions for KubernetesSetEnv {
+    const NEEDS: &'static [Requirement<Self>] =
+        &[Requirement::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", Self::objects)];
 }
 
 impl Parameters for KubernetesSetEnv {
@@ -58,16 +59,21 @@ impl Parameters for KubernetesSetEnv {
         EffectKind::Call
     }
 
-    /// The names alone: a value may be one that its owner does not want to see everywhere.
+    /// Lists only the variable names, because the values may be sensitive.
     fn target(&self) -> String {
         let set = self.env.keys().map(String::as_str);
         let unset = self.unset.iter().map(|name| format!("-{name}"));
         let names: Vec<_> = set.map(str::to_owned).chain(unset).collect();
-        format!("environment of Deployment {}{}: {}", self.deployment, self.cluster().shown(), names.join(", "))
+        format!(
+            "environment of Deployment {}{}: {}",
+            self.deployment,
+            self.cluster().context_suffix(),
+            names.join(", ")
+        )
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().flat_map(|on| on.touches("deployments.apps")).collect()
+        self.objects().iter().flat_map(|objects| objects.touches("deployments.apps")).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -75,7 +81,7 @@ impl Parameters for KubernetesSetEnv {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        placed(report, &at.key("deployment"), "bad_deployment", "Deployment", &self.deployment);
+        check_namespaced_name(report, &at.key("deployment"), "bad_deployment", "Deployment", &self.deployment);
         if self.env.is_empty() && self.unset.is_empty() {
             report.error(
                 "nothing_to_do",
@@ -99,7 +105,7 @@ impl Parameters for KubernetesSetEnv {
             if variable.is_empty() || variable.contains(['=', '\0']) {
                 report.error("bad_variable", &at, format!("{variable:?} does not name a variable"), "leave `=` out");
             }
-            if looks_secret(variable) {
+            if is_secret_name(variable) {
                 report.error_in_secret(
                     "plain_secret",
                     &at,
@@ -108,7 +114,7 @@ impl Parameters for KubernetesSetEnv {
                 );
             }
         }
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }
 
@@ -163,15 +169,15 @@ in_cluster! {
     }
 }
 
-/// Which Deployments are meant, for people.
-fn shown(
+/// Describes the selected Deployments for operators.
+fn describe_selection(
     deployment: Option<&String>,
     deployments: &[String],
     namespace: Option<&String>,
     selector: Option<&String>,
 ) -> String {
     match (deployment, namespace) {
-        (Some(one), _) => format!("Deployment {one}"),
+        (Some(qualified_name), _) => format!("Deployment {qualified_name}"),
         (None, Some(namespace)) => {
             let labels = selector.map(|selector| format!(" with {selector}")).unwrap_or_default();
             format!("all Deployments of {namespace}{labels}")
@@ -180,7 +186,7 @@ fn shown(
     }
 }
 
-fn check_several(
+fn check_selection(
     report: &mut Report<'_>,
     at: &Path,
     deployment: Option<&String>,
@@ -188,7 +194,7 @@ fn check_several(
     namespace: Option<&String>,
     labels: Option<&String>,
 ) {
-    one_of(
+    validate_exactly_one(
         report,
         at,
         &[
@@ -197,36 +203,46 @@ fn check_several(
             ("namespace", namespace.is_some()),
         ],
     );
-    if let Some(one) = deployment {
-        placed(report, &at.key("deployment"), "bad_deployment", "Deployment", one);
+    if let Some(qualified_name) = deployment {
+        check_namespaced_name(report, &at.key("deployment"), "bad_deployment", "Deployment", qualified_name);
     }
-    for (index, one) in deployments.iter().enumerate() {
-        placed(report, &at.key("deployments").index(index), "bad_deployment", "Deployment", one);
+    for (index, qualified_name) in deployments.iter().enumerate() {
+        check_namespaced_name(
+            report,
+            &at.key("deployments").index(index),
+            "bad_deployment",
+            "Deployment",
+            qualified_name,
+        );
     }
     if let Some(namespace) = namespace {
-        name(report, &at.key("namespace"), "namespace", namespace);
+        check_name(report, &at.key("namespace"), "namespace", namespace);
     }
-    selector(report, &at.key("selector"), labels.map(String::as_str));
+    check_selector(report, &at.key("selector"), labels.map(String::as_str));
     if labels.is_some() && namespace.is_none() {
         report.error("missing_key", &at.key("selector"), "`selector` goes with `namespace`", "add `namespace`");
     }
 }
 
 impl KubernetesRolloutRestart {
-    fn on(&self) -> Vec<Objects> {
-        let (cluster, named) = (self.cluster(), self.deployment.iter().chain(&self.deployments));
-        named.map(|one| cluster.object(one)).chain(self.all()).collect()
+    fn objects(&self) -> Vec<ObjectSelection> {
+        let (cluster, names) = (self.cluster(), self.deployment.iter().chain(&self.deployments));
+        names.map(|qualified_name| cluster.object(qualified_name)).chain(self.namespace_objects()).collect()
     }
 
-    fn all(&self) -> Vec<Objects> {
-        self.namespace.iter().map(|namespace| self.cluster().all_of(namespace, self.selector.as_deref())).collect()
+    fn namespace_objects(&self) -> Vec<ObjectSelection> {
+        self.namespace
+            .iter()
+            .map(|namespace| self.cluster().in_namespace(namespace, self.selector.as_deref()))
+            .collect()
     }
 }
 
-impl Needing for KubernetesRolloutRestart {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", Self::on),
-        Need::kubernetes(&[Verb::List], "deployments.apps", Self::all).only("with `namespace`"),
+impl RequiredPermissions for KubernetesRolloutRestart {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", Self::objects),
+        Requirement::kubernetes(&[Verb::List], "deployments.apps", Self::namespace_objects)
+            .conditional("with `namespace`"),
     ];
 }
 
@@ -236,12 +252,17 @@ impl Parameters for KubernetesRolloutRestart {
     }
 
     fn target(&self) -> String {
-        let which = shown(self.deployment.as_ref(), &self.deployments, self.namespace.as_ref(), self.selector.as_ref());
-        format!("restart of {which}{}", self.cluster().shown())
+        let selection = describe_selection(
+            self.deployment.as_ref(),
+            &self.deployments,
+            self.namespace.as_ref(),
+            self.selector.as_ref(),
+        );
+        format!("restart of {selection}{}", self.cluster().context_suffix())
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().flat_map(|on| on.touches("deployments.apps")).collect()
+        self.objects().iter().flat_map(|objects| objects.touches("deployments.apps")).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -250,26 +271,30 @@ impl Parameters for KubernetesRolloutRestart {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         let (deployment, namespace) = (self.deployment.as_ref(), self.namespace.as_ref());
-        check_several(report, at, deployment, &self.deployments, namespace, self.selector.as_ref());
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        check_selection(report, at, deployment, &self.deployments, namespace, self.selector.as_ref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }
 
 impl KubernetesRolloutStatus {
-    fn on(&self) -> Vec<Objects> {
-        let (cluster, named) = (self.cluster(), self.deployment.iter().chain(&self.deployments));
-        named.map(|one| cluster.object(one)).chain(self.all()).collect()
+    fn objects(&self) -> Vec<ObjectSelection> {
+        let (cluster, names) = (self.cluster(), self.deployment.iter().chain(&self.deployments));
+        names.map(|qualified_name| cluster.object(qualified_name)).chain(self.namespace_objects()).collect()
     }
 
-    fn all(&self) -> Vec<Objects> {
-        self.namespace.iter().map(|namespace| self.cluster().all_of(namespace, self.selector.as_deref())).collect()
+    fn namespace_objects(&self) -> Vec<ObjectSelection> {
+        self.namespace
+            .iter()
+            .map(|namespace| self.cluster().in_namespace(namespace, self.selector.as_deref()))
+            .collect()
     }
 }
 
-impl Needing for KubernetesRolloutStatus {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get], "deployments.apps", Self::on),
-        Need::kubernetes(&[Verb::List], "deployments.apps", Self::all).only("with `namespace`"),
+impl RequiredPermissions for KubernetesRolloutStatus {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get], "deployments.apps", Self::objects),
+        Requirement::kubernetes(&[Verb::List], "deployments.apps", Self::namespace_objects)
+            .conditional("with `namespace`"),
     ];
 }
 
@@ -279,8 +304,13 @@ impl Parameters for KubernetesRolloutStatus {
     }
 
     fn target(&self) -> String {
-        let which = shown(self.deployment.as_ref(), &self.deployments, self.namespace.as_ref(), self.selector.as_ref());
-        format!("rollout of {which}{}", self.cluster().shown())
+        let selection = describe_selection(
+            self.deployment.as_ref(),
+            &self.deployments,
+            self.namespace.as_ref(),
+            self.selector.as_ref(),
+        );
+        format!("rollout of {selection}{}", self.cluster().context_suffix())
     }
 
     fn touches(&self) -> Vec<Touch> {
@@ -293,8 +323,8 @@ impl Parameters for KubernetesRolloutStatus {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         let (deployment, namespace) = (self.deployment.as_ref(), self.namespace.as_ref());
-        check_several(report, at, deployment, &self.deployments, namespace, self.selector.as_ref());
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        check_selection(report, at, deployment, &self.deployments, namespace, self.selector.as_ref());
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }
 
@@ -321,15 +351,17 @@ in_cluster! {
 }
 
 impl KubernetesRolloutUndo {
-    fn on(&self) -> Vec<Objects> {
+    fn objects(&self) -> Vec<ObjectSelection> {
         vec![self.cluster().object(&self.deployment)]
     }
 }
 
-impl Needing for KubernetesRolloutUndo {
-    const NEEDS: &'static [Need<Self>] = &[
-        Need::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", Self::on),
-        Need::kubernetes(&[Verb::List], "replicasets.apps", |it| vec![it.cluster().around(&it.deployment)]),
+impl RequiredPermissions for KubernetesRolloutUndo {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", Self::objects),
+        Requirement::kubernetes(&[Verb::List], "replicasets.apps", |params| {
+            vec![params.cluster().namespace_of(&params.deployment)]
+        }),
     ];
 }
 
@@ -339,13 +371,13 @@ impl Parameters for KubernetesRolloutUndo {
     }
 
     fn target(&self) -> String {
-        let to =
+        let revision =
             self.to_revision.map_or_else(|| "the revision before".to_owned(), |number| format!("revision {number}"));
-        format!("Deployment {}{} back to {to}", self.deployment, self.cluster().shown())
+        format!("Deployment {}{} back to {revision}", self.deployment, self.cluster().context_suffix())
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.on().iter().flat_map(|on| on.touches("deployments.apps")).collect()
+        self.objects().iter().flat_map(|objects| objects.touches("deployments.apps")).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -353,8 +385,8 @@ impl Parameters for KubernetesRolloutUndo {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        placed(report, &at.key("deployment"), "bad_deployment", "Deployment", &self.deployment);
-        at_least_one(report, &at.key("to_revision"), self.to_revision);
-        file_is_there(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        check_namespaced_name(report, &at.key("deployment"), "bad_deployment", "Deployment", &self.deployment);
+        validate_at_least_one(report, &at.key("to_revision"), self.to_revision);
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
     }
 }

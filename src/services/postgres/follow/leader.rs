@@ -1,4 +1,4 @@
-//! The new primary, as whoever is to follow it has to know it.
+//! Reads the state of the new primary that a standby is to follow.
 
 use std::time::{Duration, Instant};
 
@@ -7,29 +7,29 @@ use crate::clients::{Failure, FailureKind};
 use crate::ports::{ActionContext, Denied};
 use crate::services::postgres::PostgresFollow;
 
-/// How often its control file is looked at, where nobody may ask for a checkpoint.
-const AGAIN: Duration = Duration::from_millis(500);
+/// Interval for polling the control file when the role may not request a checkpoint.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How far its log is.
-pub(super) struct Leader {
-    /// Its timeline, as `pg_stat_wal_receiver` tells it.
+/// The WAL state of the new primary.
+pub(super) struct PrimaryState {
+    /// The timeline, formatted as in `pg_stat_wal_receiver`.
     pub timeline: String,
-    /// In bytes.
+    /// The current WAL position, in bytes.
     pub position: u64,
-    /// The slot that it read from while it was a standby; empty where it had none.
+    /// The slot that it used while it was a standby, or empty if it had none.
     pub former_slot: String,
 }
 
-impl Leader {
-    /// Looks at it.
-    pub async fn look(params: &PostgresFollow, until: Instant) -> Result<Self, Failure> {
-        let session = connect(&params.source, params.ca_file.as_deref(), until).await?;
-        if session.value("SELECT pg_is_in_recovery()::text", until).await? == "true" {
+impl PrimaryState {
+    /// Reads the state from the source server.
+    pub async fn fetch(params: &PostgresFollow, deadline: Instant) -> Result<Self, Failure> {
+        let session = connect(&params.source, params.ca_file.as_deref(), deadline).await?;
+        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
             return Err(Failure::refused("the source is in recovery: it is no primary to follow"));
         }
         let sql = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int::text, \
                    (pg_current_wal_lsn() - '0/0'::pg_lsn)::text, current_setting('primary_slot_name')";
-        let row: Vec<String> = session.row(sql, until).await?.into_iter().flatten().collect();
+        let row: Vec<String> = session.query_row(sql, deadline).await?.into_iter().flatten().collect();
         let [timeline, position, former_slot] = row.as_slice() else {
             return Err(Failure::unknown("postgres: the source does not tell how far its log is"));
         };
@@ -38,37 +38,38 @@ impl Leader {
     }
 }
 
-/// `pg_rewind` reads in the control file of its source which timeline that is on. After a promotion it is the old
-/// one until the first checkpoint has ended, which may take minutes; then nothing would seem to have diverged, and
-/// the old primary would never stream again.
+/// Ensures that the source has had a checkpoint since its promotion. `pg_rewind` reads the source's timeline from its
+/// control file, which shows the old timeline until the first checkpoint finishes, possibly minutes later. It would
+/// then find no divergence, and the old primary would never stream again.
 /// <https://www.postgresql.org/docs/current/app-pgrewind.html> (Warnings)
-pub(super) async fn checkpoint(
+pub(super) async fn ensure_checkpoint(
     context: &ActionContext,
     session: &Session,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<Result<(), Failure>, Denied> {
     context.permit()?;
-    match session.run("CHECKPOINT", until).await {
+    match session.run("CHECKPOINT", deadline).await {
         Ok(_) => return Ok(Ok(())),
-        // Takes pg_checkpoint (since PostgreSQL 15) or a superuser. Its own comes in the end.
+        // CHECKPOINT needs `pg_checkpoint` (PostgreSQL 15 or later) or a superuser. Without it, wait for the automatic
+        // one.
         Err(failure) if failure.kind == FailureKind::Denied => {}
         Err(failure) => return Ok(Err(failure)),
     }
-    Ok(had_one(session, until).await)
+    Ok(wait_for_checkpoint(session, deadline).await)
 }
 
-/// Waits for one.
-async fn had_one(session: &Session, until: Instant) -> Result<(), Failure> {
+/// Waits for a checkpoint on the current timeline.
+async fn wait_for_checkpoint(session: &Session, deadline: Instant) -> Result<(), Failure> {
     let sql = "SELECT (timeline_id = ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int)::text \
                FROM pg_control_checkpoint()";
-    while session.value(sql, until).await? != "true" {
-        if Instant::now() + AGAIN >= until {
-            return Err(Failure::again(
+    while session.query_value(sql, deadline).await? != "true" {
+        if Instant::now() + POLL_INTERVAL >= deadline {
+            return Err(Failure::retryable(
                 "the source has had no checkpoint since it was promoted, without which nothing can be rewound; grant \
                  pg_checkpoint to our role there",
             ));
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

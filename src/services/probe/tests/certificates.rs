@@ -1,4 +1,4 @@
-//! Certificates of our own, and servers that show them.
+//! Test certificates, and servers that present them.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,13 +11,13 @@ use super::*;
 
 pub const DAY: i64 = 24 * 3600;
 
-/// An authority, with its certificate in a file.
+/// A certificate authority, with its certificate in a file.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     file: tempfile::NamedTempFile,
 }
 
-/// A server's certificate, and those that it sends with it.
+/// A server's certificate chain and key.
 pub struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: KeyPair,
@@ -42,40 +42,42 @@ impl Authority {
         self.file.path()
     }
 
-    /// For this name, valid from and until so many seconds from now.
-    pub fn identity(&self, name: &str, from: i64, until: i64) -> Identity {
-        let (params, key) = server_params(name, from, until);
+    /// Issues a certificate for `name`. The validity period is given in seconds from now.
+    pub fn identity(&self, name: &str, valid_from: i64, valid_until: i64) -> Identity {
+        let (params, key) = server_params(name, valid_from, valid_until);
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         Identity { chain: vec![certificate.der().clone()], key }
     }
 
-    /// The same by way of an authority in between, whose certificate is sent or is not.
-    pub fn identity_through_another(&self, name: &str, is_sent: bool) -> Identity {
-        let mut between = authority_params();
-        between.distinguished_name.push(rcgen::DnType::CommonName, "in between");
-        let between = CertifiedIssuer::signed_by(between, KeyPair::generate().unwrap(), &self.issuer).unwrap();
+    /// Issues a certificate through an intermediate CA, whose certificate is in the chain only if `send_intermediate`
+    /// is set.
+    pub fn identity_via_intermediate(&self, name: &str, send_intermediate: bool) -> Identity {
+        let mut intermediate = authority_params();
+        intermediate.distinguished_name.push(rcgen::DnType::CommonName, "in between");
+        let intermediate =
+            CertifiedIssuer::signed_by(intermediate, KeyPair::generate().unwrap(), &self.issuer).unwrap();
         let (params, key) = server_params(name, -DAY, 90 * DAY);
-        let mut chain = vec![params.signed_by(&key, &between).unwrap().der().clone()];
-        if is_sent {
-            chain.push(between.as_ref().der().clone());
+        let mut chain = vec![params.signed_by(&key, &intermediate).unwrap().der().clone()];
+        if send_intermediate {
+            chain.push(intermediate.as_ref().der().clone());
         }
         Identity { chain, key }
     }
 }
 
-fn server_params(name: &str, from: i64, until: i64) -> (CertificateParams, KeyPair) {
+fn server_params(name: &str, valid_from: i64, valid_until: i64) -> (CertificateParams, KeyPair) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    let at = |seconds: i64| {
+    let offset_time = |seconds: i64| {
         let since = i64::try_from(now.as_secs()).unwrap() + seconds;
         rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(u64::try_from(since).unwrap())
     };
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-    (params.not_before, params.not_after) = (at(from), at(until));
+    (params.not_before, params.not_after) = (offset_time(valid_from), offset_time(valid_until));
     (params, KeyPair::generate().unwrap())
 }
 
 impl Identity {
-    /// What shows it, and speaks these protocols.
+    /// Returns an acceptor that presents this identity and offers the ALPN protocols.
     pub fn acceptor(&self, alpn: &[&[u8]]) -> TlsAcceptor {
         let key = PrivateKeyDer::try_from(self.key.serialize_der()).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -89,7 +91,7 @@ impl Identity {
         TlsAcceptor::from(Arc::new(config))
     }
 
-    /// A server that does the handshake, and then waits.
+    /// Starts a server that completes the handshake and then waits.
     pub async fn serve(&self) -> Server {
         let acceptor = self.acceptor(&[]);
         Server::start(move |_, stream| {

@@ -1,5 +1,5 @@
-//! What the tests of all probes share: servers inside the test process, and the names that each of them uses.
-//! Tests on real servers: `tests/it/probes`.
+//! Shared helpers for probe tests: in-process servers and common imports. Tests against real servers are in
+//! `tests/it/probes`.
 
 pub mod certificates;
 pub mod names;
@@ -21,34 +21,34 @@ pub use crate::probing::{ProbeClients, ProbeContext, attempt};
 pub use crate::services::ProbeKind;
 pub use kernel::model::{CauseKind, Health, Observation};
 
-/// Long enough on a loaded machine; nothing that passes waits for it.
-pub const LONG: Duration = Duration::from_secs(10);
+/// A timeout that suffices on a loaded machine. Passing tests never wait for it.
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What an attempt with a hang in it is given.
-pub const SHORT: Duration = Duration::from_millis(200);
+/// The timeout of an attempt that is expected to hang.
+pub const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 pub fn context() -> ProbeContext {
-    ProbeContext::new(ProbeClients::system(), LONG)
+    ProbeContext::new(ProbeClients::system(), LONG_TIMEOUT)
 }
 
-/// A probe as the file has it.
+/// Builds a probe from its configuration.
 pub fn probe(kind: serde_json::Value) -> Box<dyn AnyProbe> {
     let kind: ProbeKind = serde_json::from_value(kind).unwrap();
     kind.build(&context()).unwrap()
 }
 
-pub fn refused(kind: serde_json::Value) -> String {
+pub fn build_error(kind: serde_json::Value) -> String {
     let kind: ProbeKind = serde_json::from_value(kind).unwrap();
     kind.build(&context()).err().expect("it was built").to_string()
 }
 
 #[track_caller]
-pub fn assert_saw(observation: &Observation, health: Health, kind: CauseKind) {
+pub fn assert_observed(observation: &Observation, health: Health, kind: CauseKind) {
     let cause = observation.cause().map(|cause| cause.kind);
     assert_eq!((observation.health(), cause), (health, Some(kind)), "{observation:?}");
 }
 
-/// A server on loopback that hands each connection to `serve`, with its number.
+/// A loopback server that passes each connection, with its index, to `serve`.
 pub struct Server {
     pub address: SocketAddr,
     connections: Arc<AtomicUsize>,
@@ -65,22 +65,22 @@ impl Server {
         let connections = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&connections);
         let task = tokio::spawn(async move {
-            let mut open = tokio::task::JoinSet::new();
+            let mut handlers = tokio::task::JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                open.spawn(serve(count.fetch_add(1, Ordering::SeqCst), stream));
+                handlers.spawn(serve(count.fetch_add(1, Ordering::SeqCst), stream));
             }
         });
         Self { address, connections, _task: AbortOnDropHandle::new(task) }
     }
 
-    /// Answers every request on every connection with the same bytes.
-    pub async fn answering(answer: impl Into<Vec<u8>>) -> Self {
-        let answer: Arc<[u8]> = answer.into().into();
+    /// Starts a server that responds to every request with the same bytes.
+    pub async fn with_response(response: impl Into<Vec<u8>>) -> Self {
+        let response: Arc<[u8]> = response.into().into();
         Self::start(move |_, mut stream| {
-            let answer = Arc::clone(&answer);
+            let response = Arc::clone(&response);
             async move {
                 while read_request(&mut stream).await.is_some() {
-                    if stream.write_all(&answer).await.is_err() {
+                    if stream.write_all(&response).await.is_err() {
                         return;
                     }
                 }
@@ -94,7 +94,7 @@ impl Server {
     }
 }
 
-/// Reads up to the end of the headers.
+/// Reads a request up to the end of its headers.
 pub async fn read_request(stream: &mut TcpStream) -> Option<String> {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
@@ -103,12 +103,12 @@ pub async fn read_request(stream: &mut TcpStream) -> Option<String> {
     Some(String::from_utf8_lossy(&request).into_owned())
 }
 
-/// A port that nobody listens on.
+/// Returns an address with no listener.
 pub async fn closed_port() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
 }
 
-/// A listener whose backlog is full, so that a SYN is dropped: a black hole on loopback.
+/// Returns a loopback listener whose backlog is full, so that SYNs are dropped.
 pub async fn black_hole() -> (SocketAddr, Vec<TcpStream>, TcpListener) {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();

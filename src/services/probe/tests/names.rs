@@ -1,4 +1,4 @@
-//! A name server for tests.
+//! A DNS server for tests.
 
 use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ProtocolConfig, ResolverConfig};
 use hickory_resolver::proto::op::{Message, Query, ResponseCode};
@@ -7,13 +7,13 @@ use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
 use tokio::net::UdpSocket;
 
 use super::*;
-use crate::probing::names::Names;
+use crate::probing::names::NameResolver;
 
-/// What the name server of these tests does, by the name that it is asked for.
-fn answer_to(query: &Message, over_tcp: bool) -> Option<Message> {
+/// Returns the test server's response, selected by the first label of the queried name.
+fn respond(query: &Message, over_tcp: bool) -> Option<Message> {
     let question = query.queries.first()?.clone();
-    let mut answer = Message::response(query.metadata.id, query.metadata.op_code);
-    answer.add_query(question.clone());
+    let mut response = Message::response(query.metadata.id, query.metadata.op_code);
+    response.add_query(question.clone());
     let name = question.name().clone();
     let data = match name.to_ascii().split('.').next()? {
         "up" | "lossy" => RData::A(A::new(192, 0, 2, 1)),
@@ -23,39 +23,39 @@ fn answer_to(query: &Message, over_tcp: bool) -> Option<Message> {
         "text" => RData::TXT(TXT::new(vec!["Some Text.".into()])),
         "long" if over_tcp => RData::A(A::new(192, 0, 2, 2)),
         "long" => {
-            answer.metadata.truncation = true;
-            return Some(answer);
+            response.metadata.truncation = true;
+            return Some(response);
         }
         "failing" => {
-            answer.metadata.response_code = ResponseCode::ServFail;
-            return Some(answer);
+            response.metadata.response_code = ResponseCode::ServFail;
+            return Some(response);
         }
         "refusing" => {
-            answer.metadata.response_code = ResponseCode::Refused;
-            return Some(answer);
+            response.metadata.response_code = ResponseCode::Refused;
+            return Some(response);
         }
-        // Round and round; and as some servers send it, all of it in one answer.
+        // A CNAME loop.
         "loop" => RData::CNAME(CNAME(Name::from_ascii("pool.example.").ok()?)),
         "pool" => RData::CNAME(CNAME(Name::from_ascii("loop.example.").ok()?)),
-        // An address of the other family than the one that was asked for.
-        "crossed" if wanted_family(&question) == Some(4) => RData::AAAA(AAAA::new(0, 0, 0, 0, 0, 0, 0, 1)),
+        // An address of the wrong family.
+        "crossed" if queried_family(&question) == Some(4) => RData::AAAA(AAAA::new(0, 0, 0, 0, 0, 0, 0, 1)),
         "crossed" => RData::A(A::new(127, 0, 0, 1)),
         "silent" => return None,
-        "empty" => return Some(answer),
+        "empty" => return Some(response),
         _ => {
-            answer.metadata.response_code = ResponseCode::NXDomain;
-            return Some(answer);
+            response.metadata.response_code = ResponseCode::NXDomain;
+            return Some(response);
         }
     };
-    let wanted = question.query_type();
+    let query_type = question.query_type();
     let crossed = question.name().to_ascii().starts_with("crossed");
-    if data.record_type() == wanted || crossed || matches!(data, RData::CNAME(_)) {
-        answer.add_answer(Record::from_rdata(name, 60, data));
+    if data.record_type() == query_type || crossed || matches!(data, RData::CNAME(_)) {
+        response.add_answer(Record::from_rdata(name, 60, data));
     }
-    Some(answer)
+    Some(response)
 }
 
-fn wanted_family(question: &Query) -> Option<u8> {
+fn queried_family(question: &Query) -> Option<u8> {
     match question.query_type() {
         RecordType::A => Some(4),
         RecordType::AAAA => Some(6),
@@ -63,8 +63,8 @@ fn wanted_family(question: &Query) -> Option<u8> {
     }
 }
 
-/// The same port on both; somebody else may have the one that UDP was given.
-async fn same_port() -> (UdpSocket, TcpListener) {
+/// Binds UDP and TCP on the same port, retrying if the TCP port is taken.
+async fn bind_same_port() -> (UdpSocket, TcpListener) {
     for _ in 0..100 {
         let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         if let Ok(tcp) = TcpListener::bind(udp.local_addr().unwrap()).await {
@@ -74,17 +74,16 @@ async fn same_port() -> (UdpSocket, TcpListener) {
     panic!("no port is free on both");
 }
 
-/// A name server on UDP and TCP; the first datagram that asks for `lossy` is lost, and
-/// `slow` is answered late.
-pub async fn name_server() -> (SocketAddr, [AbortOnDropHandle<()>; 2]) {
-    let (udp, tcp) = same_port().await;
+/// Starts a DNS server on UDP and TCP. It drops the first datagram for `lossy` and delays the response for `slow`.
+pub async fn start_dns_server() -> (SocketAddr, [AbortOnDropHandle<()>; 2]) {
+    let (udp, tcp) = bind_same_port().await;
     let address = udp.local_addr().unwrap();
     let datagrams = tokio::spawn(async move {
         let mut buffer = [0; 2048];
         let mut lost = false;
         while let Ok((length, from)) = udp.recv_from(&mut buffer).await {
             let Ok(query) = Message::from_vec(&buffer[..length]) else { continue };
-            // A forged answer first: another id, which the probe has to pass over.
+            // Send a forged response with the wrong ID first, which the probe must ignore.
             let mut forged = query.clone().into_response();
             forged.metadata.id = query.metadata.id.wrapping_add(1);
             let _ = udp.send_to(&forged.to_vec().unwrap(), from).await;
@@ -95,8 +94,8 @@ pub async fn name_server() -> (SocketAddr, [AbortOnDropHandle<()>; 2]) {
             if query.queries.first().is_some_and(|query| query.name().to_ascii().starts_with("slow")) {
                 tokio::time::sleep(Duration::from_millis(300)).await;
             }
-            if let Some(answer) = answer_to(&query, false) {
-                let _ = udp.send_to(&answer.to_vec().unwrap(), from).await;
+            if let Some(response) = respond(&query, false) {
+                let _ = udp.send_to(&response.to_vec().unwrap(), from).await;
             }
         }
     });
@@ -105,8 +104,8 @@ pub async fn name_server() -> (SocketAddr, [AbortOnDropHandle<()>; 2]) {
             let Ok(length) = stream.read_u16().await else { continue };
             let mut buffer = vec![0; usize::from(length)];
             if stream.read_exact(&mut buffer).await.is_ok() {
-                let answer = Message::from_vec(&buffer).ok().and_then(|query| answer_to(&query, true)).unwrap();
-                let bytes = answer.to_vec().unwrap();
+                let response = Message::from_vec(&buffer).ok().and_then(|query| respond(&query, true)).unwrap();
+                let bytes = response.to_vec().unwrap();
                 let _ = stream.write_u16(u16::try_from(bytes.len()).unwrap()).await;
                 let _ = stream.write_all(&bytes).await;
             }
@@ -115,7 +114,7 @@ pub async fn name_server() -> (SocketAddr, [AbortOnDropHandle<()>; 2]) {
     (address, [AbortOnDropHandle::new(datagrams), AbortOnDropHandle::new(streams)])
 }
 
-pub fn clients_through(server: SocketAddr) -> ProbeContext {
+pub fn context_with_resolver(server: SocketAddr) -> ProbeContext {
     let connection = |protocol| {
         let mut connection = ConnectionConfig::new(protocol);
         connection.port = server.port();
@@ -123,6 +122,6 @@ pub fn clients_through(server: SocketAddr) -> ProbeContext {
     };
     let connections = vec![connection(ProtocolConfig::Udp), connection(ProtocolConfig::Tcp)];
     let config = ResolverConfig::from_name_servers(vec![NameServerConfig::new(server.ip(), true, connections)]);
-    let clients = ProbeClients { names: Arc::new(Names::through(config)), ..ProbeClients::system() };
-    ProbeContext::new(clients, LONG)
+    let clients = ProbeClients { names: Arc::new(NameResolver::with_config(config)), ..ProbeClients::system() };
+    ProbeContext::new(clients, LONG_TIMEOUT)
 }

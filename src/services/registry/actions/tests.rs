@@ -9,7 +9,7 @@ fn action(value: serde_json::Value) -> ActionConfig {
 }
 
 #[test]
-fn every_action_comes_back_out_of_its_specification() {
+fn actions_round_trip_through_spec() {
     for (value, effect, repeat, service, region) in [
         (
             json!({ "rds": { "promote_read_replica": { "region": "us-west-2", "instance": "shop" } } }),
@@ -146,7 +146,7 @@ fn every_action_comes_back_out_of_its_specification() {
 }
 
 #[test]
-fn a_program_is_repeated_only_where_that_is_safe() {
+fn exec_is_retried_only_if_safe() {
     let repeat = |extra: serde_json::Value| {
         let mut run = json!({ "argv": ["/x"] });
         run.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
@@ -158,7 +158,7 @@ fn a_program_is_repeated_only_where_that_is_safe() {
 }
 
 #[test]
-fn a_request_is_repeated_only_where_that_is_safe() {
+fn http_request_is_retried_only_if_safe() {
     let repeat = |extra: serde_json::Value| {
         let mut request = json!({ "url": "https://x" });
         request.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
@@ -172,7 +172,7 @@ fn a_request_is_repeated_only_where_that_is_safe() {
 }
 
 #[test]
-fn a_foreign_specification_is_refused_and_not_guessed() {
+fn mismatched_spec_is_rejected() {
     let mut spec = action(json!({ "redis": { "promote": { "url": "redis://cache" } } })).to_spec().unwrap();
     spec.kind = "postgres.promote".into();
     assert!(ActionConfig::from_spec(&spec).unwrap_err().contains("redis.promote"));
@@ -181,13 +181,13 @@ fn a_foreign_specification_is_refused_and_not_guessed() {
 }
 
 #[test]
-fn a_target_shows_no_credentials() {
+fn target_omits_credentials() {
     let action = action(json!({ "http": { "request": { "url": "https://u:p@x.example/a?token=t" } } }));
     assert_eq!(action.parameters().target(), "POST https://x.example/a");
 }
 
 #[test]
-fn a_target_shows_the_names_of_what_is_written_and_not_the_values() {
+fn target_shows_keys_but_not_values() {
     for (value, expected) in [
         (
             json!({ "kubernetes": { "set_env": { "deployment": "a/b", "env": { "X": "value" }, "unset": ["Y"] } } }),
@@ -203,7 +203,7 @@ fn a_target_shows_the_names_of_what_is_written_and_not_the_values() {
 }
 
 #[test]
-fn what_destroys_needs_an_approval() {
+fn destructive_actions_need_approval() {
     let needs = |value| action(value).parameters().needs_approval();
     let restore =
         |clean| json!({ "postgres": { "restore": { "url": "postgresql://x", "dump": "/d", "clean": clean } } });
@@ -212,33 +212,33 @@ fn what_destroys_needs_an_approval() {
     assert!(!needs(json!({ "redis": { "promote": { "url": "redis://x" } } })));
 }
 
-/// What a step of this action touches, next to what another one does.
+/// Compares the touches of pairs of actions.
 #[test]
-fn the_same_thing_is_known_in_each_way_to_name_it() {
-    let changed = |value: serde_json::Value| touches(&action(value).to_spec().unwrap(), &[]);
-    let same = |one, other| {
-        let (one, other) = (changed(one), changed(other));
-        one.iter().any(|touch| other.iter().any(|theirs| touch.overlaps(theirs)))
+fn touches_overlap_across_spellings() {
+    let touches_of = |value: serde_json::Value| touches(&action(value).to_spec().unwrap(), &[]);
+    let overlap = |a, b| {
+        let (a, b) = (touches_of(a), touches_of(b));
+        a.iter().any(|touch| b.iter().any(|other_touch| touch.overlaps(other_touch)))
     };
     let fetch = |bucket: &str, to: &str| json!({ "s3": { "fetch": { "region": "us-west-2", "bucket": bucket, "key": "k", "to": to } } });
-    assert!(same(fetch("live", "/srv/data"), fetch("drill", "/srv/./data")), "the file that is replaced");
-    assert!(!same(fetch("live", "/srv/data"), fetch("live", "/srv/drill")));
+    assert!(overlap(fetch("live", "/srv/data"), fetch("drill", "/srv/./data")), "the file that is replaced");
+    assert!(!overlap(fetch("live", "/srv/data"), fetch("live", "/srv/drill")));
     let secret = |secret: &str| json!({ "secretsmanager": { "put": { "region": "us-west-2", "secret": secret, "host": "db" } } });
-    assert!(same(secret("shop"), secret("arn:aws:secretsmanager:us-west-2:123456789012:secret:shop-AbC123")));
-    assert!(!same(secret("shop"), secret("shop-drill")));
+    assert!(overlap(secret("shop"), secret("arn:aws:secretsmanager:us-west-2:123456789012:secret:shop-AbC123")));
+    assert!(!overlap(secret("shop"), secret("shop-drill")));
     let scale = |deployment: &str| json!({ "kubernetes": { "scale": { "deployment": deployment, "replicas": 1 } } });
     let restart = |params: serde_json::Value| json!({ "kubernetes": { "rollout_restart": params } });
-    assert!(same(scale("shop/api"), restart(json!({ "namespace": "shop" }))));
-    assert!(same(scale("shop/api"), restart(json!({ "namespace": "shop", "selector": "app=api" }))));
-    assert!(!same(scale("shop/api"), restart(json!({ "namespace": "staging" }))));
-    assert!(same(scale("shop/api"), json!({ "velero": { "restore": { "schedule": "daily" } } })));
+    assert!(overlap(scale("shop/api"), restart(json!({ "namespace": "shop" }))));
+    assert!(overlap(scale("shop/api"), restart(json!({ "namespace": "shop", "selector": "app=api" }))));
+    assert!(!overlap(scale("shop/api"), restart(json!({ "namespace": "staging" }))));
+    assert!(overlap(scale("shop/api"), json!({ "velero": { "restore": { "schedule": "daily" } } })));
     let flush = |url: &str, scope: &str| json!({ "redis": { "flush": { "url": url, "scope": scope } } });
-    assert!(same(flush("redis://cache/1", "database"), flush("redis://cache/2", "all")));
-    assert!(!same(flush("redis://cache/1", "database"), flush("redis://cache/2", "database")));
+    assert!(overlap(flush("redis://cache/1", "database"), flush("redis://cache/2", "all")));
+    assert!(!overlap(flush("redis://cache/1", "database"), flush("redis://cache/2", "database")));
 }
 
 #[test]
-fn an_open_value_may_be_all_that_the_plan_lets_it_be() {
+fn unresolved_parameter_touches_all_allowed_values() {
     let mut spec = action(json!({ "rds": { "stop": { "region": "us-west-2", "instance": "x" } } })).to_spec().unwrap();
     *spec.params.pointer_mut("/rds/stop/instance").unwrap() = json!({ "param": "which" });
     let parameter = |one_of: Vec<serde_json::Value>, value| Parameter {
@@ -249,8 +249,8 @@ fn an_open_value_may_be_all_that_the_plan_lets_it_be() {
         value,
     };
     let names = |parameter: Parameter| {
-        let all = touches(&spec, &[parameter]).into_iter().map(|touch| touch.to_string());
-        all.collect::<Vec<_>>().join(" ")
+        let touched = touches(&spec, &[parameter]).into_iter().map(|touch| touch.to_string());
+        touched.collect::<Vec<_>>().join(" ")
     };
     assert_eq!(names(parameter(vec![], None)), "AWS rds:us-west-2:*:db:*");
     assert_eq!(names(parameter(vec![], Some("a".into()))), "AWS rds:us-west-2:*:db:a");
@@ -261,10 +261,10 @@ fn an_open_value_may_be_all_that_the_plan_lets_it_be() {
 }
 
 #[test]
-fn an_api_that_only_answers_from_a_region_is_no_work_there() {
+fn api_only_actions_are_not_regional() {
     assert!(is_regional(&"rds.failover".into()));
     for kind in ["route53.upsert_alias", "iam.deactivate_access_key", "sns.publish", "arc.routing_control", "s3.fetch"]
     {
-        assert!(kind_of(kind).is_some() && !is_regional(&kind.into()), "{kind}");
+        assert!(find_kind(kind).is_some() && !is_regional(&kind.into()), "{kind}");
     }
 }

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::services::ActionConfig;
-use crate::services::registry::actions::{KINDS, kind_of};
+use crate::services::registry::actions::{KINDS, find_kind};
 use crate::services::registry::examples;
 use crate::settings::Limits;
 use kernel::model::{EffectKind, Repeat};
@@ -28,12 +28,12 @@ fn spec(kind: &str, params: Value) -> ActionSpec {
 }
 
 #[test]
-fn what_passes_a_rate_limit_is_looked_at_as_often_as_its_end_is_near() {
+fn rate_limited_actions_are_paced() {
     let clients = Arc::new(Clients::new(&Limits::default()));
     for (kind, params) in [
         ("rds.promote_read_replica", json!({ "region": "us-west-2", "instance": "shop-replica" })),
         ("route53.upsert_alias", json!({ "zone": "Z1", "name": "api.example", "values": ["10.0.0.1"] })),
-        // Within what tries again where others have written.
+        // These are wrapped in the retry on write conflicts.
         ("kubernetes.scale", json!({ "deployment": "shop/api", "replicas": 3 })),
         ("kubernetes.set_env", json!({ "deployment": "shop/api", "env": { "A": "1" } })),
     ] {
@@ -46,23 +46,23 @@ fn what_passes_a_rate_limit_is_looked_at_as_often_as_its_end_is_near() {
 fn every_kind_can_be_built() {
     let clients = Arc::new(Clients::new(&Limits::default()));
     let examples = examples::accepted(examples::REGION);
-    let without: Vec<&str> =
+    let missing: Vec<&str> =
         KINDS.iter().map(|kind| kind.name).filter(|name| examples.iter().all(|(kind, _)| kind != name)).collect();
-    assert!(without.is_empty(), "add {without:?} to `accepted` in the examples.toml of the service");
+    assert!(missing.is_empty(), "add {missing:?} to `accepted` in the examples.toml of the service");
     for (kind, params) in examples {
         let spec = spec(&kind, params);
         let built = build(&spec, &clients);
         assert!(built.is_ok(), "{kind}: {:?}", built.err());
-        let handed_on = ActionConfig::from_spec(&spec).expect("its parameters").parameters().outputs();
+        let outputs = ActionConfig::from_spec(&spec).expect("its parameters").parameters().outputs();
         assert!(
-            handed_on.iter().all(|output| kind_of(&kind).is_some_and(|kind| kind.outputs.contains(output))),
+            outputs.iter().all(|output| find_kind(&kind).is_some_and(|kind| kind.outputs.contains(output))),
             "{kind}: its page leaves one out"
         );
     }
 }
 
 #[test]
-fn parameters_that_make_no_sense_are_refused_before_a_run() {
+fn contradictory_parameters_are_rejected() {
     let clients = Arc::new(Clients::new(&Limits::default()));
     let invalid = examples::refused();
     assert!(!invalid.is_empty());

@@ -6,100 +6,114 @@ use anyhow::{Result, ensure};
 use kernel::model::Observed;
 use serde_json::{Value, json};
 
-use super::super::{accepted, before, done, impossible, refused};
-use super::{cut_off_after, deployed, in_progress, kubectl, not_yet, quiet, reader, rolled_out, shows, subject};
+use super::super::{expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused};
+use super::{
+    admin_action, deploy_and_wait, expect_in_progress, expect_not_yet, interrupt_after, jsonpath, kubectl,
+    restricted_action, wait_for_rollout, wait_until_stable,
+};
 use crate::fleet::kube::Kube;
 
-const ENV: &str = "kubernetes.set_env";
-const RESTART: &str = "kubernetes.rollout_restart";
-const UNDO: &str = "kubernetes.rollout_undo";
-const STATUS: &str = "kubernetes.rollout_status";
+const SET_ENV: &str = "kubernetes.set_env";
+const ROLLOUT_RESTART: &str = "kubernetes.rollout_restart";
+const ROLLOUT_UNDO: &str = "kubernetes.rollout_undo";
+const ROLLOUT_STATUS: &str = "kubernetes.rollout_status";
 
-pub async fn against(kube: &Kube) -> Result<()> {
+pub async fn run_checks(kube: &Kube) -> Result<()> {
     sets_variables(kube).await?;
-    refuses_what_it_cannot_set(kube).await?;
+    refuses_invalid_env_changes(kube).await?;
     restarts_each_once(kube).await?;
-    goes_back_once(kube).await
+    rolls_back_once(kube).await
 }
 
-async fn variables(kube: &Kube, name: &str) -> Result<Value> {
+async fn container_env(kube: &Kube, name: &str) -> Result<Value> {
     let text = kubectl(kube, &format!("-n env get deployment {name} -o json")).await?;
     Ok(serde_json::from_str::<Value>(&text)?["spec"]["template"]["spec"]["containers"][0]["env"].take())
 }
 
 async fn sets_variables(kube: &Kube) -> Result<()> {
-    deployed(kube, "env", "api", 2).await?;
+    deploy_and_wait(kube, "env", "api", 2).await?;
     kubectl(kube, "-n env create configmap where --from-literal=DB_HOST=old").await?;
     kubectl(kube, "-n env set env deployment/api KEEP=1 GONE=1 SAME=s").await?;
     kubectl(kube, "-n env set env deployment/api --from=configmap/where").await?;
-    rolled_out(kube, "env", "api").await?;
+    wait_for_rollout(kube, "env", "api").await?;
     let params = json!({
         "deployment": "env/api", "env": { "DB_HOST": "new.db", "SAME": "s", "EMPTY": "" }, "unset": ["GONE", "NEVER"],
     });
-    let env = subject(kube, ENV, "step", params.clone());
+    let env = admin_action(kube, SET_ENV, "step", params.clone());
     kube.set_ready_delay(Duration::MAX);
     let Observed::NotDone { evidence, .. } = env.observe().await else { panic!("it is not done") };
     ensure!(evidence.contains("has not yet: DB_HOST, EMPTY, GONE") && !evidence.contains("new.db"), "{evidence}");
-    accepted(env.apply().await)?;
-    in_progress(env.observe().await)?;
-    not_yet(env.verify_once().await)?;
-    // Whoever does not wait is done; whoever only looks is told.
-    let mut hasty = params.clone();
-    hasty["wait"] = json!(false);
-    done(subject(kube, ENV, "step", hasty).observe().await)?;
-    let status = subject(kube, STATUS, "status", json!({ "deployment": "env/api" }));
-    in_progress(status.observe().await)?;
-    refused(status.apply().await, false)?;
+    expect_accepted(env.apply().await)?;
+    expect_in_progress(env.observe().await)?;
+    expect_not_yet(env.verify_once().await)?;
+    // With `wait = false` the step is already done, while `rollout_status` reports progress.
+    let mut no_wait = params.clone();
+    no_wait["wait"] = json!(false);
+    expect_done(admin_action(kube, SET_ENV, "step", no_wait).observe().await)?;
+    let status = admin_action(kube, ROLLOUT_STATUS, "status", json!({ "deployment": "env/api" }));
+    expect_in_progress(status.observe().await)?;
+    expect_refused(status.apply().await, false)?;
     kube.set_ready_delay(Duration::ZERO);
     env.verify().await?;
-    done(env.observe().await)?;
+    expect_done(env.observe().await)?;
     status.verify().await?;
-    done(subject(kube, STATUS, "status", json!({ "namespace": "env" })).observe().await)?;
+    expect_done(admin_action(kube, ROLLOUT_STATUS, "status", json!({ "namespace": "env" })).observe().await)?;
 
-    let now = variables(kube, "api").await?;
-    let find =
-        |name: &str| now.as_array().and_then(|all| all.iter().find(|variable| variable["name"] == name)).cloned();
+    let current_env = container_env(kube, "api").await?;
+    let find = |name: &str| {
+        current_env.as_array().and_then(|entries| entries.iter().find(|variable| variable["name"] == name)).cloned()
+    };
     assert_eq!(find("DB_HOST"), Some(json!({ "name": "DB_HOST", "value": "new.db" })));
     assert_eq!(find("KEEP"), Some(json!({ "name": "KEEP", "value": "1" })));
     assert_eq!((find("GONE"), find("EMPTY").is_some()), (None, true));
-    assert_eq!(shows(kube, "-n env get deployment api", ".metadata.annotations.failoverd/epoch").await?, "5");
-    // Again: nothing is called.
-    accepted(env.apply().await)?;
-    assert_eq!(env.permits.asked(), 1);
+    assert_eq!(jsonpath(kube, "-n env get deployment api", ".metadata.annotations.failoverd/epoch").await?, "5");
+    // A repeated apply makes no call.
+    expect_accepted(env.apply().await)?;
+    assert_eq!(env.permits.request_count(), 1);
     Ok(())
 }
 
-async fn refuses_what_it_cannot_set(kube: &Kube) -> Result<()> {
-    let set = |extra: Value| {
+async fn refuses_invalid_env_changes(kube: &Kube) -> Result<()> {
+    let with_params = |extra: Value| {
         let mut params = json!({ "deployment": "env/api", "env": { "A": "1" } });
         params.as_object_mut().expect("a table").extend(extra.as_object().expect("a table").clone());
         params
     };
-    let missing = subject(kube, ENV, "step", set(json!({ "deployment": "env/nothing" })));
-    ensure!(impossible(missing.observe().await)?.contains("404"));
-    refused(missing.apply().await, false)?;
-    let container = subject(kube, ENV, "step", set(json!({ "container": "side" })));
-    ensure!(impossible(container.observe().await)?.contains("no container side, it has main"));
-    let reader = reader(kube, ENV, set(json!({})));
-    before(reader.observe().await)?;
-    ensure!(refused(reader.apply().await, false)?.contains("`patch` on deployments.apps is needed"));
-    let overtaken = subject(kube, ENV, "step", set(json!({}))).overtaken();
+    let missing = admin_action(kube, SET_ENV, "step", with_params(json!({ "deployment": "env/nothing" })));
+    ensure!(expect_impossible(missing.observe().await)?.contains("404"));
+    expect_refused(missing.apply().await, false)?;
+    let container = admin_action(kube, SET_ENV, "step", with_params(json!({ "container": "side" })));
+    ensure!(expect_impossible(container.observe().await)?.contains("no container side, it has main"));
+    let restricted = restricted_action(kube, SET_ENV, with_params(json!({})));
+    expect_not_done(restricted.observe().await)?;
+    ensure!(expect_refused(restricted.apply().await, false)?.contains("`patch` on deployments.apps is needed"));
+    let overtaken = admin_action(kube, SET_ENV, "step", with_params(json!({}))).overtaken();
     overtaken.apply().await.expect_err("overtaken");
-    let old = subject(kube, ENV, "step", set(json!({}))).at_epoch(4);
-    ensure!(impossible(old.observe().await)?.contains("fenced by epoch 5"));
-    ensure!(refused(old.apply().await, false)?.contains("fenced by epoch 5"));
+    let stale = admin_action(kube, SET_ENV, "step", with_params(json!({}))).at_epoch(4);
+    ensure!(expect_impossible(stale.observe().await)?.contains("fenced by epoch 5"));
+    ensure!(expect_refused(stale.apply().await, false)?.contains("fenced by epoch 5"));
 
-    let two = r#"[{"op":"add","path":"/spec/template/spec/containers/-","value":{"name":"side","image":"registry.invalid/side:1"}}]"#;
-    kubectl(kube, &format!("-n env patch deployment api --type=json -p {two}")).await?;
-    ensure!(impossible(subject(kube, ENV, "step", set(json!({}))).observe().await)?.contains("main, side"));
-    let side = subject(kube, ENV, "step", set(json!({ "container": "side" })));
-    rolled_out(kube, "env", "api").await?;
-    side.run().await?;
-    assert_eq!(shows(kube, "-n env get deployment api", ".spec.template.spec.containers[1].env[0].name").await?, "A");
+    let add_container = r#"[{"op":"add","path":"/spec/template/spec/containers/-","value":{"name":"side","image":"registry.invalid/side:1"}}]"#;
+    kubectl(kube, &format!("-n env patch deployment api --type=json -p {add_container}")).await?;
+    ensure!(
+        expect_impossible(admin_action(kube, SET_ENV, "step", with_params(json!({}))).observe().await)?
+            .contains("main, side")
+    );
+    let sidecar = admin_action(kube, SET_ENV, "step", with_params(json!({ "container": "side" })));
+    wait_for_rollout(kube, "env", "api").await?;
+    sidecar.run().await?;
+    assert_eq!(
+        jsonpath(kube, "-n env get deployment api", ".spec.template.spec.containers[1].env[0].name").await?,
+        "A"
+    );
     kubectl(kube, "-n env rollout pause deployment/api").await?;
-    for kind in [ENV, RESTART, UNDO] {
-        let params = if kind == ENV { set(json!({ "container": "main" })) } else { json!({ "deployment": "env/api" }) };
-        let reason = impossible(subject(kube, kind, "other", params).observe().await)?;
+    for kind in [SET_ENV, ROLLOUT_RESTART, ROLLOUT_UNDO] {
+        let params = if kind == SET_ENV {
+            with_params(json!({ "container": "main" }))
+        } else {
+            json!({ "deployment": "env/api" })
+        };
+        let reason = expect_impossible(admin_action(kube, kind, "other", params).observe().await)?;
         ensure!(reason.contains("kubectl rollout resume"), "{reason}");
     }
     Ok(())
@@ -107,102 +121,105 @@ async fn refuses_what_it_cannot_set(kube: &Kube) -> Result<()> {
 
 async fn revision(kube: &Kube, name: &str) -> Result<String> {
     let path = r".metadata.annotations.deployment\.kubernetes\.io/revision";
-    shows(kube, &format!("-n restart get deployment {name}"), path).await
+    jsonpath(kube, &format!("-n restart get deployment {name}"), path).await
 }
 
 async fn restarts_each_once(kube: &Kube) -> Result<()> {
     for name in ["a", "b", "c"] {
-        deployed(kube, "restart", name, 1).await?;
+        deploy_and_wait(kube, "restart", name, 1).await?;
     }
-    let all = json!({ "namespace": "restart" });
-    let mut restart = subject(kube, RESTART, "step", all.clone());
-    // Cut off after the first one, and begun anew by another process.
-    cut_off_after(&mut restart, 1).await?;
+    let whole_namespace = json!({ "namespace": "restart" });
+    let mut restart = admin_action(kube, ROLLOUT_RESTART, "step", whole_namespace.clone());
+    // Interrupt after the first deployment, then resume as a new process.
+    interrupt_after(&mut restart, 1).await?;
     let Observed::NotDone { evidence, .. } = restart.observe().await else { panic!("two are left") };
     ensure!(evidence.contains("2 of 3"), "{evidence}");
-    not_yet(restart.verify_once().await)?;
+    expect_not_yet(restart.verify_once().await)?;
     for name in ["a", "b", "c"] {
-        quiet(kube, "restart", name).await?;
+        wait_until_stable(kube, "restart", name).await?;
     }
-    let restart = subject(kube, RESTART, "step", all.clone());
+    let restart = admin_action(kube, ROLLOUT_RESTART, "step", whole_namespace.clone());
     restart.run().await?;
-    assert_eq!(restart.permits.asked(), 2, "the first one is not restarted again");
-    accepted(restart.apply().await)?;
+    assert_eq!(restart.permits.request_count(), 2, "the first one is not restarted again");
+    expect_accepted(restart.apply().await)?;
     for name in ["a", "b", "c"] {
         assert_eq!(revision(kube, name).await?, "2", "{name} was restarted once");
     }
     for name in ["a", "b", "c"] {
-        quiet(kube, "restart", name).await?;
+        wait_until_stable(kube, "restart", name).await?;
     }
-    // Another step restarts again, and only what it selects.
-    let some = json!({ "namespace": "restart", "selector": "app in (a,b)" });
+    // Another step restarts again, but only the deployments that it selects.
+    let selected = json!({ "namespace": "restart", "selector": "app in (a,b)" });
     kube.set_ready_delay(Duration::MAX);
-    let again = subject(kube, RESTART, "again", some.clone());
-    accepted(again.apply().await)?;
-    in_progress(again.observe().await)?;
-    let mut hasty = some.clone();
-    hasty["wait"] = json!(false);
-    done(subject(kube, RESTART, "again", hasty).observe().await)?;
+    let second_restart = admin_action(kube, ROLLOUT_RESTART, "again", selected.clone());
+    expect_accepted(second_restart.apply().await)?;
+    expect_in_progress(second_restart.observe().await)?;
+    let mut no_wait = selected.clone();
+    no_wait["wait"] = json!(false);
+    expect_done(admin_action(kube, ROLLOUT_RESTART, "again", no_wait).observe().await)?;
     kube.set_ready_delay(Duration::ZERO);
-    again.verify().await?;
+    second_restart.verify().await?;
     assert_eq!((revision(kube, "b").await?, revision(kube, "c").await?), ("3".into(), "2".into()));
-    quiet(kube, "restart", "c").await?;
-    subject(kube, RESTART, "list", json!({ "deployments": ["restart/c"] })).run().await?;
+    wait_until_stable(kube, "restart", "c").await?;
+    admin_action(kube, ROLLOUT_RESTART, "list", json!({ "deployments": ["restart/c"] })).run().await?;
     assert_eq!(revision(kube, "c").await?, "3");
 
-    for nothing in [json!({ "namespace": "restart", "selector": "app=no" }), json!({ "namespace": "nowhere" })] {
-        ensure!(impossible(subject(kube, RESTART, "step", nothing.clone()).observe().await)?.contains("no Deployment"));
-        refused(subject(kube, RESTART, "step", nothing.clone()).apply().await, false)?;
-        impossible(subject(kube, STATUS, "step", nothing).observe().await)?;
+    for no_match in [json!({ "namespace": "restart", "selector": "app=no" }), json!({ "namespace": "nowhere" })] {
+        ensure!(
+            expect_impossible(admin_action(kube, ROLLOUT_RESTART, "step", no_match.clone()).observe().await)?
+                .contains("no Deployment")
+        );
+        expect_refused(admin_action(kube, ROLLOUT_RESTART, "step", no_match.clone()).apply().await, false)?;
+        expect_impossible(admin_action(kube, ROLLOUT_STATUS, "step", no_match).observe().await)?;
     }
-    let reader = reader(kube, RESTART, json!({ "deployment": "restart/a" }));
-    ensure!(refused(reader.apply().await, false)?.contains("403"));
+    let restricted = restricted_action(kube, ROLLOUT_RESTART, json!({ "deployment": "restart/a" }));
+    ensure!(expect_refused(restricted.apply().await, false)?.contains("403"));
     Ok(())
 }
 
 async fn image(kube: &Kube) -> Result<String> {
-    shows(kube, "-n undo get deployment api", ".spec.template.spec.containers[0].image").await
+    jsonpath(kube, "-n undo get deployment api", ".spec.template.spec.containers[0].image").await
 }
 
-async fn goes_back_once(kube: &Kube) -> Result<()> {
-    deployed(kube, "undo", "api", 1).await?;
-    let back = |step: &str, to: Option<u32>| {
-        let params = json!({ "deployment": "undo/api", "to_revision": to });
-        subject(kube, UNDO, step, params)
+async fn rolls_back_once(kube: &Kube) -> Result<()> {
+    deploy_and_wait(kube, "undo", "api", 1).await?;
+    let undo_to = |step: &str, to_revision: Option<u32>| {
+        let params = json!({ "deployment": "undo/api", "to_revision": to_revision });
+        admin_action(kube, ROLLOUT_UNDO, step, params)
     };
-    ensure!(impossible(back("step", None).observe().await)?.contains("earlier ones that are kept: none"));
+    ensure!(expect_impossible(undo_to("step", None).observe().await)?.contains("earlier ones that are kept: none"));
     for version in [2, 3] {
         kubectl(kube, &format!("-n undo set image deployment/api main=registry.invalid/main:{version}")).await?;
         kubectl(kube, &format!("-n undo set env deployment/api ONLY_{version}=x")).await?;
-        rolled_out(kube, "undo", "api").await?;
+        wait_for_rollout(kube, "undo", "api").await?;
     }
-    // Revisions: 1 is :1, 2 is :2, 3 is :2 with its variable, 4 is :3, 5 is :3 with its variable.
-    let reason = impossible(back("step", Some(99)).observe().await)?;
+    // Revisions: 1 is image :1, 2 is :2, 3 is :2 with its variable, 4 is :3, 5 is :3 with its variable.
+    let reason = expect_impossible(undo_to("step", Some(99)).observe().await)?;
     ensure!(reason.contains("1, 2, 3, 4"), "{reason}");
-    let undo = back("step", Some(3));
+    let undo = undo_to("step", Some(3));
     undo.run().await?;
     assert_eq!(image(kube).await?, "registry.invalid/main:2");
-    let names = shows(kube, "-n undo get deployment api", ".spec.template.spec.containers[0].env[*].name").await?;
+    let names = jsonpath(kube, "-n undo get deployment api", ".spec.template.spec.containers[0].env[*].name").await?;
     assert_eq!(names, "ONLY_2", "the whole template, and not a merge");
-    let labels = shows(kube, "-n undo get deployment api", ".spec.template.metadata.labels").await?;
+    let labels = jsonpath(kube, "-n undo get deployment api", ".spec.template.metadata.labels").await?;
     ensure!(!labels.contains("pod-template-hash"), "{labels}");
-    // Applied twice it does not flip back, although revision 3 is now called 6.
-    accepted(undo.apply().await)?;
-    assert_eq!(undo.permits.asked(), 1);
-    done(undo.observe().await)?;
+    // A second apply does not roll back again, although revision 3 has been renumbered to 6.
+    expect_accepted(undo.apply().await)?;
+    assert_eq!(undo.permits.request_count(), 1);
+    expect_done(undo.observe().await)?;
 
-    quiet(kube, "undo", "api").await?;
+    wait_until_stable(kube, "undo", "api").await?;
     kube.set_ready_delay(Duration::MAX);
-    let before_it = back("second", None);
-    accepted(before_it.apply().await)?;
-    in_progress(before_it.observe().await)?;
+    let undo_previous = undo_to("second", None);
+    expect_accepted(undo_previous.apply().await)?;
+    expect_in_progress(undo_previous.observe().await)?;
     kube.set_ready_delay(Duration::ZERO);
-    before_it.verify().await?;
+    undo_previous.verify().await?;
     assert_eq!(image(kube).await?, "registry.invalid/main:3");
-    accepted(before_it.apply().await)?;
+    expect_accepted(undo_previous.apply().await)?;
     assert_eq!(image(kube).await?, "registry.invalid/main:3", "it went back once");
-    done(back("third", Some(7)).observe().await)?;
-    let old = back("old", None).at_epoch(3);
-    ensure!(impossible(old.observe().await)?.contains("fenced by epoch 5"));
+    expect_done(undo_to("third", Some(7)).observe().await)?;
+    let stale = undo_to("old", None).at_epoch(3);
+    ensure!(expect_impossible(stale.observe().await)?.contains("fenced by epoch 5"));
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Databases with content: positions, timelines, a primary that returns, a backup that dies at any step, and people
-//! who fail back at any time. The referee knows every acknowledged write (S10, S16, S17, L2, L4).
+//! A simulation of databases with content: log positions, timelines, a primary that returns, a backup that fails at any
+//! step, and operators who fail back at any time. The checker knows every acknowledged write (S10, S16, S17, L2, L4).
 //!
-//! `SIM_SEED=17 cargo test --package failoverd-kernel --test sim data::seeds -- --nocapture` plays one seed.
+//! `SIM_SEED=17 cargo test --package failoverd-kernel --test sim data::seeds -- --nocapture` runs one seed.
 
 mod cases;
 mod play;
@@ -14,51 +14,51 @@ use std::collections::BTreeSet;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::{Entry, Role, RunResult, Trigger};
 
-use self::play::Play;
+use self::play::Simulation;
 use self::setup::Setup;
 use self::world::{EAST, WEST, World};
 use crate::rng::Rng;
 use crate::trace::Violation;
-use crate::{SEEDS, number, parallel};
+use crate::{SEEDS, env_number, parallel};
 
-/// Faults and commands in one story.
-const EVENTS: usize = 14;
+/// Number of faults and commands for each seed.
+const EVENTS_PER_SEED: usize = 14;
 
-/// Plays one seed. Returns what happened in it, and the first broken promise.
-fn play(seed: u64) -> (Play, Vec<String>, Result<(), Violation>) {
+/// Runs one seed. Returns the final state, the event log and the first violated promise.
+fn run_seed(seed: u64) -> (Simulation, Vec<String>, Result<(), Violation>) {
     let mut rng = Rng::new(seed);
     let setup = Setup {
         is_measured: rng.chance(850),
         expects_replica: rng.chance(500),
         fences_returned: rng.chance(500),
         scales_first: rng.chance(300),
-        scaling: rng.between(0, 20),
+        scaling_secs: rng.between(0, 20),
         ..Setup::default()
     };
     let mut world = World::new();
     if setup.is_measured && rng.chance(60) {
-        world.make_twin();
+        world.diverge_standby();
     }
-    let mut play = Play::new(setup, world);
-    let mut story = vec![format!("{setup:?}")];
-    play.run_for(10);
-    for _ in 0..EVENTS {
-        let event = happen(&mut play, &mut rng, setup);
-        story.push(format!("{} s: {event}", play.world.now / 1_000));
+    let mut sim = Simulation::new(setup, world);
+    let mut log = vec![format!("{setup:?}")];
+    sim.run_for(10);
+    for _ in 0..EVENTS_PER_SEED {
+        let event = random_event(&mut sim, &mut rng, setup);
+        log.push(format!("{} s: {event}", sim.world.now / 1_000));
         let pause = if rng.chance(400) { rng.between(1, 5) } else { rng.between(5, 35) };
-        play.run_for(pause);
+        sim.run_for(pause);
     }
-    play.run_for(45);
-    let result = play.violation.clone().map_or_else(|| referee::check_limits(&play.records), Err);
-    (play, story, result)
+    sim.run_for(45);
+    let result = sim.violation.clone().map_or_else(|| referee::check_limits(&sim.records), Err);
+    (sim, log, result)
 }
 
-/// One fault or command, of those that make sense in the world as it is.
-fn happen(play: &mut Play, rng: &mut Rng, setup: Setup) -> String {
-    let world = &mut play.world;
+/// Injects one random fault or command that fits the current state, and returns its description.
+fn random_event(sim: &mut Simulation, rng: &mut Rng, setup: Setup) -> String {
+    let world = &mut sim.world;
     let (active, passive) = (world.traffic, 1 - world.traffic);
     let down = [EAST, WEST].into_iter().find(|side| !world.apis[*side] || !world.databases[*side].is_up);
-    let can_follow = world.serves(active) && world.databases[passive].is_up;
+    let can_follow = world.is_serving(active) && world.databases[passive].is_up;
     match (rng.below(20), down) {
         (0..=6, Some(side)) => {
             world.set_region(side, true);
@@ -67,9 +67,9 @@ fn happen(play: &mut Play, rng: &mut Rng, setup: Setup) -> String {
         (0..=3, None) | (7, _) => {
             world.set_region(active, false);
             if rng.chance(200) {
-                play.dies_at = Some((*rng.pick(&["scale", "promote", "route"]), passive));
+                sim.fail_region_on = Some((*rng.pick(&["scale", "promote", "route"]), passive));
             }
-            format!("region {active} is lost; then {:?}", play.dies_at)
+            format!("region {active} is lost; then {:?}", sim.fail_region_on)
         }
         (8, _) => {
             world.apis[passive] = false;
@@ -83,52 +83,52 @@ fn happen(play: &mut Play, rng: &mut Rng, setup: Setup) -> String {
         (10, _) if setup.is_measured => {
             world.is_link_silent ^= true;
             let silence = format!("the link is silent: {}", world.is_link_silent);
-            play.run_for(rng.between(1, 3));
-            format!("{silence}; failback: {:?}", play.failback(false))
+            sim.run_for(rng.between(1, 3));
+            format!("{silence}; failback: {:?}", sim.failback(false))
         }
         (11, _) => {
             world.is_client_idle = rng.chance(300);
             format!("the client is idle: {}", world.is_client_idle)
         }
         (12, _) => {
-            play.restart();
+            sim.restart();
             "the daemon restarts".to_owned()
         }
         (4 | 5 | 13 | 14, _) if can_follow && (setup.is_measured || rng.chance(200)) => {
-            format!("{passive} follows: {:?}", play.execute(["east-follows", "west-follows"][passive], None))
+            format!("{passive} follows: {:?}", sim.execute(["east-follows", "west-follows"][passive], None))
         }
-        (15, _) => format!("execute back: {:?}", play.execute("back", rng.chance(500).then_some(10))),
-        _ => match play.parked() {
+        (15, _) => format!("execute back: {:?}", sim.execute("back", rng.chance(500).then_some(10))),
+        _ => match sim.stopped_step() {
             Some((run, step)) => {
                 let command = match rng.below(3) {
                     0 => Command::Abort { run: Some(run), all: false },
                     1 => Command::StepRetry { run: Some(run), all: false, step },
                     _ => Command::StepApprove { run: Some(run), step },
                 };
-                format!("{command:?}: {:?}", play.command(command.clone()))
+                format!("{command:?}: {:?}", sim.command(command.clone()))
             }
-            None => format!("failback: {:?}", play.failback(rng.chance(500))),
+            None => format!("failback: {:?}", sim.failback(rng.chance(500))),
         },
     }
 }
 
-/// The turns that a story took.
-fn turns(play: &Play) -> BTreeSet<String> {
-    let ended = |run| play.brain.ledger().runs[run].ended.map(|(result, _)| result);
-    let turn = |entry: &Entry| match entry {
+/// Returns the transitions that a simulation covered.
+fn coverage(sim: &Simulation) -> BTreeSet<String> {
+    let ended = |run| sim.engine.ledger().runs[run].ended.map(|(result, _)| result);
+    let transition = |entry: &Entry| match entry {
         Entry::StepParked { guard: Some(stop), .. } => Some(format!("{:?}", stop.reason)),
         Entry::StepUnparked { accepted: true, .. } => Some("overruled".to_owned()),
         Entry::StepUnparked { by, .. } if by == "failoverd" => Some("resumed".to_owned()),
         Entry::RunStarted { trigger: Trigger::TwoPrimaries { .. }, service, .. } => Some(format!("fence of {service}")),
         _ => None,
     };
-    let mut turns: BTreeSet<String> = play.records.iter().filter_map(|record| turn(&record.entry)).collect();
-    let done = play.brain.ledger().runs.values().filter(|run| ended(&run.id) == Some(RunResult::Done));
-    turns.extend(done.map(|run| format!("{} done", run.plan.name)));
-    turns
+    let mut covered: BTreeSet<String> = sim.records.iter().filter_map(|record| transition(&record.entry)).collect();
+    let done = sim.engine.ledger().runs.values().filter(|run| ended(&run.id) == Some(RunResult::Done));
+    covered.extend(done.map(|run| format!("{} done", run.plan.name)));
+    covered
 }
 
-const MUST_HAPPEN: [&str; 12] = [
+const REQUIRED_COVERAGE: [&str; 12] = [
     "ConditionCleared",
     "DataLoss",
     "PromotedEarlier",
@@ -143,33 +143,41 @@ const MUST_HAPPEN: [&str; 12] = [
     "resumed",
 ];
 
-fn explain(seed: u64) -> String {
-    let (play, story, result) = play(seed);
-    let notices = play.notices.iter().map(|notice| format!("{} {}", notice.at, notice.subject));
-    format!("seed {seed}: {result:?}\n{}\n{}", story.join("\n"), notices.collect::<Vec<_>>().join("\n"))
+fn failure_report(seed: u64) -> String {
+    let (sim, log, result) = run_seed(seed);
+    let notices = sim.notices.iter().map(|notice| format!("{} {}", notice.at, notice.subject));
+    format!("seed {seed}: {result:?}\n{}\n{}", log.join("\n"), notices.collect::<Vec<_>>().join("\n"))
 }
 
 #[test]
 fn seeds_lose_no_write_and_hide_no_outage() {
-    if let Some(seed) = number("SIM_SEED") {
-        println!("{}", explain(seed));
-        return assert_eq!(play(seed).2, Ok(()));
+    if let Some(seed) = env_number("SIM_SEED") {
+        println!("{}", failure_report(seed));
+        return assert_eq!(run_seed(seed).2, Ok(()));
     }
-    // These stories are longer than those of the other simulation.
-    let (seeds, first) = (number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(4), number("SIM_FROM").unwrap_or(0));
-    let played = parallel(seeds, |index| {
-        let (play, _, result) = play(first + index);
-        (first + index, turns(&play), result)
+    // These simulations are longer than those of the main simulator.
+    let (seeds, first) = (env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(4), env_number("SIM_FROM").unwrap_or(0));
+    let results = parallel(seeds, |index| {
+        let (sim, _, result) = run_seed(first + index);
+        (first + index, coverage(&sim), result)
     });
-    let broken: Vec<_> = played.iter().filter_map(|(seed, _, result)| Some((*seed, result.clone().err()?))).collect();
-    if let Some((seed, _)) = broken.first() {
+    let violations: Vec<_> =
+        results.iter().filter_map(|(seed, _, result)| Some((*seed, result.clone().err()?))).collect();
+    if let Some((seed, _)) = violations.first() {
         let list: Vec<_> =
-            broken.iter().take(30).map(|(seed, v)| format!("{seed}: {} {}", v.promise, v.what)).collect();
-        panic!("{}\n{} of {seeds} seeds break a promise:\n{}", explain(*seed), broken.len(), list.join("\n"));
+            violations.iter().take(30).map(|(seed, v)| format!("{seed}: {} {}", v.promise, v.message)).collect();
+        panic!(
+            "{}\n{} of {seeds} seeds break a promise:\n{}",
+            failure_report(*seed),
+            violations.len(),
+            list.join("\n")
+        );
     }
-    let never = MUST_HAPPEN.iter().filter(|turn| !played.iter().any(|(_, turns, _)| turns.contains(**turn)));
-    let never: Vec<_> = never.collect();
-    assert!(seeds < 2_500 || never.is_empty(), "never happened in {seeds} seeds: {never:?}");
+    let uncovered = REQUIRED_COVERAGE
+        .iter()
+        .filter(|transition| !results.iter().any(|(_, covered, _)| covered.contains(**transition)));
+    let uncovered: Vec<_> = uncovered.collect();
+    assert!(seeds < 2_500 || uncovered.is_empty(), "never happened in {seeds} seeds: {uncovered:?}");
 }
 
 #[test]
@@ -184,16 +192,16 @@ fn each_broken_guard_is_found() {
         Sabotage::FailbackUnguarded => &["S17", "L2"],
         _ => &["S17"],
     };
-    let found = parallel(Sabotage::OF_DATA.len() as u64, |index| {
-        let broken = Sabotage::OF_DATA[index as usize];
+    let found = parallel(Sabotage::DATA_BUGS.len() as u64, |index| {
+        let broken = Sabotage::DATA_BUGS[index as usize];
         break_only(Some(broken));
-        let found = (0..2_500).find_map(|seed| Some((seed, play(seed).2.err()?)));
+        let found = (0..2_500).find_map(|seed| Some((seed, run_seed(seed).2.err()?)));
         break_only(None);
         (broken, found)
     });
     for (broken, found) in found {
         let (seed, violation) = found.unwrap_or_else(|| panic!("{broken:?} was not found"));
-        println!("{broken:?}: seed {seed}: {} {}", violation.promise, violation.what);
+        println!("{broken:?}: seed {seed}: {} {}", violation.promise, violation.message);
         assert!(promises(broken).contains(&violation.promise), "{broken:?} was taken for {violation:?}");
     }
 }

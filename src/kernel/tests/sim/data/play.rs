@@ -1,4 +1,4 @@
-//! A real brain in the world of two regions, under the eyes of the referee.
+//! Runs a real engine against the two-region world, with the data checker attached.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -6,83 +6,83 @@ use failoverd_kernel::journal::run::{RunLedger, StepState};
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::protection::{Announcer, Reason};
 use failoverd_kernel::report::view::StatusView;
-use failoverd_kernel::{Answer, Brain, Command, Effect, Event, Refusal};
+use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal};
 
-use super::referee::Referee;
+use super::referee::DataChecker;
 use super::setup::{SCENARIO, Setup};
 use super::world::{EAST, WEST, World};
 use crate::trace::Violation;
 
 /// The step of virtual time, in milliseconds.
-const TICK: u64 = 100;
+const TICK_MS: u64 = 100;
 /// 2026-01-05T00:00:00Z
-const START: i64 = 1_767_571_200_000;
+const START_WALL_MS: i64 = 1_767_571_200_000;
 
-pub struct Play {
+pub struct Simulation {
     pub world: World,
-    pub brain: Brain,
+    pub engine: Engine,
     pub notices: Vec<Notice>,
     pub records: Vec<Record>,
-    /// The first promise that was broken.
+    /// The first violated promise.
     pub violation: Option<Violation>,
-    /// The region that is lost when a step of this verb is applied.
-    pub dies_at: Option<(&'static str, usize)>,
+    /// An action kind and the region that fails when a step of that kind is applied.
+    pub fail_region_on: Option<(&'static str, usize)>,
     setup: Setup,
-    referee: Referee,
+    checker: DataChecker,
     announcer: Announcer,
-    asked: BTreeSet<ProbeName>,
+    requested_probes: BTreeSet<ProbeName>,
     calls: VecDeque<StepCall>,
 }
 
 fn now_at(milliseconds: u64) -> Now {
-    Now { mono: MonoTime((milliseconds + 1_000) * 1_000_000), wall: WallTime(START + milliseconds as i64) }
+    Now { mono: MonoTime((milliseconds + 1_000) * 1_000_000), wall: WallTime(START_WALL_MS + milliseconds as i64) }
 }
 
-impl Play {
+impl Simulation {
     pub fn new(setup: Setup, world: World) -> Self {
-        let brain = Brain::new(setup.settings(), &[], now_at(0)).expect("no record");
-        let mut play = Self {
+        let engine = Engine::new(setup.settings(), &[], now_at(0)).expect("no record");
+        let mut sim = Self {
             world,
-            brain,
+            engine,
             notices: Vec::new(),
             records: Vec::new(),
             violation: None,
-            dies_at: None,
+            fail_region_on: None,
             setup,
-            referee: Referee::new(setup),
+            checker: DataChecker::new(setup),
             announcer: Announcer::default(),
-            asked: BTreeSet::new(),
+            requested_probes: BTreeSet::new(),
             calls: VecDeque::new(),
         };
-        play.restart();
-        play
+        sim.restart();
+        sim
     }
 
     fn now(&self) -> Now {
         now_at(self.world.now)
     }
 
-    /// The daemon dies and comes back with its journal.
+    /// Crashes the daemon and restarts it from its journal.
     pub fn restart(&mut self) {
-        self.brain = Brain::new(self.setup.settings(), &self.records, self.now()).expect("its own records");
+        self.engine = Engine::new(self.setup.settings(), &self.records, self.now()).expect("its own records");
         self.announcer = Announcer::default();
         self.calls.clear();
-        self.referee.restarted(self.world.now);
-        let effects = self.brain.begin(self.now(), "test");
-        self.carry_out(effects);
+        self.checker.on_restart(self.world.now);
+        let effects = self.engine.begin(self.now(), "test");
+        self.dispatch(effects);
     }
 
     pub fn run_for(&mut self, seconds: u64) {
-        (0..seconds * 1_000 / TICK).for_each(|_| self.tick());
+        (0..seconds * 1_000 / TICK_MS).for_each(|_| self.tick());
     }
 
     pub fn tick(&mut self) {
-        self.world.advance(self.world.now + TICK);
+        self.world.advance(self.world.now + TICK_MS);
         let is_round = self.world.now.is_multiple_of(1_000);
-        let asked = std::mem::take(&mut self.asked);
+        let requested = std::mem::take(&mut self.requested_probes);
         for probe in ["api", "backup-api", "db", "standby"]
             .into_iter()
-            .filter(|name| is_round || asked.contains(&ProbeName::from(*name)))
+            .filter(|name| is_round || requested.contains(&ProbeName::from(*name)))
         {
             let observation = match probe {
                 "api" => self.world.probe_api(EAST),
@@ -90,53 +90,53 @@ impl Play {
                 "db" => self.world.probe_database(EAST, Some(Role::Primary)),
                 _ => self.world.probe_database(WEST, self.setup.expects_replica.then_some(Role::Replica)),
             };
-            self.event(Event::Observed { probe: probe.into(), started: self.now().mono, observation });
+            self.send_event(Event::Observed { probe: probe.into(), started: self.now().mono, observation });
         }
         // A call takes one tick, so that the world can change between two phases.
         for call in std::mem::take(&mut self.calls) {
-            self.answer(&call);
+            self.perform_call(&call);
         }
-        if self.brain.next_wake().is_some_and(|wake| wake <= self.now().mono) {
-            self.event(Event::Tick);
+        if self.engine.next_wake().is_some_and(|wake| wake <= self.now().mono) {
+            self.send_event(Event::Tick);
         }
         if self.world.now.is_multiple_of(2_000) {
             let status = self.status();
             let notices = self.announcer.update(self.now(), &status.protection, Importance::Info);
-            self.carry_out(notices.into_iter().map(Effect::Notify).collect());
-            let judged = self.referee.check_state(&self.world, &status);
-            self.violation = self.violation.take().or(judged.err());
+            self.dispatch(notices.into_iter().map(Effect::Notify).collect());
+            let checked = self.checker.check_state(&self.world, &status);
+            self.violation = self.violation.take().or(checked.err());
         }
     }
 
-    fn answer(&mut self, call: &StepCall) {
+    fn perform_call(&mut self, call: &StepCall) {
         if call.phase == Phase::Apply {
-            let judged = self.referee.check_change(&mut self.world, call, &self.records);
-            self.violation = self.violation.take().or(judged.err());
+            let checked = self.checker.check_change(&mut self.world, call, &self.records);
+            self.violation = self.violation.take().or(checked.err());
         }
-        let outcome = self.world.call(call);
+        let outcome = self.world.perform_call(call);
         if let Some((_, side)) =
-            self.dies_at.take_if(|(verb, _)| call.phase == Phase::Apply && call.step.as_str() == *verb)
+            self.fail_region_on.take_if(|(verb, _)| call.phase == Phase::Apply && call.step.as_str() == *verb)
         {
             self.world.set_region(side, false);
         }
-        self.event(Event::Outcome { call: call.call, outcome });
+        self.send_event(Event::Outcome { call: call.call, outcome });
     }
 
-    fn event(&mut self, event: Event) {
-        let effects = self.brain.handle(self.now(), event);
-        self.carry_out(effects);
+    fn send_event(&mut self, event: Event) {
+        let effects = self.engine.handle(self.now(), event);
+        self.dispatch(effects);
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) -> Option<Result<Answer, Refusal>> {
+    fn dispatch(&mut self, effects: Vec<Effect>) -> Option<Result<Answer, Refusal>> {
         let mut reply = None;
         for effect in effects {
             match effect {
                 Effect::Journal(records) => self.records.extend(records),
                 Effect::Notify(notice) => {
-                    self.referee.noticed(self.world.now, &notice);
+                    self.checker.on_notice(self.world.now, &notice);
                     self.notices.push(notice);
                 }
-                Effect::ProbeNow(probe) => drop(self.asked.insert(probe)),
+                Effect::ProbeNow(probe) => drop(self.requested_probes.insert(probe)),
                 Effect::Call(call) => self.calls.push_back(*call),
                 Effect::Reply(answer) => reply = Some(answer),
                 Effect::Cancel(_) | Effect::Pace { .. } | Effect::HandOver { .. } => {}
@@ -145,14 +145,14 @@ impl Play {
         reply
     }
 
-    pub fn command_of(&mut self, by: &str, command: Command) -> Result<Answer, Refusal> {
+    pub fn command_by(&mut self, by: &str, command: Command) -> Result<Answer, Refusal> {
         let event = Event::Command { by: by.into(), role: access::Role::Approver, command };
-        let effects = self.brain.handle(self.now(), event);
-        self.carry_out(effects).expect("a reply to every command")
+        let effects = self.engine.handle(self.now(), event);
+        self.dispatch(effects).expect("a reply to every command")
     }
 
     pub fn command(&mut self, command: Command) -> Result<Answer, Refusal> {
-        self.command_of("ann", command)
+        self.command_by("ann", command)
     }
 
     pub fn failback(&mut self, discard: bool) -> Result<Answer, Refusal> {
@@ -162,7 +162,7 @@ impl Play {
     pub fn execute(&mut self, plan: &str, allowed_seconds: Option<u64>) -> Result<Answer, Refusal> {
         self.command(Command::Execute {
             plan: plan.into(),
-            parameters: Given::new(),
+            parameters: Arguments::new(),
             kind: RunKind::Graceful,
             allow_data_loss: allowed_seconds.map(HumanDuration::secs),
             incident: None,
@@ -171,31 +171,31 @@ impl Play {
     }
 
     pub fn status(&self) -> StatusView {
-        self.brain.status(self.now())
+        self.engine.status(self.now())
     }
 
-    pub fn unprotected(&self) -> Option<Reason> {
+    pub fn unprotected_reason(&self) -> Option<Reason> {
         self.status().protection[0].reason()
     }
 
-    /// The step that a guard has stopped, with its run.
-    pub fn stop(&self) -> Option<(RunId, StepName, StopReason)> {
+    /// Returns the run and step that a guard has stopped, and the reason.
+    pub fn guard_stop(&self) -> Option<(RunId, StepName, StopReason)> {
         let runs = self.status().runs;
         runs.iter().find_map(|run| {
             run.steps.iter().find_map(|step| Some((run.id.clone(), step.name.clone(), step.stopped_by?)))
         })
     }
 
-    /// The newest run of a plan.
-    pub fn run_of(&self, plan: &str) -> Option<&RunLedger> {
-        self.brain.ledger().runs.values().rfind(|run| run.plan.name.as_str() == plan)
+    /// Returns the latest run of a plan.
+    pub fn latest_run(&self, plan: &str) -> Option<&RunLedger> {
+        self.engine.ledger().runs.values().rfind(|run| run.plan.name.as_str() == plan)
     }
 
-    /// A step that is parked, for whatever reason.
-    pub fn parked(&self) -> Option<(RunId, StepName)> {
-        self.brain.ledger().active_runs().find_map(|run| {
-            let parked = run.steps.iter().position(|step| matches!(step.state, StepState::Parked { .. }))?;
-            Some((run.id.clone(), run.plan.steps[parked].name.clone()))
+    /// Returns a step that has stopped for any reason, with its run.
+    pub fn stopped_step(&self) -> Option<(RunId, StepName)> {
+        self.engine.ledger().active_runs().find_map(|run| {
+            let index = run.steps.iter().position(|step| matches!(step.state, StepState::Parked { .. }))?;
+            Some((run.id.clone(), run.plan.steps[index].name.clone()))
         })
     }
 }

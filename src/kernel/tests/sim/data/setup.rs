@@ -1,27 +1,27 @@
-//! The configuration of a service with two sides, in the variants that users write.
+//! The configuration of a two-region service, in the variants that users write.
 
 use std::collections::BTreeMap;
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::plan::with_new_homes;
+use failoverd_kernel::plan::with_target_scenarios;
 
 pub const SCENARIO: &str = "outage";
-pub const RPO: u64 = 4;
-pub const COOL_DOWN: u64 = 40;
-pub const LIMIT: usize = 2;
+pub const RPO_SECS: u64 = 4;
+pub const COOL_DOWN_SECS: u64 = 40;
+pub const FAILOVER_LIMIT: usize = 2;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
-    /// The scenario names `replication` and `rpo`.
+    /// True if the scenario sets `replication` and `rpo`.
     pub is_measured: bool,
-    /// The standby's probe expects a replica.
+    /// True if the standby's probe expects a replica.
     pub expects_replica: bool,
     pub fences_returned: bool,
-    /// The promotion waits for the scaling.
+    /// True if the promotion waits for the scaling.
     pub scales_first: bool,
-    /// How long the scaling takes, in seconds.
-    pub scaling: u64,
-    /// A second scenario promotes the standby when only the database is down.
+    /// The duration of the scaling, in seconds.
+    pub scaling_secs: u64,
+    /// True if a second scenario promotes the standby when only the database is down.
     pub has_narrow_scenario: bool,
     pub approvals: u32,
 }
@@ -33,7 +33,7 @@ impl Default for Setup {
             expects_replica: true,
             fences_returned: false,
             scales_first: false,
-            scaling: 20,
+            scaling_secs: 20,
             has_narrow_scenario: false,
             approvals: 1,
         }
@@ -70,9 +70,9 @@ fn step(name: &str, after: &[&str], work: Work) -> Step {
     }
 }
 
-/// A step named after its verb.
+/// Returns an action step that is named after its `verb`.
 fn action(verb: &str, side: &str, after: &[&str]) -> Step {
-    let (effect, thing) = match verb {
+    let (effect, resource) = match verb {
         "promote" => (EffectKind::Promote, "database"),
         "fence" => (EffectKind::Fence, "database"),
         "follow" => (EffectKind::Call, "database"),
@@ -83,7 +83,7 @@ fn action(verb: &str, side: &str, after: &[&str]) -> Step {
         kind: format!("test.{verb}").into(),
         effect,
         repeat: Repeat::ByObservation,
-        target: format!("{thing} {side}"),
+        target: format!("{resource} {side}"),
         service: (effect == EffectKind::Promote).then(|| "shop".into()),
         region: None,
         estimate: HumanDuration::secs(1),
@@ -103,26 +103,26 @@ fn plan(name: &str, steps: Vec<Step>) -> Plan {
     Plan { name: name.into(), steps, point_of_no_return, parameters: Vec::new(), rto: None }
 }
 
-fn is(probe: &str, is: Is) -> Condition {
-    Condition::Probe(Subject { probe: probe.into(), is })
+fn probe_is(probe: &str, state: ExpectedState) -> Condition {
+    Condition::Probe(Subject { probe: probe.into(), is: state })
 }
 
 impl Setup {
     fn plans(self) -> Vec<Plan> {
         let failover = vec![
             action("scale", "west", &[]),
-            step("warm", &["scale"], Work::Wait { duration: HumanDuration::secs(self.scaling) }),
+            step("warm", &["scale"], Work::Wait { duration: HumanDuration::secs(self.scaling_secs) }),
             action("promote", "west", if self.scales_first { &["warm"] } else { &[] }),
             action("route", "west", &["promote", "warm"]),
         ];
         let fence =
             Step { timeout: HumanDuration::secs(3), on_error: OnError::Continue, ..action("fence", "west", &[]) };
-        let back = match self.is_measured {
+        let failback = match self.is_measured {
             true => vec![fence, action("promote", "east", &["fence"]), action("route", "east", &["promote"])],
             false => vec![action("route", "east", &[])],
         };
         vec![
-            plan("back", back),
+            plan("back", failback),
             plan("east-follows", vec![action("follow", "east", &[])]),
             plan("failover", failover),
             plan("fence-old", vec![action("fence", "east", &[])]),
@@ -141,13 +141,13 @@ impl Setup {
             mode: Mode::Auto,
             on_no_answer: OnNoAnswer::Hold,
             approvals: self.approvals,
-            when: Condition::All(vec![is("api", Is::Down), is("db", Is::Down)]),
+            when: Condition::All(vec![probe_is("api", ExpectedState::Down), probe_is("db", ExpectedState::Down)]),
             unless: Vec::new(),
-            requires: vec![is("backup-api", Is::Up), is("standby", Is::Up)],
+            requires: vec![probe_is("backup-api", ExpectedState::Up), probe_is("standby", ExpectedState::Up)],
             confirm_for: HumanDuration::secs(4),
             local_failover_first: None,
             rto: HumanDuration::secs(300),
-            rpo: self.is_measured.then_some(HumanDuration::secs(RPO)),
+            rpo: self.is_measured.then_some(HumanDuration::secs(RPO_SECS)),
             replication: self.is_measured.then_some(pair).into_iter().collect(),
             replica_veto: true,
             plan: Some("failover".into()),
@@ -157,8 +157,8 @@ impl Setup {
         };
         let narrow = self.has_narrow_scenario.then(|| ScenarioSettings {
             name: "database".into(),
-            when: is("db", Is::Down),
-            requires: vec![is("standby", Is::Up)],
+            when: probe_is("db", ExpectedState::Down),
+            requires: vec![probe_is("standby", ExpectedState::Up)],
             plan: Some("promote".into()),
             failback: None,
             fence_returned: None,
@@ -168,7 +168,7 @@ impl Setup {
     }
 
     pub fn settings(self) -> Settings {
-        with_new_homes(Settings {
+        with_target_scenarios(Settings {
             name: "here".into(),
             domain: "here".into(),
             mode: Mode::Auto,
@@ -177,8 +177,8 @@ impl Setup {
             on_silent_witnesses: OnSilentWitnesses::Approve,
             flap_damping: None,
             startup_grace: HumanDuration::secs(2),
-            cool_down: HumanDuration::secs(COOL_DOWN),
-            failover_limit: LIMIT as u32,
+            cool_down: HumanDuration::secs(COOL_DOWN_SECS),
+            failover_limit: FAILOVER_LIMIT as u32,
             failover_window: HumanDuration::secs(86_400),
             failovers_at_once: None,
             tilt_for: HumanDuration::secs(10),

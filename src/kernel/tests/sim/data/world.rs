@@ -1,4 +1,4 @@
-//! Two regions, each with an API and a database that has content. A double of PostgreSQL's physical replication:
+//! Two regions, each with an API and a database with content. A test double of PostgreSQL's physical replication:
 //! <https://www.postgresql.org/docs/current/warm-standby.html>
 
 use std::time::Duration;
@@ -8,10 +8,10 @@ use failoverd_kernel::model::*;
 pub const EAST: usize = 0;
 pub const WEST: usize = 1;
 
-/// The time between two writes of the client, in milliseconds.
-pub const WRITE_EVERY: u64 = 200;
+/// The interval between the client's writes, in milliseconds.
+pub const WRITE_INTERVAL_MS: u64 = 200;
 
-/// A write, by the time at which it was acknowledged.
+/// A write, identified by the time at which it was acknowledged.
 pub type Write = u64;
 
 #[derive(Clone, Debug)]
@@ -20,11 +20,11 @@ pub struct Database {
     pub role: Role,
     pub is_fenced: bool,
     pub timeline: u32,
-    /// What it has written or received.
+    /// The writes that the database has made or received.
     pub log: Vec<Write>,
     /// A replica cannot replay past this many writes.
     pub damaged_at: Option<usize>,
-    /// Of its last promotion since its start: how much it had received, and how much it replayed.
+    /// The number of writes received and replayed at the last promotion since the database started.
     promoted: Option<(usize, usize)>,
     pub promoted_at: Option<u64>,
 }
@@ -36,10 +36,10 @@ pub struct World {
     pub apis: [bool; 2],
     pub traffic: usize,
     pub is_scaled: bool,
-    /// The link carries nothing, and a replica still says that it streams.
+    /// True if the link carries no data while the replica still reports that it is streaming.
     pub is_link_silent: bool,
     pub is_client_idle: bool,
-    /// The acknowledged writes that nobody has given up.
+    /// The acknowledged writes that have not been deliberately discarded.
     pub acknowledged: Vec<Write>,
 }
 
@@ -71,35 +71,37 @@ impl World {
         }
     }
 
-    /// The standby was once promoted to a timeline of the same number, wrote a lot, and was not rewound.
-    pub fn make_twin(&mut self) {
+    /// Diverges the standby, as if it had been promoted to a timeline of the same number, had written a lot, and had
+    /// not been rewound.
+    pub fn diverge_standby(&mut self) {
         self.databases[WEST].log = vec![u64::MAX; 2_000];
     }
 
-    pub fn serves(&self, side: usize) -> bool {
+    pub fn is_serving(&self, side: usize) -> bool {
         let database = &self.databases[side];
         self.apis[side] && database.is_up && database.role == Role::Primary && !database.is_fenced
     }
 
-    /// True if this side's replica is connected to the other side, for all it knows.
-    pub fn streams(&self, side: usize) -> bool {
-        let (own, source) = (&self.databases[side], &self.databases[1 - side]);
-        let is_prefix = own.log.len() <= source.log.len() && own.log.last() == source.log[..own.log.len()].last();
-        own.is_up && own.role == Role::Replica && source.is_up && source.role == Role::Primary && is_prefix
+    /// Returns true if this side's replica considers itself connected to the other side.
+    pub fn is_streaming(&self, side: usize) -> bool {
+        let (replica, source) = (&self.databases[side], &self.databases[1 - side]);
+        let is_prefix =
+            replica.log.len() <= source.log.len() && replica.log.last() == source.log[..replica.log.len()].last();
+        replica.is_up && replica.role == Role::Replica && source.is_up && source.role == Role::Primary && is_prefix
     }
 
-    /// Moves on to this time: the replica receives what was written until now, and then the client writes.
+    /// Advances to `now`. The replica receives all earlier writes, and then the client writes.
     pub fn advance(&mut self, now: u64) {
         self.now = now;
         for side in [EAST, WEST] {
-            if self.streams(side) && !self.is_link_silent {
+            if self.is_streaming(side) && !self.is_link_silent {
                 let source = &self.databases[1 - side];
-                let (new, timeline) = (source.log[self.databases[side].log.len()..].to_vec(), source.timeline);
-                self.databases[side].log.extend(new);
+                let (new_writes, timeline) = (source.log[self.databases[side].log.len()..].to_vec(), source.timeline);
+                self.databases[side].log.extend(new_writes);
                 self.databases[side].timeline = timeline;
             }
         }
-        if now.is_multiple_of(WRITE_EVERY) && !self.is_client_idle && self.serves(self.traffic) {
+        if now.is_multiple_of(WRITE_INTERVAL_MS) && !self.is_client_idle && self.is_serving(self.traffic) {
             self.databases[self.traffic].log.push(now);
             self.acknowledged.push(now);
         }
@@ -125,7 +127,7 @@ impl World {
         (database.role, database.timeline) = (Role::Primary, database.timeline + 1);
     }
 
-    /// Makes this side a new copy of the other one. What only it had is gone.
+    /// Rebuilds this side as a replica of the other. Writes that only this side had are lost.
     pub fn follow(&mut self, side: usize) {
         let source = self.databases[1 - side].clone();
         self.acknowledged.retain(|write| source.log.binary_search(write).is_ok());
@@ -133,7 +135,7 @@ impl World {
             Database { role: Role::Replica, is_fenced: false, promoted: None, promoted_at: None, ..source };
     }
 
-    /// The acknowledged writes that this side's database lacks.
+    /// Returns the acknowledged writes that this side's database lacks.
     pub fn missing_on(&self, side: usize) -> impl Iterator<Item = Write> {
         let log = &self.databases[side].log;
         self.acknowledged.iter().copied().filter(|write| log.binary_search(write).is_err())
@@ -164,9 +166,12 @@ impl World {
             (facts.history, facts.completed) = (history, Some(written as u64));
             facts.read_only = Some(database.is_fenced);
             facts.promoted_at = database.promoted.map(|(received, _)| offset(received));
-            facts.replay_ended_at = database.promoted.filter(|(had, got)| got < had).map(|(_, got)| offset(got));
+            facts.replay_ended_at = database
+                .promoted
+                .filter(|(received_len, replayed_len)| replayed_len < received_len)
+                .map(|(_, replayed_len)| offset(replayed_len));
         } else {
-            let streams = self.streams(side);
+            let streams = self.is_streaming(side);
             (facts.streaming, facts.history) = (Some(streams), history.filter(|_| streams));
             facts.lag = streams.then(Lag::default);
             let bytes = Some(offset(written) - offset(replayed));
@@ -181,14 +186,14 @@ impl World {
         }
     }
 
-    /// Carries out a phase of a step, whose target is `VERB SIDE`.
-    pub fn call(&mut self, call: &StepCall) -> CallOutcome {
+    /// Performs one phase of a step. The action's kind names the operation, and its target names the side.
+    pub fn perform_call(&mut self, call: &StepCall) -> CallOutcome {
         let (verb, side) = verb_and_side(call);
         let database = &self.databases[side];
         let is_done = match verb {
             "promote" => database.role == Role::Primary,
             "fence" => database.is_fenced,
-            "follow" => self.streams(side) && database.damaged_at.is_none(),
+            "follow" => self.is_streaming(side) && database.damaged_at.is_none(),
             "route" => self.traffic == side,
             _ => self.is_scaled,
         };
