@@ -11,9 +11,9 @@ use anyhow::{Context, Result, ensure};
 use kernel::model::RunResult;
 
 use crate::endpoint::Endpoint;
-use crate::figures::{ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration};
 use crate::fleet::port;
-use crate::rig::Harness;
+use crate::harness::Harness;
+use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration};
 use crate::target::{Kind, Target};
 
 /// The target latency, in milliseconds.

@@ -11,13 +11,13 @@ use futures::StreamExt;
 use kernel::model::ProbeName;
 use rustix::process::Signal;
 
-use crate::figures::{
-    ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, now_micros, random_duration,
-};
 use crate::fleet::child::{Proc, command};
 use crate::fleet::{START_TIMEOUT, port, scratch_dir};
+use crate::harness::Harness;
 use crate::reference::{DownReports, Reference, Timing};
-use crate::rig::Harness;
+use crate::stats::{
+    ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, now_micros, random_duration,
+};
 use crate::target::{Kind, Target};
 
 const INTERVAL: Duration = Duration::from_millis(200);

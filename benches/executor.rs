@@ -10,9 +10,9 @@ use kernel::Command;
 use kernel::model::{RunResult, ScenarioName};
 
 use crate::endpoint::Endpoint;
-use crate::figures::{ResultsTable, Series, format_goal, format_ms, format_ratio};
 use crate::fleet::port;
-use crate::rig::Harness;
+use crate::harness::Harness;
+use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio};
 use crate::target::{Kind, Target};
 
 /// Maximum overhead, as a fraction of the critical path.

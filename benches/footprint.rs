@@ -5,18 +5,18 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use failoverd::control::client::Client;
+use failoverd::api::client::Client;
 use kernel::Command;
 use kernel::model::{RunResult, ScenarioName};
 use tempfile::TempDir;
 
-use crate::figures::{ResultsTable, Series, format_goal, format_ms, format_ratio};
 use crate::fleet::child::{Proc, command};
 use crate::fleet::kube::Kube;
 use crate::fleet::process::{Failoverd, RunningProcess};
 use crate::fleet::world::World;
 use crate::fleet::{port, scratch_dir};
-use crate::rig;
+use crate::harness;
+use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio};
 
 /// Maximum time until the daemon is ready, in milliseconds.
 const MAX_READY_MS: f64 = 150.0;
@@ -130,7 +130,7 @@ async fn measure_memory(world: &World, config: &Path) -> Result<()> {
 }
 
 fn daemon_command(world: &World, config: &Path) -> Failoverd {
-    Failoverd::new(rig::binary()).args(["run", "--config"]).arg(config).envs(world.env())
+    Failoverd::new(harness::binary()).args(["run", "--config"]).arg(config).envs(world.env())
 }
 
 /// Runs the demo's plan manually with a healthy primary, so that every client is built and used.

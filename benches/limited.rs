@@ -8,14 +8,14 @@ use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use failoverd::control::client::Client;
+use failoverd::api::client::Client;
 
-use crate::figures::{ResultsTable, format_goal, format_ratio};
 use crate::fleet::moto::{Fault, FaultKind, Moto};
 use crate::fleet::process::Failoverd;
 use crate::fleet::{eventually, scratch_dir};
-use crate::rig;
+use crate::harness;
 use crate::services::tcp_server;
+use crate::stats::{ResultsTable, format_goal, format_ratio};
 
 const SERVICES: usize = 100;
 const REQUESTS_PER_SECOND: u32 = 5;
@@ -36,7 +36,7 @@ pub async fn bench() -> Result<()> {
     moto.inject_fault(Fault::new(FaultKind::Throttle).service("route53").above_rate(REQUESTS_PER_SECOND)).await?;
     let ((region, serving), (anchor_address, _anchor)) = (tcp_server().await?, tcp_server().await?);
     let dir = scratch_dir("limited")?;
-    let mut text = rig::common_config(dir.path(), "auto", "");
+    let mut text = harness::common_config(dir.path(), "auto", "");
     let _ = writeln!(text, "[limits]\nroute53 = {REQUESTS_PER_SECOND}\n[anchors]\ntcp = [\"{anchor_address}\"]");
     for service in 0..SERVICES {
         let _ = writeln!(
@@ -53,7 +53,7 @@ pub async fn bench() -> Result<()> {
     }
     let config = dir.path().join("failoverd.toml");
     std::fs::write(&config, text)?;
-    let daemon = Failoverd::new(rig::binary()).args(["run", "--config"]).arg(&config).envs(moto.env());
+    let daemon = Failoverd::new(harness::binary()).args(["run", "--config"]).arg(&config).envs(moto.env());
     let _running = daemon.start()?;
     let client = Client::new(&dir.path().join("failoverd.sock"))?;
     eventually(Duration::from_secs(30), "failoverd to answer", async || Ok(client.status().await.map(drop)?)).await?;

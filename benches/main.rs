@@ -14,13 +14,13 @@ mod detect;
 mod detection;
 mod endpoint;
 mod executor;
-mod figures;
 mod footprint;
+mod harness;
 mod limited;
 mod reference;
 mod regional;
-mod rig;
 mod services;
+mod stats;
 mod target;
 mod years;
 
@@ -53,7 +53,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    println!("{}", figures::describe_machine());
+    println!("{}", stats::describe_machine());
     let is_selected = |bench: &str| arguments.is_empty() || arguments.iter().any(|argument| argument == bench);
     let mut failed = false;
     for bench in BENCHES.into_iter().filter(|bench| is_selected(bench)) {
@@ -87,7 +87,7 @@ fn run_helper(part: &str, rest: &[String]) -> Option<ExitCode> {
         target::FLAG => Some(target::serve(rest)),
         campaign::PARTICIPANT_FLAG => Some(campaign::run_participant()),
         services::FLOOR_FLAG => Some(services::run_connect_loop(rest)),
-        detection::crowd::FLAG => Some(detection::crowd::serve(rest)),
+        detection::counting_server::FLAG => Some(detection::counting_server::serve(rest)),
         detection::cost::FLOOR_FLAG => Some(detection::cost::run_floor(rest)),
         detection::blackbox::FLAG => Some(detection::blackbox::scrape(rest)),
         detection::frozen::FLAG => Some(detection::frozen::run_plain_loops(rest)),

@@ -11,9 +11,9 @@ use tempfile::TempDir;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinHandle;
 
-use crate::figures::now_micros;
 use crate::fleet::child::{Proc, command};
 use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
+use crate::stats::now_micros;
 use crate::target::Kind;
 
 /// The path of HAProxy on Debian.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use ::kube::api::{Api, Patch, PatchParams};
 use anyhow::{Context, Result, ensure};
-use failoverd::control::client::Client;
+use failoverd::api::client::Client;
 use k8s_openapi::api::apps::v1::Deployment;
 use kernel::model::{Health, RunResult};
 use kernel::report::view::{RunView, StepView};
@@ -17,13 +17,13 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::endpoint::Endpoint;
-use crate::figures::{ResultsTable, Series, format_goal, format_ms, format_ratio, now_micros};
 use crate::fleet::child::{Proc, command};
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
 use crate::fleet::process::Failoverd;
 use crate::fleet::world::{BACKUP, BACKUP_TARGET, RECORD_NAME, REPLICAS, TARGET_ZONE, World};
 use crate::fleet::{http_client, scratch_dir, venv_bin};
-use crate::rig::binary;
+use crate::harness::binary;
+use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio, now_micros};
 
 /// Maximum overhead, as a fraction of the critical path.
 const MAX_OVERHEAD_RATIO: f64 = 0.02;

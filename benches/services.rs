@@ -7,17 +7,18 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use failoverd::control::client::Client;
+use failoverd::api::client::Client;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::detection::cores::{cpu_time, raise_file_limit};
-use crate::figures::{ResultsTable, Series, format_goal, format_ratio};
 use crate::fleet::child::Proc;
 use crate::fleet::process::Failoverd;
 use crate::fleet::{eventually, scratch_dir};
-use crate::rig::{self, Harness};
+use crate::harness;
+use crate::harness::Harness;
+use crate::stats::{ResultsTable, Series, format_goal, format_ratio};
 use crate::target::Kind;
 
 const PROBES_PER_SERVICE: usize = 3;
@@ -245,7 +246,7 @@ async fn bench_check() -> Result<()> {
     let mut medians = Vec::new();
     for services in [200, 2_000] {
         let config = dir.path().join("failoverd.toml");
-        let common = rig::common_config(dir.path(), "auto", "127.0.0.1:9");
+        let common = harness::common_config(dir.path(), "auto", "127.0.0.1:9");
         std::fs::write(
             &config,
             format!("{common}\n{}", configuration(services, Kind::Tcp, unused_address, unused_address)),
@@ -253,7 +254,7 @@ async fn bench_check() -> Result<()> {
         let mut series = Series::default();
         for _ in 0..5 {
             let start = Instant::now();
-            let output = Failoverd::new(rig::binary())
+            let output = Failoverd::new(harness::binary())
                 .args(["check", "--config"])
                 .arg(&config)
                 .run(Duration::from_secs(60))

@@ -11,9 +11,9 @@ use anyhow::{Context, Result};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::figures::now_micros;
 use crate::fleet::child::{Proc, command};
 use crate::fleet::{START_TIMEOUT, scratch_dir};
+use crate::stats::now_micros;
 
 /// The argument that runs this program as a target.
 pub const FLAG: &str = "--target";

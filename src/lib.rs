@@ -13,48 +13,41 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`outside`] | redaction and sanitizing of external strings |
-//! | [`ports`] | traits for executing effects and observing external systems |
-//! | [`settings`] | source locations, diagnostics and secret references |
-//! | [`clients`] | connections, credentials, TLS and rate limits for external services |
-//! | [`probing`] | probe scheduling and failure classification |
+//! | [`providers::sdk::sanitize`] | redaction and sanitizing of external strings |
+//! | [`providers::sdk::traits`] | traits for executing effects and observing external systems |
+//! | [`providers::sdk::config`] | source locations, diagnostics and secret references |
+//! | [`providers::sdk::clients`] | connections, credentials, TLS and rate limits for external services |
+//! | [`providers::sdk::prober`] | probe scheduling and failure classification |
 //! | [`validate`] | one directory per external service: its parameters, actions and probes |
-//! | [`notify`] | notification receivers |
-//! | [`discovery`] | discovery of existing resources, for a first configuration |
+//! | [`providers::notify`] | notification receivers |
+//! | [`providers::discovery`] | discovery of existing resources, for a first configuration |
 //! | [`config`] | configuration parsing and validation |
-//! | [`state`] | the journal, on disk or in etcd |
-//! | [`rights`] | the permissions that a configuration requires |
+//! | [`store`] | the journal, on disk or in etcd |
+//! | [`permissions`] | the permissions that a configuration requires |
 //! | [`readiness`] | checks that the plans could be executed now |
 //! | [`backtest`] | decisions over recorded history |
-//! | [`reports`] | incident reports |
-//! | [`control`] | control socket, HTTP API, authorization and metrics |
+//! | [`report`] | incident reports |
+//! | [`api`] | control socket, HTTP API, authorization and metrics |
 //! | [`vantage`] | vote exchange between daemons and witnesses |
 //! | [`console`] | web console, signed links and the API over the network |
 //! | [`daemon`] | the event loop that connects these modules |
 //! | [`cli`] | subcommands |
 
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod api;
 pub mod backtest;
 pub mod cli;
-pub mod clients;
 pub mod config;
 pub mod console;
-pub mod control;
 pub mod daemon;
-pub mod discovery;
 #[doc(hidden)]
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-pub mod notify;
-pub mod outside;
-pub mod ports;
 
-pub mod probing;
+pub mod permissions;
 pub mod readiness;
-pub mod reports;
-pub mod rights;
-pub mod services;
-pub mod settings;
-pub mod state;
+pub mod report;
+pub mod store;
 pub mod vantage;

@@ -1,11 +1,13 @@
 //! Entry point: parses the command line and dispatches to the subcommand.
 
+#![forbid(unsafe_code)]
+
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
 use failoverd::cli::args::{Cli, CliCommand, Global};
-use failoverd::cli::check::load_options;
+use failoverd::cli::commands::setup::check::load_options;
 use failoverd::cli::exit::{Exit, Failure};
 use failoverd::daemon::{RunOptions, StartError};
 use failoverd::{cli, config, daemon};
@@ -51,7 +53,7 @@ fn run(global: &Global, mode: Mode<'_>) -> Result<(), Failure> {
     let user = Some(rustix::process::geteuid().as_raw());
     let load_opts = config::LoadOptions { user, ..load_options(global, true) };
     // Diagnostics go where the log goes, because that is what the operator of a daemon reads.
-    let config_error = |diagnostics: failoverd::settings::Diagnostics| {
+    let config_error = |diagnostics: providers::sdk::config::Diagnostics| {
         let rendered = diagnostics.render(false);
         Failure::new(Exit::Usage, "configuration", format!("the configuration is wrong, nothing is begun\n{rendered}"))
     };

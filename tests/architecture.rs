@@ -182,7 +182,7 @@ fn kernel_method_calls_follow_module_order() {
     assert_none("calls that make a circle of folders", &kernel.order_violations(called));
 }
 
-/// Returns the modules of `src/services` that each of them uses, excluding tests. A re-export from `services/mod.rs`
+/// Returns the modules of `src/providers` that each of them uses, excluding tests. A re-export from `providers/lib.rs`
 /// counts for the module that defines it.
 fn service_dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let sources = daemon_package().sources;
@@ -297,7 +297,7 @@ fn every_module_has_a_doc_comment() {
 /// The detection budget must assume the probe runner's actual concurrency.
 #[test]
 fn budget_and_probe_runner_agree_on_concurrency() {
-    assert_eq!(kernel::plan::MAX_IN_FLIGHT, failoverd::probing::runner::MAX_IN_FLIGHT);
+    assert_eq!(kernel::plan::MAX_IN_FLIGHT, providers::sdk::prober::runner::MAX_IN_FLIGHT);
 }
 
 /// Patterns of the calls with which actions change external state, each with its minimum number of matches.

@@ -12,12 +12,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::detection::SummaryRow;
-use crate::figures::now_micros;
-use crate::fleet::partitions::arena::Testbed;
-use crate::fleet::partitions::judge::{Detection, Report, check_history};
-use crate::fleet::partitions::part::{self, HelperLauncher};
+use crate::fleet::partitions::checker::{Detection, Report, check_history};
+use crate::fleet::partitions::helper;
+use crate::fleet::partitions::helper::HelperLauncher;
 use crate::fleet::partitions::schedule::{Rng, random_episode};
-use crate::rig::binary;
+use crate::fleet::partitions::testbed::Testbed;
+use crate::harness::binary;
+use crate::stats::now_micros;
 
 /// The argument that runs this program as a client or a server of the campaign.
 pub const PARTICIPANT_FLAG: &str = "--part-of-the-campaign";
@@ -27,7 +28,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 
 /// Runs this program as a campaign participant inside a network namespace.
 pub fn run_participant() -> ExitCode {
-    match part::run_helper() {
+    match helper::run_helper() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error:#}");

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use kernel::model::Health;
 
-use crate::figures::{ResultsTable, Series, format_goal};
-use crate::fleet::partitions::judge::{Detection, Report};
-use crate::fleet::partitions::record::{Budget, History};
+use crate::fleet::partitions::checker::{Detection, Report};
+use crate::fleet::partitions::history::{Budget, History};
+use crate::stats::{ResultsTable, Series, format_goal};
 
 use super::MARGIN;
 

@@ -9,7 +9,7 @@ use anyhow::Result;
 use tempfile::TempDir;
 
 use super::cores::{Core, pinned};
-use super::crowd::CountingServer;
+use super::counting_server::CountingServer;
 use crate::fleet::child::Proc;
 use crate::fleet::{START_TIMEOUT, port, scratch_dir};
 

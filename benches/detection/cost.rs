@@ -10,12 +10,12 @@ use anyhow::{Result, ensure};
 use super::SummaryRow;
 use super::blackbox::{Blackbox, SCRAPES_PER_SECOND};
 use super::cores::{Core, cpu_time, pinned};
-use super::crowd::CountingServer;
+use super::counting_server::CountingServer;
 use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
-use crate::figures::{ResultsTable, Series, format_goal, format_ratio};
 use crate::fleet::child::Proc;
 use crate::fleet::scratch_dir;
+use crate::stats::{ResultsTable, Series, format_goal, format_ratio};
 
 /// The argument that runs this program as the minimal reference prober.
 pub const FLOOR_FLAG: &str = "--floor";

@@ -9,12 +9,12 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::SummaryRow;
 use super::cores::{Core, pinned};
-use super::crowd::CountingServer;
+use super::counting_server::CountingServer;
 use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
-use crate::figures::{ResultsTable, format_goal};
 use crate::fleet::child::Proc;
 use crate::fleet::scratch_dir;
+use crate::stats::{ResultsTable, format_goal};
 
 /// The argument that runs this program as the reference prober, with one plain loop per target.
 pub const FLAG: &str = "--plain-loops";

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use super::cores::{Core, pinned};
-use super::crowd::CountingServer;
+use super::counting_server::CountingServer;
 use super::prober::ProbeSet;
 use crate::fleet::child::Proc;
 use crate::fleet::{START_TIMEOUT, scratch_dir};

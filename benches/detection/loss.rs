@@ -9,13 +9,13 @@ use kernel::model::Health;
 
 use super::SummaryRow;
 use super::cores::{Core, cpu_time, raise_file_limit};
-use super::crowd::CountingServer;
+use super::counting_server::CountingServer;
 use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
-use crate::figures::{ResultsTable, format_goal};
 use crate::fleet::child::{Proc, command, run};
 use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
 use crate::rounds;
+use crate::stats::{ResultsTable, format_goal};
 
 /// The argument that runs this program as the measurement inside the namespace.
 pub const FLAG: &str = "--loss";

@@ -4,10 +4,10 @@ use anyhow::{Context, Result};
 
 use super::SummaryRow;
 use super::cores::Core;
-use super::crowd::CountingServer;
+use super::counting_server::CountingServer;
 use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
-use crate::figures::{ResultsTable, format_goal, format_ratio};
+use crate::stats::{ResultsTable, format_goal, format_ratio};
 
 const PROBE_SET: ProbeSet = ProbeSet { probes: 10_000, interval: 5, extra_keys: "" };
 /// Maximum resident memory, in megabytes.

@@ -4,7 +4,7 @@
 pub mod blackbox;
 pub mod cores;
 pub mod cost;
-pub mod crowd;
+pub mod counting_server;
 pub mod frozen;
 mod haproxy;
 pub mod loss;
@@ -13,14 +13,14 @@ mod outage;
 mod prober;
 mod quorum;
 mod sentinel;
-mod sights;
 mod vantages;
+mod vote_log;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::figures::{ResultsTable, describe_machine};
 use crate::rounds;
+use crate::stats::{ResultsTable, describe_machine};
 
 /// The parts, in the order of the table.
 pub const PARTS: [&str; 9] = ["cpu", "fresh", "memory", "kill", "hang", "quorum", "loss", "frozen", "campaign"];

@@ -9,11 +9,11 @@ use kernel::model::Health;
 use tokio::task::JoinHandle;
 
 use super::SummaryRow;
-use super::sights::{FILTER, VoteLogEntry, parse_vote_log};
-use crate::figures::{ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration};
+use super::vote_log::{FILTER, VoteLogEntry, parse_vote_log};
 use crate::fleet::port;
+use crate::harness::Harness;
 use crate::reference::{DownReports, Reference, Timing};
-use crate::rig::Harness;
+use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration};
 use crate::target::{Kind, Target};
 
 const INTERVAL: Duration = Duration::from_millis(200);

@@ -1,16 +1,16 @@
 //! failoverd on its own core, with thousands of HTTP probes on the counting server.
 
 use anyhow::{Result, ensure};
-use failoverd::control::client::Client;
+use failoverd::api::client::Client;
 use kernel::model::Health;
 use tempfile::TempDir;
 
 use super::cores::{Core, TASKSET, taskset_args};
-use super::crowd::CountingServer;
-use super::sights::{VOTE_LOG_ENV, parse_vote_log};
+use super::counting_server::CountingServer;
+use super::vote_log::{VOTE_LOG_ENV, parse_vote_log};
 use crate::fleet::process::{Failoverd, RunningProcess};
 use crate::fleet::scratch_dir;
-use crate::rig;
+use crate::harness;
 
 /// The number and settings of the probes.
 #[derive(Clone, Copy, Debug)]
@@ -44,10 +44,13 @@ impl Prober {
     pub fn spawn(probe_set: ProbeSet, targets: &CountingServer) -> Result<Self> {
         let dir = scratch_dir("many")?;
         let config = dir.path().join("failoverd.toml");
-        std::fs::write(&config, rig::common_config(dir.path(), "alert-only", "") + &configuration(probe_set, targets))?;
+        std::fs::write(
+            &config,
+            harness::common_config(dir.path(), "alert-only", "") + &configuration(probe_set, targets),
+        )?;
         let daemon = Failoverd::new(TASKSET)
             .args(taskset_args(Core::Prober))
-            .arg(rig::binary())
+            .arg(harness::binary())
             .args(["run", "--config"])
             .arg(&config)
             .env(VOTE_LOG_ENV.0, VOTE_LOG_ENV.1)

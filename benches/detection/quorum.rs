@@ -5,8 +5,8 @@ use anyhow::Result;
 use super::SummaryRow;
 use super::sentinel::Sentinels;
 use super::vantages::Vantages;
-use crate::figures::{ResultsTable, Series, format_goal, format_ms, millis_between, random_duration};
 use crate::fleet::port;
+use crate::stats::{ResultsTable, Series, format_goal, format_ms, millis_between, random_duration};
 use crate::target::{Kind, Target};
 use std::time::Duration;
 

@@ -11,9 +11,9 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use crate::figures::now_micros;
 use crate::fleet::child::{Proc, command};
 use crate::fleet::{START_TIMEOUT, eventually, port, scratch_dir};
+use crate::stats::now_micros;
 
 const SENTINEL: &str = "/usr/bin/redis-sentinel";
 const SENTINELS: usize = 3;

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::control::client::Client;
+use failoverd::api::client::Client;
 use kernel::model::Health;
 use tempfile::TempDir;
 
-use super::sights::{VOTE_LOG_ENV, parse_vote_log};
+use super::vote_log::{VOTE_LOG_ENV, parse_vote_log};
 use crate::fleet::process::{Failoverd, RunningProcess};
 use crate::fleet::{START_TIMEOUT, eventually, port, scratch_dir};
-use crate::rig;
+use crate::harness;
 
 /// The name and failure domain of each vantage. The first is the daemon.
 const VANTAGES: [(&str, &str); 3] = [("bench", "us-west-2"), ("eu", "eu-central-1"), ("ap", "ap-east-1")];
@@ -41,7 +41,7 @@ impl Vantages {
         let mut this = Self { dir: temp_dir, processes: Vec::new() };
         for (index, (name, _)) in VANTAGES.into_iter().enumerate() {
             let args = if index == 0 { vec!["run"] } else { vec!["witness", name] };
-            let process = Failoverd::new(rig::binary())
+            let process = Failoverd::new(harness::binary())
                 .args(args)
                 .arg("--config")
                 .arg(this.dir.path().join("failoverd.toml"))
@@ -87,7 +87,7 @@ impl Vantages {
 }
 
 async fn run_certs(dir: &Path, arguments: &[&str]) -> Result<()> {
-    let run = Failoverd::new(rig::binary()).arg("certs").args(arguments).arg("--folder").arg(dir);
+    let run = Failoverd::new(harness::binary()).arg("certs").args(arguments).arg("--folder").arg(dir);
     let output = run.run(Duration::from_secs(20)).await?;
     ensure!(output.status.success(), "{arguments:?}: {}", output.stderr);
     Ok(())
@@ -95,7 +95,7 @@ async fn run_certs(dir: &Path, arguments: &[&str]) -> Result<()> {
 
 fn configuration(dir: &Path, target: u16, listen_ports: [u16; 2]) -> String {
     // Each vantage gets its own metrics address from the environment.
-    let common = rig::common_config(dir, "alert-only", "")
+    let common = harness::common_config(dir, "alert-only", "")
         .replace("name = \"bench\"", "name = \"bench\"\nfailure_domain = \"us-west-2\"");
     let mut text = format!(
         r#"{common}

@@ -3,8 +3,8 @@
 use std::io::BufRead;
 
 use super::BacktestError;
-use crate::settings::suggest;
 use kernel::model::WallTime;
+use providers::sdk::config::diagnostics::suggest;
 
 /// Maximum length of a line.
 const MAX_LINE_BYTES: usize = 64 * 1024;

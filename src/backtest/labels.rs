@@ -8,8 +8,8 @@ use serde::Serialize;
 use super::BacktestError;
 use super::csv::Reader;
 use super::history::History;
-use crate::settings::suggest;
 use kernel::model::{ScenarioName, Settings, WallTime};
+use providers::sdk::config::diagnostics::suggest;
 
 /// Maximum number of labelled outages.
 const MAX_OUTAGES: usize = 10_000;

@@ -16,7 +16,7 @@ pub mod replay;
 pub mod report;
 pub mod score;
 pub mod source_csv;
-pub mod source_own;
+pub mod source_daemon;
 pub mod source_prometheus;
 pub mod sweep;
 mod timeline;

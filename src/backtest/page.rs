@@ -6,7 +6,7 @@ use super::history::History;
 use super::report::{Advice, Report, VariantResult};
 use super::score::{Score, Spread};
 use super::timeline::{Marks, Span, draw};
-use crate::outside::markup::html as escape;
+use providers::sdk::sanitize::escape::html as escape;
 /// Maximum number of close-up timelines.
 const MAX_CLOSE_UPS: usize = 24;
 /// Maximum number of variants in the table. The JSON output has all of them.

@@ -8,12 +8,12 @@ use serde::Serialize;
 use super::BacktestError;
 use super::history::History;
 use super::labels::Outage;
-use super::replay::{PhaseOffset, play_with_offset, stage};
+use super::replay::{PhaseOffset, play_with_offset, settings as stage};
 use super::score::{Score, evaluate};
 use super::sweep::Variant;
 use crate::config::{LoadOptions, load};
-use crate::settings::Level;
 use kernel::model::{Health, HumanDuration, ProbeName, Settings, WallTime};
+use providers::sdk::config::Level;
 
 /// Maximum number of probe attempts across all variants. More would take most of an hour.
 const MAX_ATTEMPTS: f64 = 400_000_000.0;

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::history::History;
 use super::labels::Outage;
-use super::replay::{Failover, ReplayResult, SimulatedIncident, stage};
+use super::replay::{Failover, ReplayResult, SimulatedIncident, settings as stage};
 use kernel::model::{HumanDuration, ScenarioName, ScenarioSettings, Settings, WallTime};
 use kernel::plan::recovery_budget;
 

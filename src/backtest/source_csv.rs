@@ -10,8 +10,8 @@ use serde::de::IntoDeserializer;
 use super::csv::{Reader, Row};
 use super::history::{History, MAX_POINTS, Point, Series};
 use super::{BacktestError, labels};
-use crate::settings::suggest;
 use kernel::model::{CauseKind, Health, ProbeName, Settings};
+use providers::sdk::config::diagnostics::suggest;
 
 const TIME: usize = 0;
 const PROBE: usize = 1;

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use super::BacktestError;
 use super::history::{History, MAX_POINTS, Point, Series};
 use super::source_csv::unknown_probe;
-use crate::clients::Failure;
-use crate::clients::prometheus_range::{self, RangeSeries, Server};
 use kernel::model::{Health, ProbeName, Settings};
+use providers::prometheus::client as prometheus_range;
+use providers::prometheus::client::{RangeSeries, Server};
+use providers::sdk::clients::Failure;
 
 /// Timeout for one range query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(60);

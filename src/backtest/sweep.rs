@@ -3,10 +3,10 @@
 use std::fmt;
 
 use super::BacktestError;
-use crate::config::shape::{File, Probe};
-use crate::settings::path::{Path, Segment};
-use crate::settings::suggest;
+use crate::config::raw::{File, Probe};
 use kernel::model::HumanDuration;
+use providers::sdk::config::diagnostics::suggest;
+use providers::sdk::config::path::{Path, Segment};
 
 /// Maximum number of variants in a sweep.
 pub const MAX_VARIANTS: usize = 500;

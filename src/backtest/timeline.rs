@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use super::history::{History, Series};
-use crate::outside::markup::html as escape;
 use kernel::model::{Health, WallTime};
+use providers::sdk::sanitize::escape::html as escape;
 
 /// The width of the plot area in SVG units. No span is drawn narrower than one unit.
 const WIDTH: usize = 1000;

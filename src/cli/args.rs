@@ -8,8 +8,8 @@ pub use super::args_backtest::Backtest;
 use super::args_declare::Declare;
 pub use super::args_records::{Audit, FollowUpCommand, ReplayArgs, ReportArgs};
 use super::args_region::RegionArgs;
-use super::rights::{IamArgs, RbacArgs};
-use super::scorecard::{GradeArgs, ScorecardArgs};
+use super::commands::history::scorecard::{GradeArgs, ScorecardArgs};
+use super::commands::setup::permissions::{IamArgs, RbacArgs};
 use kernel::model::{HumanDuration, Mode};
 
 /// The default path of the configuration file.
@@ -64,7 +64,7 @@ pub struct Global {
 #[derive(Clone, Debug, Subcommand)]
 pub enum CliCommand {
     /// Write a first configuration, from your answers or from what is there
-    Init(super::init::InitArgs),
+    Init(super::commands::setup::init::InitArgs),
     /// Run the daemon
     Run {
         /// Run in alert-only mode, whatever the configuration says: alert, but never run a plan
@@ -81,7 +81,7 @@ pub enum CliCommand {
     Certs(Certs),
     /// Create, list and revoke API tokens
     #[command(subcommand)]
-    Token(super::token::TokenCommand),
+    Token(super::commands::operate::token::TokenCommand),
     /// Verify or list the records of the journal
     #[command(subcommand)]
     Audit(Audit),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use kernel::detect::anchor::Anchor;
+use kernel::detect::journal_anchor::Anchor;
 
 /// `failoverd follow-up`.
 #[derive(Clone, Debug, Subcommand)]

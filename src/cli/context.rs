@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use super::args::{DEFAULT_CONFIG, Global};
 use super::exit::{Exit, Failure};
 use super::render::Style;
+use crate::api::Client;
 use crate::config::{self, LoadOptions};
-use crate::control::Client;
-use crate::settings::text_file;
 use kernel::model::WallTime;
+use providers::sdk::config::text_file;
 
 /// The default path of the control socket.
 const DEFAULT_SOCKET: &str = "/run/failoverd/failoverd.sock";

@@ -3,47 +3,27 @@
 //! This module holds argument parsing, output and exit codes. It makes no decisions: a subcommand reads a view or sends
 //! a command. It may import everything except the daemon's internals.
 
-mod actions;
 pub mod args;
 mod args_backtest;
 pub mod args_declare;
 mod args_records;
 pub mod args_region;
-pub mod ask;
-mod audit;
-pub mod backtest;
-mod certs;
-pub mod check;
+mod build_check;
 pub mod cluster;
+pub mod commands;
 pub mod context;
-pub mod drill;
-pub mod dryrun;
 pub mod exit;
-pub mod init;
 mod manual;
-mod members;
-mod pages;
-mod parts;
-mod people;
-mod probes;
-pub mod readiness;
-mod region;
+mod reference;
 mod remote;
 pub mod render;
-mod replay;
-pub(crate) mod report;
-mod rights;
-pub mod scorecard;
-pub mod show;
-pub mod token;
-pub mod watch;
 
 use clap::CommandFactory;
 
 use self::args::{Cli, CliCommand, Global};
+use self::commands::operate::watch::Until;
 use self::context::Context;
 use self::exit::{Exit, Failure, print, print_json};
-use self::watch::Until;
 use kernel::Command;
 
 /// Executes every subcommand except `run` and `witness`.
@@ -55,31 +35,31 @@ pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Fa
         CliCommand::Run { .. } | CliCommand::Witness { .. } => {
             Err(Failure::new(Exit::Failed, "internal", "this verb is not carried out here"))
         }
-        CliCommand::Certs(subcommand) => certs::run(subcommand, global.json),
+        CliCommand::Certs(subcommand) => commands::setup::certs::run(subcommand, global.json),
         CliCommand::Cluster(subcommand) => cluster::run(global, subcommand).await,
-        CliCommand::Audit(subcommand) => audit::run(global, subcommand),
-        CliCommand::Init(args) => init::run(global, args).await,
-        CliCommand::Check { no_inspect, explain } => check::check(global, !no_inspect, *explain),
+        CliCommand::Audit(subcommand) => commands::history::audit::run(global, subcommand),
+        CliCommand::Init(args) => commands::setup::init::run(global, args).await,
+        CliCommand::Check { no_inspect, explain } => commands::setup::check::check(global, !no_inspect, *explain),
         CliCommand::Schema => print_json(&crate::config::schema()),
-        CliCommand::Actions { permissions: true, .. } => actions::print_permissions(global.json),
-        CliCommand::Actions { name, .. } => actions::run(global.json, name.as_deref()),
-        CliCommand::Probes { kind } => probes::run(global.json, kind.as_deref()),
-        CliCommand::Iam(args) => rights::iam(global, args),
-        CliCommand::Rbac(args) => rights::rbac(global, args),
+        CliCommand::Actions { permissions: true, .. } => commands::setup::actions::print_permissions(global.json),
+        CliCommand::Actions { name, .. } => commands::setup::actions::run(global.json, name.as_deref()),
+        CliCommand::Probes { kind } => commands::setup::probes::run(global.json, kind.as_deref()),
+        CliCommand::Iam(args) => commands::setup::permissions::iam(global, args),
+        CliCommand::Rbac(args) => commands::setup::permissions::rbac(global, args),
         CliCommand::Plan { of: scope, within: timeout, .. } if scope.region.is_some() => {
-            region::plan(global, scope, timeout.get()).await
+            commands::operate::region::plan(global, scope, timeout.get()).await
         }
         CliCommand::Plan { name, within: timeout, set, .. } => {
-            dryrun::plan(global, name.as_deref(), timeout.get(), set).await
+            commands::setup::dry_run::plan(global, name.as_deref(), timeout.get(), set).await
         }
         CliCommand::Completions { shell } => print_completions(*shell),
         CliCommand::Man(args) => manual::run(args),
-        CliCommand::Readiness(args) => readiness::readiness(global, args).await,
-        CliCommand::Backtest(args) => backtest::backtest(global, args).await,
-        CliCommand::Matrix(args) => drill::matrix(global, args).await,
-        CliCommand::Scorecard(args) => scorecard::scorecard(global, args).await,
-        CliCommand::Report(args) => report::report(global, args).await,
-        CliCommand::Replay(args) => replay::run(global, args),
+        CliCommand::Readiness(args) => commands::operate::readiness::readiness(global, args).await,
+        CliCommand::Backtest(args) => commands::history::backtest::backtest(global, args).await,
+        CliCommand::Matrix(args) => commands::operate::drill::matrix(global, args).await,
+        CliCommand::Scorecard(args) => commands::history::scorecard::scorecard(global, args).await,
+        CliCommand::Report(args) => commands::history::report::report(global, args).await,
+        CliCommand::Replay(args) => commands::history::replay::run(global, args),
         _ => dispatch_to_daemon(&Context::new(global)?, subcommand).await,
     }
 }

@@ -4,12 +4,12 @@
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 
 use super::exit::Failure;
-use crate::clients::http::is_confidential;
-use crate::control::Client;
-use crate::settings::text_file;
+use crate::api::Client;
+use providers::sdk::config::text_file;
+use providers::sdk::net::http::is_confidential;
 
 /// Creates a client for the daemon at `url`.
-pub(super) fn client(url: &str) -> Result<Client, Failure> {
+pub(crate) fn client(url: &str) -> Result<Client, Failure> {
     let url = url::Url::parse(url).ok().filter(|url| is_confidential(url) && url.path() == "/");
     let url = url.ok_or_else(|| Failure::usage("--remote takes the console's https URL, without a path"))?;
     let mut http =
@@ -37,7 +37,7 @@ pub(super) fn client(url: &str) -> Result<Client, Failure> {
         http = http.tls_certs_only(authorities);
     }
     let http = http.build().map_err(|error| {
-        Failure::usage(format!("--remote: {}", crate::clients::failure::format_error_chain(&error)))
+        Failure::usage(format!("--remote: {}", providers::sdk::failure::format_error_chain(&error)))
     })?;
     Ok(Client::remote(&url, http))
 }
@@ -47,5 +47,5 @@ fn read_env_file<T>(variable: &str, parse: fn(&[u8]) -> reqwest::Result<T>) -> R
     let Some(path) = std::env::var_os(variable).filter(|path| !path.is_empty()) else { return Ok(None) };
     let invalid = |reason: String| Failure::usage(format!("{variable}: {}: {reason}", path.display()));
     let pem = text_file::read(&path).map_err(|error| invalid(error.to_string()))?;
-    parse(pem.as_bytes()).map(Some).map_err(|error| invalid(crate::clients::failure::format_error_chain(&error)))
+    parse(pem.as_bytes()).map(Some).map_err(|error| invalid(providers::sdk::failure::format_error_chain(&error)))
 }

@@ -3,12 +3,12 @@
 
 use serde_json::{Map, Value, json};
 
+use super::aws_role;
 use super::expand::{Order, expand_run_plan};
-use super::role;
-use crate::services::registry::actions::FAMILIES;
-use crate::settings::path::Path;
-use crate::settings::report::Report;
-use crate::settings::suggest;
+use providers::registry::actions::FAMILIES;
+use providers::sdk::config::diagnostics::report::Report;
+use providers::sdk::config::diagnostics::suggest;
+use providers::sdk::config::path::Path;
 
 /// Separates the plan from the target in the name of a drill plan. Not allowed in user-defined names.
 const TARGET_SEPARATOR: char = '@';
@@ -37,7 +37,7 @@ pub fn expand(
 ) {
     let invalid_names: Vec<String> = plans.keys().filter(|name| name.contains(TARGET_SEPARATOR)).cloned().collect();
     for name in invalid_names {
-        crate::settings::common::validate_name_key(report, &Path::from_keys(&["plans", &name]), &name);
+        providers::sdk::config::validators::validate_name_key(report, &Path::from_keys(&["plans", &name]), &name);
         plans.remove(&name);
         order.remove(&name);
     }
@@ -162,7 +162,7 @@ impl DrillExpander<'_> {
 fn override_action(step: &mut Map<String, Value>, family: &str, substitute: &Value) {
     let same_action = step.get(family).is_some_and(|action| verb(action).is_some() && verb(action) == verb(substitute));
     if !same_action {
-        FAMILIES.iter().chain(&BUILTIN_ACTIONS).chain(&role::KEYS).for_each(|other| drop(step.remove(*other)));
+        FAMILIES.iter().chain(&BUILTIN_ACTIONS).chain(&aws_role::KEYS).for_each(|other| drop(step.remove(*other)));
         step.insert(family.to_owned(), substitute.clone());
         return;
     }

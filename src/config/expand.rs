@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use crate::settings::path::Path;
-use crate::settings::report::Report;
-use crate::settings::suggest;
-use kernel::model::reference::{Reference, resolve};
+use kernel::model::execution::reference::{Reference, resolve};
+use providers::sdk::config::diagnostics::report::Report;
+use providers::sdk::config::diagnostics::suggest;
+use providers::sdk::config::path::Path;
 
 /// The step names of each plan, in display order.
 pub type Order = BTreeMap<String, Vec<String>>;

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use crate::settings::path::Path;
+use providers::sdk::config::path::Path;
 
 /// The paths of the lists that no branch of the schema allows.
 pub fn find_misplaced(tree: &Value) -> Vec<Path> {

@@ -5,16 +5,20 @@ use std::path::{Path as FilePath, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-use super::shape::File;
-use super::{beginnings, check, each, expand, read, references, renamed, role};
-use crate::services::ProbeKind;
-use crate::settings::fault::{ConfigDiagnostic, Diagnostics, Level};
-use crate::settings::layers::{EMBEDDED, Layers, PREFIX, Variable};
-use crate::settings::path::Path;
-use crate::settings::report::{Report, file_diagnostic, syntax_diagnostics};
-use crate::settings::text_file;
-use crate::settings::{layers, suggest, trust};
+use super::raw::File;
+use super::{aws_role, deserialize, expand, name_prefixes, references, renamed, templates, validate as check};
 use kernel::model::{ProbeName, ProbeSettings, Settings};
+use providers::ProbeKind;
+use providers::sdk::config::diagnostics::diagnostic::{ConfigDiagnostic, Diagnostics, Level};
+use providers::sdk::config::diagnostics::report::{Report, file_diagnostic, syntax_diagnostics};
+use providers::sdk::config::diagnostics::suggest;
+use providers::sdk::config::layers::{Layers, PREFIX, Variable};
+use providers::sdk::config::path::Path;
+use providers::sdk::config::text_file;
+use providers::sdk::config::{layers, trust};
+
+/// The commented default configuration that is compiled into the binary.
+pub const EMBEDDED: &str = include_str!("../../config/failoverd.toml");
 
 /// The default path of the configuration file.
 pub const DEFAULT_FILE: &str = "/etc/failoverd/failoverd.toml";
@@ -117,12 +121,12 @@ pub fn load(options: &LoadOptions) -> Result<Loaded, Diagnostics> {
             return Err(report.finish());
         }
     };
-    each::expand(&mut tree, &mut report);
-    role::hoist_keys(&mut tree, &mut report);
+    templates::expand(&mut tree, &mut report);
+    aws_role::hoist_keys(&mut tree, &mut report);
     let order = expand::expand(&mut tree, &mut report);
-    beginnings::expand(&mut tree);
+    name_prefixes::expand(&mut tree);
     let references = references::extract(&mut tree, &mut report);
-    let validated = read::read(&mut tree, &mut report).map(|file| {
+    let validated = deserialize::read(&mut tree, &mut report).map(|file| {
         // Placeholders for values that are only known at run time are not validated.
         references.values().flatten().for_each(|extracted| report.set_deferred(&extracted.path));
         let (settings, probes) = check::validate(&file, &order, &references, &mut report);
@@ -219,7 +223,7 @@ fn validate_root_keys(layers: &Layers, report: &mut Report<'_>) {
     let roots = layers.texts.iter().flat_map(|layer| layer.root.table.keys().map(|key| Path::from_keys(&[key])));
     let variables = layers.variables.iter().map(|variable| Path(variable.path.0.iter().take(1).cloned().collect()));
     for path in roots.chain(variables) {
-        if let Some(crate::settings::path::Segment::Key(key)) = path.0.first()
+        if let Some(providers::sdk::config::path::Segment::Key(key)) = path.0.first()
             && !layers::is_root_key(key)
         {
             let allowed = File::keys();
@@ -230,5 +234,4 @@ fn validate_root_keys(layers: &Layers, report: &mut Report<'_>) {
 }
 
 #[cfg(test)]
-#[path = "load_tests/mod.rs"]
 mod tests;

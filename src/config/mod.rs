@@ -1,21 +1,21 @@
 //! Loads and validates the configuration.
 //!
 //! This module holds the raw types of the file (with their JSON Schema), the references between its sections, and the
-//! lints. Parsing of individual values is in [`crate::settings`]. Decisions based on the settings are made elsewhere.
+//! lints. Parsing of individual values is in [`providers::sdk::config`]. Decisions based on the settings are made elsewhere.
 
-mod beginnings;
-pub mod check;
+pub mod aws_role;
+pub mod deserialize;
 pub mod drills;
-pub mod each;
 mod expand;
 pub mod lists;
 pub mod load;
-pub mod read;
+mod name_prefixes;
+pub mod raw;
 pub mod references;
 pub mod renamed;
-pub mod role;
 pub mod schema;
-pub mod shape;
+pub mod templates;
+pub mod validate;
 
 pub use load::{DEFAULT_FILE, LoadOptions, Loaded, LoadedProbe, load};
 pub use schema::schema;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use crate::services::registry::actions::FAMILIES;
-use crate::settings::path::Path;
-use crate::settings::report::Report;
-use crate::settings::suggest;
-use kernel::model::reference::Reference;
+use kernel::model::execution::reference::Reference;
 use kernel::model::{ActionSpec, ParameterKind, Syntax};
+use providers::registry::actions::FAMILIES;
+use providers::sdk::config::diagnostics::report::Report;
+use providers::sdk::config::diagnostics::suggest;
+use providers::sdk::config::path::Path;
 
 /// A reference that was extracted from an action's parameters.
 #[derive(Clone, Debug)]
@@ -86,7 +86,7 @@ fn sample_value(
         // Keep the literal parts, so that a statement's first word or a URL's scheme is still validated.
         let part = |part: &Value| match Reference::from_value(part) {
             Some(_) => format!("sample-{index}"),
-            None => kernel::model::reference::format_value(part),
+            None => kernel::model::execution::reference::format_value(part),
         };
         return Value::String(parts.iter().map(part).collect());
     }
@@ -136,7 +136,7 @@ pub fn restore(
         if let Some(syntax) = syntax(&entry.pointer).filter(|_| matches!(entry.reference, Reference::Join(_))) {
             spec.syntax.insert(entry.pointer.clone(), syntax);
         }
-        let sample = kernel::model::reference::format_value(&entry.sample);
+        let sample = kernel::model::execution::reference::format_value(&entry.sample);
         let shown = entry.reference.to_string();
         let fixed = [&spec.service.as_ref().map(ToString::to_string), &spec.region.as_ref().map(ToString::to_string)];
         if fixed.iter().any(|text| text.as_ref().is_some_and(|text| text.contains(&sample))) {

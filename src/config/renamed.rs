@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use config::{Value, ValueKind};
 
-use crate::settings::layers::{Layers, Node};
-use crate::settings::path::{Path, Segment};
-use crate::settings::report::Report;
+use providers::sdk::config::diagnostics::report::Report;
+use providers::sdk::config::layers::{Layers, Node};
+use providers::sdk::config::path::{Path, Segment};
 
 /// A renamed key.
 #[derive(Clone, Copy, Debug)]

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
+use super::raw::File;
 use super::renamed::{RENAMED, Renamed};
-use super::shape::File;
 
 /// Returns the schema. All keys at the root and in `[daemon]` are optional, because the embedded defaults supply them.
 /// Unknown keys are rejected, as in the daemon.
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn shipped_configs_match_schema() {
         let schema = schema();
-        for text in [crate::settings::layers::EMBEDDED, include_str!("../../config/examples/minimal.toml")] {
+        for text in [crate::config::load::EMBEDDED, include_str!("../../config/examples/minimal.toml")] {
             assert!(conforms(&schema, &schema, &parse_toml(text)));
         }
     }

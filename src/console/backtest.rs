@@ -9,13 +9,13 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use tokio::sync::Mutex;
 
-use super::access::Visitor;
+use super::auth::Visitor;
 use super::{Shared, render};
 use crate::backtest::report::{Job, run};
 use crate::backtest::sweep::Sweep;
-use crate::backtest::{page, source_own};
+use crate::backtest::{page, source_daemon};
 use crate::config::{self, LoadOptions};
-use crate::state::{history_path, read_history};
+use crate::store::{history_path, read_history};
 use kernel::model::WallTime;
 
 /// Approximate number of probe attempts to replay. The period is also limited to one day.
@@ -60,7 +60,7 @@ fn render_backtest(options: &LoadOptions, now: WallTime) -> Result<String, Box<d
     let recorded = read_history(&history_path(&loaded.file.local_state().unwrap_or_default()), window.0, window.1)?;
     let mut notes =
         vec!["The newest history, with the configuration on disk. For more: failoverd backtest --history.".to_owned()];
-    let history = source_own::expand(&recorded, &loaded.settings, window, &mut notes)?;
+    let history = source_daemon::expand(&recorded, &loaded.settings, window, &mut notes)?;
     let variants = Sweep::default().variants(&loaded.file);
     let job = Job {
         options: &options,

@@ -8,10 +8,10 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 
-use super::access::Visitor;
+use super::auth::Visitor;
 use super::live::{Live, Loss};
 use super::{Console, Shared, render};
-use crate::control::api::execute_command;
+use crate::api::routes::execute_command;
 use kernel::Command;
 use kernel::model::HumanDuration;
 

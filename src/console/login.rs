@@ -8,13 +8,13 @@ use axum::http::{StatusCode, request};
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use serde::{Deserialize, Serialize};
 
-use super::access::{Session, Visitor};
-use super::links::Signed;
+use super::auth::{Session, Visitor};
+use super::connection::Connection;
 use super::oidc::Provider;
-use super::source::Connection;
+use super::signing::Signed;
 use super::{Console, Shared, render};
-use crate::control::Role;
-use crate::control::caller::{Caller, token_hash};
+use crate::api::Role;
+use crate::api::auth::caller::{Caller, token_hash};
 use crate::vantage::wire::random_id;
 use kernel::model::WallTime;
 

@@ -3,18 +3,18 @@
 //! This module handles authentication (signed links, OpenID Connect, client certificates, tokens) and renders pages
 //! from snapshots. The effect of a command and the role it requires are defined elsewhere.
 
-mod access;
+mod auth;
 mod backtest;
+mod connection;
 mod forms;
-mod links;
 mod live;
 mod login;
 mod oidc;
 mod pages;
 mod records;
 mod render;
+mod signing;
 mod snapshot;
-mod source;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,14 +27,15 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use tokio::sync::{Semaphore, watch};
 
-pub use self::access::Access;
-pub use self::source::CertifiedSource;
-use crate::clients::Clients;
+pub use self::auth::Access;
+pub use self::connection::CertifiedSource;
+use crate::api::routes;
+use crate::api::routes::{ApiError, Handle};
+use crate::api::serve::ConnectionLimits;
+use crate::api::{Gate, Metrics};
 use crate::config::LoadOptions;
-use crate::control::api::{self, ApiError, Handle};
-use crate::control::serve::ConnectionLimits;
-use crate::control::{Gate, Metrics};
 use kernel::model::WallTime;
+use providers::sdk::clients::Clients;
 
 /// Connection limits. The per-caller limit is high because all clients behind a proxy share one address.
 pub const BOUNDS: ConnectionLimits = ConnectionLimits {
@@ -81,7 +82,7 @@ pub struct Parts {
 
 struct Console {
     parts: Parts,
-    limits: access::RateLimits,
+    limits: auth::RateLimits,
     snapshots: snapshot::Cache,
     backtests: backtest::Cache,
     streams: Arc<Semaphore>,
@@ -101,10 +102,10 @@ impl Console {
 
 /// Builds the router for all pages and `/v1`. Each request carries the caller information from `control::serve`.
 pub fn router(parts: Parts) -> Router {
-    let api = api::router(Arc::clone(&parts.handle), Arc::clone(&parts.gate), parts.metrics.clone());
+    let api = routes::router(Arc::clone(&parts.handle), Arc::clone(&parts.gate), parts.metrics.clone());
     let console = Arc::new(Console {
         parts,
-        limits: access::RateLimits::new(),
+        limits: auth::RateLimits::new(),
         snapshots: snapshot::Cache::default(),
         backtests: backtest::Cache::default(),
         streams: Arc::new(Semaphore::new(MAX_STREAMS)),
@@ -162,9 +163,9 @@ async fn authenticate_api(State(console): Shared, mut request: Request, next: Ne
             "If you followed a link, copy all of it.",
         );
     }
-    let connection = source::Connection::from_extensions(request.extensions());
+    let connection = connection::Connection::from_extensions(request.extensions());
     let certificate = || connection.caller().filter(|_| !request.headers().contains_key(header::ORIGIN));
-    let caller = access::bearer_caller(request.headers()).or_else(certificate);
+    let caller = auth::bearer_caller(request.headers()).or_else(certificate);
     let identity = caller.as_ref().and_then(|caller| console.identify(caller));
     if !console.limits.allows(identity.as_ref(), connection.address) {
         let problem = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate", "too many requests: wait a second");

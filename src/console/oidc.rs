@@ -12,8 +12,9 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use url::{Url, form_urlencoded};
 
-use crate::clients::{Clients, http};
-use crate::config::shape::Oidc;
+use crate::config::raw::Oidc;
+use providers::sdk::clients::Clients;
+use providers::sdk::net::http;
 
 /// Timeout for each request to the provider.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -11,10 +11,10 @@ use axum::response::{IntoResponse, Response};
 use minijinja::value::Serde;
 use minijinja::{Value, context};
 
-use super::access::{AuthMethod, Visitor};
+use super::auth::{AuthMethod, Visitor};
 use super::live::{Live, ViewBuilder};
 use super::{Console, Shared, render};
-use crate::control::Role;
+use crate::api::Role;
 use kernel::model::IncidentId;
 use kernel::model::access::user_name;
 

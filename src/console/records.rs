@@ -7,10 +7,10 @@ use minijinja::context;
 use minijinja::value::Serde;
 use serde::Serialize;
 
-use super::access::Visitor;
+use super::auth::Visitor;
 use super::live::Tone;
 use super::{Shared, pages, render};
-use kernel::model::said::{format_clock, format_span};
+use kernel::model::time_format::{format_clock, format_span};
 use kernel::model::{DrillVerdict, HumanDuration, Readiness, StepCheck};
 use kernel::report::matrix::Compliance;
 use kernel::report::view::Page;
@@ -88,7 +88,7 @@ pub(super) async fn incidents(State(console): Shared, visitor: Visitor, Query(qu
 
 pub(super) async fn report(State(console): Shared, _signed_in: Visitor, Path(id): Path<String>) -> Response {
     let (status, reason) =
-        match console.parts.handle.report(&id.into()).await.map(|report| crate::reports::page::html(&report)) {
+        match console.parts.handle.report(&id.into()).await.map(|report| crate::report::page::html(&report)) {
             Ok(Ok(html)) => return render::document(&html),
             Ok(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
             Err(refusal) if refusal.code == "not_found" => (StatusCode::NOT_FOUND, refusal.message),

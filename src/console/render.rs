@@ -6,11 +6,11 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use minijinja::{AutoEscape, Environment, Value, context};
 
-use crate::outside::markup;
+use providers::sdk::sanitize::escape;
 
 static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut templates = Environment::new();
-    templates.set_formatter(markup::format_value);
+    templates.set_formatter(escape::format_value);
     templates.set_auto_escape_callback(|_| AutoEscape::Html);
     templates.add_filter("button", |button: Value| Value::from_safe_string(fragment("button", button)));
     for (name, text) in [

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use crate::control::Handle;
+use crate::api::Handle;
 use kernel::model::IncidentId;
 use kernel::report::view::{IncidentView, Page, RunView, StatusView};
 

@@ -13,35 +13,35 @@ const JUMP_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Reads the monotonic and the wall clock.
 #[derive(Debug)]
-pub(super) struct Clock {
+pub(crate) struct Clock {
     start: Instant,
     /// Offset of the wall clock from the monotonic clock at the last check, in milliseconds.
     wall_offset_ms: i128,
 }
 
 impl Clock {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut clock = Self { start: Instant::now(), wall_offset_ms: 0 };
         clock.wall_offset_ms = clock.wall_offset();
         clock
     }
 
-    pub(super) fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         let now = Instant::now();
         Now { mono: self.mono(now), wall: wall_now() }
     }
 
-    pub(super) fn mono(&self, at: Instant) -> MonoTime {
+    pub(crate) fn mono(&self, at: Instant) -> MonoTime {
         MonoTime::ZERO + START_OFFSET + at.saturating_duration_since(self.start)
     }
 
     /// Converts a time on the engine's clock to an `Instant`.
-    pub(super) fn instant(&self, at: MonoTime) -> Instant {
+    pub(crate) fn instant(&self, at: MonoTime) -> Instant {
         self.start + at.since(MonoTime::ZERO + START_OFFSET)
     }
 
     /// Returns the size of the wall clock's jump since the last call, if it jumped.
-    pub(super) fn detect_jump(&mut self) -> Option<Duration> {
+    pub(crate) fn detect_jump(&mut self) -> Option<Duration> {
         let offset = self.wall_offset();
         let jump =
             Duration::from_millis(u64::try_from((offset - self.wall_offset_ms).unsigned_abs()).unwrap_or(u64::MAX));

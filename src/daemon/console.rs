@@ -8,33 +8,33 @@ use tokio_util::sync::CancellationToken;
 use super::clock::Clock;
 use super::handle::DaemonHandle;
 use super::reload::Reloader;
-use super::renewal;
 use super::start::StartError;
-use crate::clients::tls;
-use crate::config::shape::{ConsoleTls, File};
+use super::voting::cert_renewal;
+use crate::api::metrics::registry::Metrics;
+use crate::api::serve::{TcpSource, serve};
+use crate::config::raw::{ConsoleTls, File};
 use crate::console::{Access, BOUNDS, CertifiedSource, Parts, router};
-use crate::control::metrics::Metrics;
-use crate::control::serve::{TcpSource, serve};
-use crate::ports::{AnyNotifier, Notifier};
-use crate::settings::trust::FilePurpose;
 use crate::vantage::serve::TlsSource;
 use kernel::model::Notice;
+use providers::sdk::config::trust::FilePurpose;
+use providers::sdk::net::tls;
+use providers::sdk::traits::{AnyNotifier, Notifier};
 
 /// Builds the console's access control, if a console is configured.
 ///
 /// # Errors
 /// Returns the reason why the key is unusable, with a remedy.
-pub(super) fn build_access(file: &File) -> Result<Option<Arc<Access>>, String> {
+pub(crate) fn build_access(file: &File) -> Result<Option<Arc<Access>>, String> {
     let Some(console) = &file.console else { return Ok(None) };
     let access = console.key.read().map_err(|error| error.to_string()).and_then(|key| Access::new(key.trim(), console));
     access.map(|access| Some(Arc::new(access))).map_err(|error| format!("console.key: {error}"))
 }
 
 /// A notifier that adds a console link to its notices. The link is signed if the receiver belongs to one approver.
-pub(super) struct LinkingNotifier {
-    pub(super) inner: Box<dyn AnyNotifier>,
-    pub(super) access: Arc<Access>,
-    pub(super) approver: Option<String>,
+pub(crate) struct LinkingNotifier {
+    pub(crate) inner: Box<dyn AnyNotifier>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) approver: Option<String>,
 }
 
 impl Notifier for LinkingNotifier {
@@ -49,7 +49,7 @@ impl Notifier for LinkingNotifier {
         self.inner.follows_incidents()
     }
 
-    fn keep_threads(&self, threads: Arc<dyn crate::ports::Threads>) {
+    fn keep_threads(&self, threads: Arc<dyn providers::sdk::traits::Threads>) {
         self.inner.keep_threads(threads);
     }
 
@@ -62,7 +62,7 @@ impl Notifier for LinkingNotifier {
 ///
 /// # Errors
 /// Returns [`StartError`] if the address cannot be bound or the certificate is unusable.
-pub(super) async fn start(
+pub(crate) async fn start(
     file: &File,
     reloader: &Reloader,
     handle: DaemonHandle,
@@ -111,7 +111,7 @@ async fn watch_certificates(files: ConsoleTls, user: Option<u32>, config_tx: wat
         vec![(files.certificate_file.clone(), FilePurpose::Decision), (files.key_file.clone(), FilePurpose::Secret)];
     watched.extend(files.client_ca_file.clone().map(|file| (file, FilePurpose::Decision)));
     let (files_channel, (renewal_tx, mut renewals)) =
-        (watch::channel(watched), mpsc::channel::<renewal::RenewalRequest>(1));
+        (watch::channel(watched), mpsc::channel::<cert_renewal::RenewalRequest>(1));
     let apply_renewals = async {
         let mut is_first = true;
         while let Some(renewal) = renewals.recv().await {
@@ -120,5 +120,8 @@ async fn watch_certificates(files: ConsoleTls, user: Option<u32>, config_tx: wat
             drop(renewal.send(config.map(|_| !std::mem::replace(&mut is_first, false))));
         }
     };
-    tokio::join!(renewal::watch_files(files_channel.1, user, renewal::POLL_INTERVAL, renewal_tx), apply_renewals);
+    tokio::join!(
+        cert_renewal::watch_files(files_channel.1, user, cert_renewal::POLL_INTERVAL, renewal_tx),
+        apply_renewals
+    );
 }

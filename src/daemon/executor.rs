@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use crate::clients::{Clients, with_urgency};
-use crate::ports::{ActionContext, AnyAction, Authority};
-use crate::state::crash;
+use crate::store::crash;
 use kernel::model::{Applied, CallId, CallOutcome, Observed, Phase, StepCall, Verified};
+use providers::sdk::clients::{Clients, with_urgency};
+use providers::sdk::traits::{ActionContext, AnyAction, Authority};
 
 /// Minimum interval between verification polls.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -22,13 +22,13 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A finished call, or the progress of a verification.
 #[derive(Debug)]
-pub(super) struct CallResult {
-    pub(super) call: CallId,
-    pub(super) outcome: CallOutcome,
+pub(crate) struct CallResult {
+    pub(crate) call: CallId,
+    pub(crate) outcome: CallOutcome,
 }
 
 /// Executes calls, each on its own task.
-pub(super) struct Executor {
+pub(crate) struct Executor {
     clients: Arc<Clients>,
     authority: Arc<dyn Authority>,
     results: mpsc::UnboundedSender<CallResult>,
@@ -44,7 +44,7 @@ struct RunningCall {
 
 impl Executor {
     /// The channel is unbounded, but it receives only one outcome per call and rate-limited progress.
-    pub(super) fn new(
+    pub(crate) fn new(
         clients: Arc<Clients>,
         authority: Arc<dyn Authority>,
     ) -> (Self, mpsc::UnboundedReceiver<CallResult>) {
@@ -53,7 +53,7 @@ impl Executor {
     }
 
     /// Starts a call.
-    pub(super) fn start(&mut self, call: StepCall) {
+    pub(crate) fn start(&mut self, call: StepCall) {
         let (id, phase, is_local_work) = (call.call, call.phase, call.spec.works);
         let (clients, authority) = (Arc::clone(&self.clients), Arc::clone(&self.authority));
         tracing::debug!(run = %call.run, step = %call.step, ?phase, attempt = call.attempt, "call");
@@ -77,13 +77,13 @@ impl Executor {
 
     /// Marks a call's outcome as received. Until then the call counts as in flight, so that a daemon never exits while
     /// the outcome of a change is still in the channel and not in the journal.
-    pub(super) fn acknowledge(&mut self, call: CallId) {
+    pub(crate) fn acknowledge(&mut self, call: CallId) {
         self.running.remove(&call);
     }
 
     /// Cancels a call that only reads or that does the work itself. A call that asks an external system for a change
     /// runs to completion.
-    pub(super) fn cancel(&self, call: CallId) {
+    pub(crate) fn cancel(&self, call: CallId) {
         let is_cancellable = |running: &&RunningCall| running.is_local_work || !is_mutating(running.phase);
         if let Some(running) = self.running.get(&call).filter(is_cancellable) {
             running.abort.abort();
@@ -91,13 +91,13 @@ impl Executor {
     }
 
     /// Returns the number of mutating calls in flight.
-    pub(super) fn mutations_in_flight(&self) -> usize {
+    pub(crate) fn mutations_in_flight(&self) -> usize {
         self.running.values().filter(|running| is_mutating(running.phase)).count()
     }
 }
 
 /// Returns true if the phase may change an external system.
-pub(super) fn is_mutating(phase: Phase) -> bool {
+pub(crate) fn is_mutating(phase: Phase) -> bool {
     matches!(phase, Phase::Apply | Phase::Compensate)
 }
 
@@ -115,7 +115,7 @@ async fn execute(
     authority: Arc<dyn Authority>,
     progress: impl Fn(String),
 ) -> CallOutcome {
-    let action = match crate::services::registry::build(&call.spec, &clients) {
+    let action = match providers::registry::build(&call.spec, &clients) {
         Ok(action) => action,
         // Nothing was called, and a retry will not help.
         Err(error) => return build_failure_outcome(call.phase, error.to_string()),
@@ -225,8 +225,8 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::ports::{Action, Denied};
     use kernel::model::Epoch;
+    use providers::sdk::traits::{Action, Denied};
 
     const SECOND: Duration = Duration::from_secs(1);
 

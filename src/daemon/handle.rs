@@ -6,23 +6,23 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::readiness::ReadinessMonitor;
-use crate::control::api;
-use crate::ports::JournalError;
-use crate::state::read_range;
-use kernel::event::rights::rule_for;
+use super::tasks::readiness::ReadinessMonitor;
+use crate::api::routes;
+use crate::store::read_range;
+use kernel::event::permissions::rule_for;
 use kernel::model::access::Role;
 use kernel::model::token::Token;
 use kernel::model::{IncidentId, RunId};
 use kernel::report::incident::{ChainedRecord, Report};
-use kernel::report::known::IncidentContext;
+use kernel::report::incident_context::IncidentContext;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
 use kernel::{Answer, Command, Refusal};
+use providers::sdk::traits::JournalError;
 
 /// A request to the event loop.
-pub(super) enum Request {
+pub(crate) enum Request {
     Status(oneshot::Sender<StatusView>),
     Incidents(Page, oneshot::Sender<Vec<IncidentView>>),
     Incident(IncidentId, oneshot::Sender<Option<IncidentView>>),
@@ -48,13 +48,13 @@ pub(super) enum Request {
 
 /// The event loop, as used by the control API.
 #[derive(Clone)]
-pub(super) struct DaemonHandle {
-    pub(super) requests: mpsc::Sender<Request>,
-    pub(super) status: watch::Receiver<Arc<StatusView>>,
-    pub(super) tokens: watch::Receiver<Vec<Token>>,
-    pub(super) readiness: ReadinessMonitor,
+pub(crate) struct DaemonHandle {
+    pub(crate) requests: mpsc::Sender<Request>,
+    pub(crate) status: watch::Receiver<Arc<StatusView>>,
+    pub(crate) tokens: watch::Receiver<Vec<Token>>,
+    pub(crate) readiness: ReadinessMonitor,
     /// Path of the journal, from which reports are built outside the event loop.
-    pub(super) state_path: PathBuf,
+    pub(crate) state_path: PathBuf,
 }
 
 impl DaemonHandle {
@@ -67,7 +67,7 @@ impl DaemonHandle {
 }
 
 #[async_trait]
-impl api::Handle for DaemonHandle {
+impl routes::Handle for DaemonHandle {
     async fn status(&self) -> StatusView {
         match self.request(Request::Status).await {
             Some(status) => status,

@@ -4,42 +4,24 @@
 //! logging and the systemd integration. Decisions are made in `core`, and the protocols of targets are in `probes`,
 //! `actions` and `notify`. May import every other module.
 
-mod alike;
-mod anchors;
-mod apart;
-mod archive;
-mod capacity;
 mod clock;
+mod cluster;
+mod config_changes;
 mod console;
-mod counts;
-mod digest;
-mod edits;
+mod delivery;
+mod event_loop;
 mod executor;
-mod filing;
-mod fitness;
 mod handle;
-mod history;
-mod last_words;
-pub mod logging;
-mod looping;
-mod members;
-mod notices;
-pub mod notify_socket;
-mod publish;
-mod readiness;
-mod recording;
+mod health_switches;
 mod reload;
-mod renewal;
-mod repeated;
-mod sight_log;
 mod signals;
 mod start;
-mod switches;
-mod voice;
-mod waiting;
+pub mod systemd;
+mod tasks;
+pub mod telemetry;
+mod voting;
 mod witness;
-mod witnesses;
 
-pub use members::etcd_settings;
+pub use cluster::membership::etcd_settings;
 pub use start::{RunOptions, StartError, run};
 pub use witness::run as run_witness;

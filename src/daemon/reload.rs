@@ -6,67 +6,67 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::console::LinkingNotifier;
-use super::counts::RowCounter;
-use super::filing::{ReportSource, ReportUploader};
-use super::notices::{NoticeDispatcher, ReceiverKind, Route};
-use super::{console, switches};
-use crate::clients::Clients;
-use crate::clients::health_switch::Switches;
+use super::delivery::notices::{NoticeDispatcher, ReceiverKind, Route};
+use super::delivery::report_upload::{ReportSource, ReportUploader};
+use super::tasks::row_counts::RowCounter;
+use super::{console, health_switches};
+use crate::api::auth::peer::{AccessLists, Gate};
+use crate::api::metrics::registry::Metrics;
 use crate::config::load::{LoadOptions, Loaded, load};
-use crate::config::shape::File;
-use crate::control::metrics::Metrics;
-use crate::control::peer::{AccessLists, Gate};
-use crate::notify;
-use crate::notify::NotifyFrom;
-use crate::ports::AnyProbe;
-use crate::probing::runner::{ProbeSpec, RunnerHandle};
-use crate::probing::{ProbeClients, ProbeContext};
+use crate::config::raw::File;
 use kernel::model::{Mode, ProbeName, Settings, TargetHash};
 use kernel::plan::{outlooks, with_target_scenarios};
+use providers::health_switch::client::Switches;
+use providers::notify;
+use providers::notify::NotifyFrom;
+use providers::sdk::clients::Clients;
+use providers::sdk::prober::runner::{ProbeSpec, RunnerHandle};
+use providers::sdk::prober::{ProbeClients, ProbeContext};
+use providers::sdk::traits::AnyProbe;
 
 /// Reloads the configuration and applies it to the adapters.
-pub(super) struct Reloader {
-    pub(super) options: LoadOptions,
-    pub(super) alert_only: bool,
-    pub(super) clients: Arc<Clients>,
-    pub(super) gate: Arc<Gate>,
-    pub(super) switches: Arc<Switches>,
-    pub(super) probe_builder: ProbeBuilder,
+pub(crate) struct Reloader {
+    pub(crate) options: LoadOptions,
+    pub(crate) alert_only: bool,
+    pub(crate) clients: Arc<Clients>,
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) switches: Arc<Switches>,
+    pub(crate) probe_builder: ProbeBuilder,
     /// The periodic row count tasks.
-    pub(super) counts: RowCounter,
+    pub(crate) counts: RowCounter,
     /// The task that measures the capacity of other regions.
-    pub(super) capacity: tokio_util::task::AbortOnDropHandle<()>,
+    pub(crate) capacity: tokio_util::task::AbortOnDropHandle<()>,
     /// The source of incident reports for receivers that upload them.
-    pub(super) reports: ReportSource,
+    pub(crate) reports: ReportSource,
     /// Updates the console's access control on reload.
-    pub(super) console: Option<tokio::sync::watch::Sender<Arc<crate::console::Access>>>,
-    pub(super) active_config: super::edits::ConfigFingerprint,
+    pub(crate) console: Option<tokio::sync::watch::Sender<Arc<crate::console::Access>>>,
+    pub(crate) active_config: super::config_changes::ConfigFingerprint,
     /// `daemon.reload_on_change`.
-    pub(super) reload_on_change: bool,
+    pub(crate) reload_on_change: bool,
     /// The last rejection that was paged.
-    pub(super) last_rejection: Option<String>,
+    pub(crate) last_rejection: Option<String>,
     /// The settings that only a restart can change.
-    pub(super) startup_settings: StartupSettings,
+    pub(crate) startup_settings: StartupSettings,
 }
 
 /// Settings that are fixed for the lifetime of the process.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct StartupSettings {
+pub(crate) struct StartupSettings {
     state: String,
     socket: std::path::PathBuf,
     listen: Option<String>,
     switches_listen: Option<String>,
     switches_directory: std::path::PathBuf,
     history: (kernel::model::HumanDuration, u32),
-    console: Option<(String, Option<crate::config::shape::ConsoleTls>)>,
+    console: Option<(String, Option<crate::config::raw::ConsoleTls>)>,
     recording: (kernel::model::HumanDuration, u32),
-    journal: crate::config::shape::JournalTable,
-    etcd: Option<crate::config::shape::Etcd>,
+    journal: crate::config::raw::JournalTable,
+    etcd: Option<crate::config::raw::Etcd>,
     members: Vec<String>,
 }
 
 impl StartupSettings {
-    pub(super) fn from_file(file: &File) -> Self {
+    pub(crate) fn from_file(file: &File) -> Self {
         Self {
             state: file.daemon.state.clone(),
             socket: file.daemon.socket.clone(),
@@ -85,12 +85,12 @@ impl StartupSettings {
 
 impl Reloader {
     /// Loads and validates the configuration.
-    pub(super) async fn load(&self) -> Result<Loaded, String> {
+    pub(crate) async fn load(&self) -> Result<Loaded, String> {
         load_config(&self.options).await
     }
 
     /// Applies a loaded configuration to the adapters and returns the engine's settings.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &mut self,
         loaded: &Loaded,
         runner: &RunnerHandle,
@@ -110,8 +110,8 @@ impl Reloader {
             );
         }
         self.counts.reconfigure(&loaded.file.counts);
-        self.capacity = super::capacity::spawn_measurements(&loaded.settings, &self.clients);
-        self.switches.replace(switches::initial_states(&loaded.file.health_switch));
+        self.capacity = super::tasks::capacity::spawn_measurements(&loaded.settings, &self.clients);
+        self.switches.replace(health_switches::initial_states(&loaded.file.health_switch));
         if let (Some(access_tx), Ok(Some(access))) = (&self.console, console::build_access(&loaded.file)) {
             access_tx.send_replace(access);
         }
@@ -128,7 +128,7 @@ impl Reloader {
     }
 
     /// Returns the engine's settings, with the command line's alert-only flag applied.
-    pub(super) fn engine_settings(&self, loaded: &Loaded) -> Settings {
+    pub(crate) fn engine_settings(&self, loaded: &Loaded) -> Settings {
         let mut settings = with_target_scenarios(loaded.settings.clone());
         settings.approvers = Some(self.gate.approvers());
         if self.alert_only {
@@ -142,14 +142,14 @@ impl Reloader {
 
 /// Loads and validates a configuration. An adapter that cannot be built is an error too, so that a configuration is
 /// never half applied.
-pub(super) async fn load_config(options: &LoadOptions) -> Result<Loaded, String> {
+pub(crate) async fn load_config(options: &LoadOptions) -> Result<Loaded, String> {
     let options = options.clone();
     let loaded = tokio::task::spawn_blocking(move || load(&options)).await.map_err(|error| error.to_string())?;
     loaded.map_err(|diagnostics| diagnostics.to_string())
 }
 
 /// Builds the probes, at startup and on each reload.
-pub(super) struct ProbeBuilder {
+pub(crate) struct ProbeBuilder {
     clients: ProbeClients,
     /// The current probes. An unchanged probe keeps its connection.
     probes: HashMap<ProbeName, CachedProbe>,
@@ -165,12 +165,12 @@ struct CachedProbe {
 
 impl ProbeBuilder {
     /// Creates an empty builder. Probes that call a provider's API use these clients.
-    pub(super) fn new(clients: Arc<Clients>) -> Self {
+    pub(crate) fn new(clients: Arc<Clients>) -> Self {
         Self { clients: ProbeClients::system().with_apis(clients), probes: HashMap::new() }
     }
 
     /// Builds the probes, reusing those that did not change.
-    pub(super) fn build_specs(&mut self, loaded: &Loaded, runner: &RunnerHandle) -> Result<Vec<ProbeSpec>, String> {
+    pub(crate) fn build_specs(&mut self, loaded: &Loaded, runner: &RunnerHandle) -> Result<Vec<ProbeSpec>, String> {
         let mut specs = Vec::new();
         let mut probes = HashMap::new();
         for (index, config) in loaded.probes.iter().enumerate().filter(|(_, config)| config.kind.is_active()) {
@@ -207,10 +207,10 @@ impl ProbeBuilder {
 
 /// Initializes in the background every client that a plan or a receiver may need. A daemon that has run for months must
 /// not have to load CA certificates between a verdict and its first call.
-pub(super) fn warm_clients(settings: &Settings, routes: &[Route], clients: &Arc<Clients>) {
+pub(crate) fn warm_clients(settings: &Settings, routes: &[Route], clients: &Arc<Clients>) {
     let notifiers: Vec<_> = routes.iter().map(|route| Arc::clone(&route.notifier)).collect();
     let steps = settings.plans.iter().flat_map(|plan| &plan.steps);
-    let built = steps.filter_map(|step| step.work.action()).map(|spec| crate::services::registry::build(spec, clients));
+    let built = steps.filter_map(|step| step.work.action()).map(|spec| providers::registry::build(spec, clients));
     let actions: Vec<_> = built.filter_map(Result::ok).collect();
     let runtime = tokio::runtime::Handle::current();
     let warm_all = async move {
@@ -230,7 +230,7 @@ pub(super) fn warm_clients(settings: &Settings, routes: &[Route], clients: &Arc<
 }
 
 /// Returns the access lists of the control API.
-pub(super) fn access_lists(file: &File) -> AccessLists {
+pub(crate) fn access_lists(file: &File) -> AccessLists {
     AccessLists {
         viewers: file.control.viewers.clone(),
         operators: file.control.operators.clone(),
@@ -243,7 +243,7 @@ pub(super) fn access_lists(file: &File) -> AccessLists {
 ///
 /// # Errors
 /// Returns one line for each receiver that cannot be built.
-pub(super) fn build_routes(file: &File, clients: &Arc<Clients>, reports: &ReportSource) -> Result<Vec<Route>, String> {
+pub(crate) fn build_routes(file: &File, clients: &Arc<Clients>, reports: &ReportSource) -> Result<Vec<Route>, String> {
     let mut routes = Vec::new();
     let mut errors = String::new();
     let access = console::build_access(file)?;
@@ -251,7 +251,10 @@ pub(super) fn build_routes(file: &File, clients: &Arc<Clients>, reports: &Report
         let mut built = notify::build(route, &file.daemon.name, &file.templates, clients);
         let mut kind = if route.supports_acknowledgement() { ReceiverKind::Pager } else { ReceiverKind::Channel };
         if let Some(bucket) = route.s3.clone().filter(|_| route.reports) {
-            let bucket = notify::s3::Bucket::new(bucket, Arc::new(clients.acting_as(route.role().as_ref())));
+            let bucket = providers::notify::receivers::s3::Bucket::new(
+                bucket,
+                Arc::new(clients.acting_as(route.role().as_ref())),
+            );
             built = Ok(Box::new(ReportUploader { bucket, reports: Arc::clone(reports) }));
             kind = ReceiverKind::Reports;
         }

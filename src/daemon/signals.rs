@@ -4,7 +4,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The action that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SignalAction {
+pub(crate) enum SignalAction {
     Reload,
     Failover,
     TogglePause,
@@ -12,7 +12,7 @@ pub(super) enum SignalAction {
 }
 
 /// The signal streams that the daemon listens to.
-pub(super) struct Signals {
+pub(crate) struct Signals {
     hangup: Signal,
     user1: Signal,
     user2: Signal,
@@ -23,7 +23,7 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    pub(super) fn new() -> std::io::Result<Self> {
+    pub(crate) fn new() -> std::io::Result<Self> {
         Ok(Self {
             hangup: signal(SignalKind::hangup())?,
             user1: signal(SignalKind::user_defined1())?,
@@ -34,7 +34,7 @@ impl Signals {
         })
     }
 
-    pub(super) async fn next(&mut self) -> SignalAction {
+    pub(crate) async fn next(&mut self) -> SignalAction {
         tokio::select! {
             Some(()) = async { self.config_changes.as_mut()?.recv().await } => SignalAction::Reload,
             _ = self.hangup.recv() => SignalAction::Reload,
@@ -46,9 +46,9 @@ impl Signals {
     }
 
     /// Starts or stops watching the configuration file.
-    pub(super) fn watch_config(&mut self, file: &std::path::Path, enabled: bool) {
+    pub(crate) fn watch_config(&mut self, file: &std::path::Path, enabled: bool) {
         if enabled != self.config_changes.is_some() {
-            self.config_changes = enabled.then(|| super::edits::watch(file.to_owned()));
+            self.config_changes = enabled.then(|| super::config_changes::watch(file.to_owned()));
         }
     }
 }

@@ -7,47 +7,51 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::anchors::AnchorSchedule;
 use super::clock::Clock;
-use super::counts::RowCounter;
+use super::cluster::membership;
+use super::cluster::membership::{ClusterInputs, ClusterState};
+use super::delivery::audit_anchors::AnchorSchedule;
+use super::delivery::fatal_alert::FatalAlert;
+use super::delivery::notices::{NoticeDispatcher, Route};
+use super::delivery::report_upload::ReportSource;
+use super::event_loop::{EventLoop, Inputs};
 use super::executor::Executor;
-use super::filing::ReportSource;
 use super::handle::DaemonHandle;
-use super::history::HistoryRecorder;
-use super::last_words::FatalAlert;
-use super::logging::LoggingError;
-use super::looping::{EventLoop, Inputs};
-use super::members::{ClusterInputs, ClusterState};
-use super::notices::{NoticeDispatcher, Route};
-use super::notify_socket::Systemd;
-use super::readiness::ReadinessMonitor;
-use super::recording::InputRecorder;
 use super::reload::{ProbeBuilder, Reloader, StartupSettings, access_lists, build_routes};
-use super::renewal::CertificateWatcher;
-use super::sight_log::VoteLog;
 use super::signals::Signals;
-use super::witnesses::WitnessPoller;
-use super::{archive, console, logging, members, switches, voice};
-use crate::clients::Clients;
+use super::systemd::Systemd;
+use super::tasks::archive;
+use super::tasks::readiness::ReadinessMonitor;
+use super::tasks::row_counts::RowCounter;
+use super::telemetry::history::HistoryRecorder;
+use super::telemetry::logging;
+use super::telemetry::logging::LoggingError;
+use super::telemetry::recording::InputRecorder;
+use super::telemetry::vote_log::VoteLog;
+use super::voting::cert_renewal::CertificateWatcher;
+use super::voting::vote_publisher;
+use super::voting::witness_poller::WitnessPoller;
+use super::{console, health_switches};
+use crate::api::auth::peer::Gate;
+use crate::api::health::{Health, Heartbeat};
+use crate::api::metrics::registry::Metrics;
+use crate::api::serve::{ConnectionLimits, TcpSource, UnixSource, serve};
+use crate::api::socket::SocketError;
+use crate::api::{health, routes, socket};
 use crate::config::load::{LoadOptions, Loaded};
-use crate::config::shape::{File, Vantages};
-use crate::control::health::{Health, Heartbeat};
-use crate::control::metrics::Metrics;
-use crate::control::peer::Gate;
-use crate::control::serve::{ConnectionLimits, TcpSource, UnixSource, serve};
-use crate::control::socket::SocketError;
-use crate::control::{api, health, socket};
-use crate::ports::{Authority, Journal, JournalError};
-use crate::probing::runner::ProbeRunner;
+use crate::config::raw::{File, Vantages};
 use crate::readiness::{ReadinessConfig, baseline_path};
-use crate::state::{
+use crate::store::{
     LockedStore, Replay, Replayed, SqliteAuthority, SqliteJournal, SqliteState, history_path, inputs_path,
 };
 use kernel::Engine;
-use kernel::journal::ledger::IllegalRecord;
+use kernel::journal::state::ledger::IllegalRecord;
 use kernel::model::WallTime;
 use kernel::plan::outlooks;
 use kernel::report::view::StatusView;
+use providers::sdk::clients::Clients;
+use providers::sdk::prober::runner::ProbeRunner;
+use providers::sdk::traits::{Authority, Journal, JournalError};
 
 /// Number of journal records between progress notifications to the service manager during startup.
 const PROGRESS_EVERY_RECORDS: u64 = 10_000;
@@ -227,19 +231,19 @@ async fn open_backend(
     (journal, authority): (SqliteJournal, SqliteAuthority),
     stop: &CancellationToken,
 ) -> Result<Backend, StartError> {
-    let Some(etcd) = members::etcd_settings(&loaded.file).map_err(StartError::Configuration)? else {
+    let Some(etcd) = membership::etcd_settings(&loaded.file).map_err(StartError::Configuration)? else {
         let (journal, authority) = (Box::new(journal), Arc::new(authority));
         return Ok(Backend { members: None, inputs: ClusterInputs::none(), journal, authority });
     };
-    let member_info = members::local_member_info(loaded, since);
-    let result = members::join(&etcd, member_info, (journal, authority));
+    let member_info = membership::local_member_info(loaded, since);
+    let result = membership::join(&etcd, member_info, (journal, authority));
     let join_error = |source| StartError::System { what: "cannot join the other members", source };
     let (journal, authority, cluster, store) = result.map_err(join_error)?;
     let name = &loaded.settings.name;
     let local_config = loaded.file.members.get(name.as_str()).filter(|_| loaded.file.members.len() > 1);
     let (vote_publisher, vote_requests) = match local_config {
         Some(local_config) => {
-            let (vote_publisher, vote_requests) = voice::listen(
+            let (vote_publisher, vote_requests) = vote_publisher::listen(
                 &Vantages::from_file(&loaded.file),
                 name,
                 (local_config, "members.NAME.listen"),
@@ -300,7 +304,7 @@ async fn set_up(
         .map_err(system_error("cannot start the archive"))?;
     let (journal, outbox, authority) = state.split();
     let gate = build_gate(file);
-    let switches = switches::start(&file.health_switch, &metrics, stop).await?;
+    let switches = health_switches::start(&file.health_switch, &metrics, stop).await?;
     let mut reloader = Reloader {
         options: options.load,
         alert_only: options.alert_only,
@@ -309,16 +313,16 @@ async fn set_up(
         switches,
         probe_builder,
         startup_settings: StartupSettings::from_file(file),
-        active_config: super::edits::ConfigFingerprint::new(loaded),
+        active_config: super::config_changes::ConfigFingerprint::new(loaded),
         reload_on_change: file.daemon.reload_on_change,
         last_rejection: None,
         counts: RowCounter::start(file.counts.clone(), stop),
-        capacity: super::capacity::spawn_measurements(&loaded.settings, &clients),
+        capacity: super::tasks::capacity::spawn_measurements(&loaded.settings, &clients),
         reports: report_source,
         console: None,
     };
     let mut engine = Engine::from_ledger(reloader.engine_settings(loaded), replayed.ledger, replayed.last, clock.now());
-    engine.set_action_facts(crate::services::registry::action_facts(&clients));
+    engine.set_action_facts(providers::registry::action_facts(&clients));
     let backend = open_backend(loaded, clock.now().wall, (journal, authority), stop).await?;
     if backend.members.is_some() {
         engine.join();
@@ -375,7 +379,7 @@ async fn set_up(
         witnesses,
         renewals,
         vote_log: VoteLog::default(),
-        open_alerts: super::waiting::OpenAlerts::default(),
+        open_alerts: super::delivery::open_alerts::OpenAlerts::default(),
         protection: kernel::report::protection::Announcer::default(),
         history,
         readiness: readiness_monitor,
@@ -433,12 +437,12 @@ fn serve_control(
     stop: &CancellationToken,
 ) -> Result<socket::SocketPath, StartError> {
     let (listener, socket_guard) = socket::bind(path)?;
-    let router = api::router(Arc::new(handle), Arc::clone(&gate), metrics.clone());
+    let router = routes::router(Arc::new(handle), Arc::clone(&gate), metrics.clone());
     tokio::spawn(serve(UnixSource { listener, gate }, router, ConnectionLimits::default(), stop.clone()));
     Ok(socket_guard)
 }
 
-pub(super) async fn serve_health(
+pub(crate) async fn serve_health(
     listen: Option<&str>,
     heartbeat: &Heartbeat,
     status: watch::Receiver<Arc<StatusView>>,

@@ -8,22 +8,23 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::clock::Clock;
-use super::notify_socket::Systemd;
 use super::reload::{ProbeBuilder, load_config};
-use super::renewal::{CertificateWatcher, RenewalRequest};
-use super::sight_log::VoteLog;
 use super::signals::{SignalAction, Signals};
 use super::start::{StartError, serve_health};
-use super::voice::{VotePublisher, VoteRequest};
-use super::{logging, voice};
+use super::systemd::Systemd;
+use super::telemetry::logging;
+use super::telemetry::vote_log::VoteLog;
+use super::voting::cert_renewal::{CertificateWatcher, RenewalRequest};
+use super::voting::vote_publisher;
+use super::voting::vote_publisher::{VotePublisher, VoteRequest};
+use crate::api::health::Heartbeat;
+use crate::api::metrics::registry::Metrics;
 use crate::config::load::{LoadOptions, Loaded};
-use crate::config::shape::Vantages;
-use crate::control::health::Heartbeat;
-use crate::control::metrics::Metrics;
-use crate::probing::runner::{Pace, ProbeRunner, RunnerEvent, RunnerHandle};
+use crate::config::raw::Vantages;
 use kernel::model::{Mode, Settings, VantageId};
 use kernel::report::view::StatusView;
 use kernel::{Effect, Engine, Event};
+use providers::sdk::prober::runner::{Pace, ProbeRunner, RunnerEvent, RunnerHandle};
 
 /// Maximum interval between heartbeats of the event loop.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -104,7 +105,7 @@ async fn run_witness(loaded: &Loaded, load_options: LoadOptions, name: &VantageI
     let table = vantages.witnesses.get(name.as_str());
     let table = table.ok_or_else(|| config_error("it is not in the file".to_owned()))?;
     let (vote_publisher, mut vote_requests) =
-        voice::listen(&vantages, name, (table, "witnesses.NAME.listen"), axum::Router::new(), &stop).await?;
+        vote_publisher::listen(&vantages, name, (table, "witnesses.NAME.listen"), axum::Router::new(), &stop).await?;
     let (status, status_rx) = watch::channel(Arc::new(engine.status(clock.now())));
     let heartbeat = Heartbeat::new();
     serve_health(loaded.file.metrics.listen.as_deref(), &heartbeat, status_rx, &metrics, &stop).await?;

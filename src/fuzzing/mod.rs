@@ -7,26 +7,24 @@
 //! A target must not panic on any input and must return quickly. Arithmetic overflow counts as a panic, because a
 //! release build would wrap and be silently wrong.
 
-mod brain;
-#[cfg(test)]
-mod shown_tests;
-mod texts;
+mod engine;
+mod parsers;
 
 /// A fuzz target with its name.
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All fuzz targets.
 pub const TARGETS: &[Target] = &[
-    ("config", texts::config),
-    ("language", texts::language),
-    ("texts", texts::strings),
-    ("api", brain::api),
-    ("witness", brain::witness),
-    ("journal", brain::journal),
-    ("events", brain::events),
-    ("recording", brain::recording),
-    ("probes", crate::services::fuzz::probes::probes),
-    ("clients", texts::clients),
+    ("config", parsers::config),
+    ("language", parsers::language),
+    ("texts", parsers::strings),
+    ("api", engine::api),
+    ("witness", engine::witness),
+    ("journal", engine::journal),
+    ("events", engine::events),
+    ("recording", engine::recording),
+    ("probes", providers::fuzz::probes::probes),
+    ("clients", parsers::clients),
 ];
 
 /// Looks up a target by name.

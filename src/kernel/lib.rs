@@ -11,29 +11,29 @@
 //! | [`detect`] | `Monitor`: turns observations into votes, verdicts and conditions |
 //! | [`journal`] | `Journal`: the replayed state and the pending output; the lease |
 //! | [`report`] | reports derived from the journal alone |
-//! | [`people`] | notices, escalation, tasks, follow-ups |
+//! | [`notify`] | notices, escalation, tasks, follow-ups |
 //! | [`decide`] | `Decider`: incidents, guards, predicted loss, authorization, decisions |
 //! | [`run`] | `Runs`: pre-failover check, steps, undo, drills |
-//! | [`brain`] | [`Engine`]: evaluation order, commands, views, cluster membership |
+//! | [`engine`] | [`Engine`]: evaluation order, commands, views, cluster membership |
 
 #![warn(missing_docs)]
 
-pub mod brain;
 pub mod decide;
 pub mod detect;
+pub mod engine;
 pub mod event;
 pub mod journal;
 pub mod model;
-pub mod people;
+pub mod notify;
 pub mod plan;
 pub mod report;
 pub mod run;
 
-pub use brain::Engine;
-pub use brain::checkpoint::Checkpoint;
-pub use brain::recorder::Recorder;
-pub use detect::ballot::{BallotRejection, BallotValidator};
-pub use detect::verdict::ProbeStatus;
+pub use detect::voting::ballot::{BallotRejection, BallotValidator};
+pub use detect::voting::verdict::ProbeStatus;
+pub use engine::Engine;
+pub use engine::recording::checkpoint::Checkpoint;
+pub use engine::recording::history::Recorder;
 pub use event::{Answer, Command, Effect, Event, ReceivedVote, Refusal};
 pub use model::{Membership, StepDownReason};
-pub use run::given::ActionFacts;
+pub use run::parameters::ActionFacts;

@@ -1,11 +1,14 @@
 //! The dependencies of a step: the hosts that it calls, their locations and the source of its credentials. A host's
 //! location is derived from its name, and otherwise must be configured.
 
-use crate::clients::{Clients, kubernetes, postgres_address, redis as redis_address};
-use crate::services::{ActionConfig, Endpoint};
-use crate::settings::SecretText;
-use crate::settings::arn::{Partition, region_from_name};
 use kernel::model::{ActionSpec, Dependency, DependencyKind, DependencyLocation};
+use providers::kubernetes::client as kubernetes;
+use providers::postgres::client::conninfo;
+use providers::redis::client as redis_address;
+use providers::sdk::clients::Clients;
+use providers::sdk::config::SecretText;
+use providers::sdk::config::values::arn::{Partition, region_from_name};
+use providers::{ActionConfig, Endpoint};
 
 /// Derives a host's location from its name.
 fn host_location(host: &str) -> DependencyLocation {
@@ -50,9 +53,9 @@ fn url_host(secret: &SecretText) -> Option<String> {
 }
 
 fn postgres_host(secret: &SecretText) -> Option<String> {
-    match postgres_address::Address::parse(&secret.read().ok()?, None).ok()?.place {
-        postgres_address::ServerEndpoint::Tcp { host, .. } => Some(host),
-        postgres_address::ServerEndpoint::Unix(path) => Some(path.display().to_string()),
+    match conninfo::Address::parse(&secret.read().ok()?, None).ok()?.place {
+        conninfo::ServerEndpoint::Tcp { host, .. } => Some(host),
+        conninfo::ServerEndpoint::Unix(path) => Some(path.display().to_string()),
     }
 }
 
@@ -89,7 +92,7 @@ pub async fn step_dependencies(spec: &ActionSpec, clients: &Clients) -> Vec<Depe
             Endpoint::Postgres(address) => postgres_host(&address),
             Endpoint::Redis(address) => redis_host(&address),
             Endpoint::Url(address) => url_host(&address),
-            Endpoint::Dns(server) => crate::clients::dns::parse_host_and_port(&server, 53).map(|(host, _)| host),
+            Endpoint::Dns(server) => providers::sdk::net::dns::parse_host_and_port(&server, 53).map(|(host, _)| host),
         };
         let unknown_host = || endpoint_dependency(&format!("the address of {}", spec.kind), DependencyLocation::Unsaid);
         dependencies.push(host.map_or_else(unknown_host, |host| host_dependency(&host)));
@@ -98,7 +101,7 @@ pub async fn step_dependencies(spec: &ActionSpec, clients: &Clients) -> Vec<Depe
 }
 
 /// Returns the dependencies of a kubeconfig: its API server and its credential plugin.
-async fn kubeconfig_dependencies(cluster: &crate::settings::KubernetesCluster) -> Vec<Dependency> {
+async fn kubeconfig_dependencies(cluster: &providers::sdk::config::KubernetesCluster) -> Vec<Dependency> {
     let Ok(config) = kubernetes::load_config(cluster).await else {
         return vec![endpoint_dependency("the kubeconfig", DependencyLocation::Unsaid)];
     };

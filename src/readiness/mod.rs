@@ -8,11 +8,11 @@
 //! refused.
 
 mod applicable;
+mod baseline;
 mod dependencies;
-mod kept;
-mod planned;
-mod presented;
-mod subject;
+mod inputs;
+mod peer_certificates;
+mod precheck;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,15 +23,6 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use self::applicable::{PlanRole, guard_findings, is_in_outage};
-use crate::clients::Clients;
-use crate::ports::{ActionContext, Authority, Denied, ReadyContext, ReadyLimits};
-use crate::services::action::autoscaler::would_change_limits;
-use crate::services::iam::simulate;
-use crate::services::kubernetes::{KubernetesAction, access};
-use crate::services::ready::reach::check_certificate_expiry;
-use crate::services::registry::actions::is_regional;
-use crate::services::registry::touches;
-use crate::services::{ActionConfig, Requirements};
 use kernel::model::{
     ActionSpec, Arguments, Aspect, DependencyLocation, Epoch, Finding, Health, HumanDuration, Plan, PlanName,
     PlanReadiness, ProbeName, Readiness, Reference, ReplicationPair, RunKind, Step, StepCheck, StepGuard,
@@ -43,12 +34,21 @@ use kernel::report::readiness::{
     prove_independence,
 };
 use kernel::report::view::StatusView;
-use kernel::run::given::bind_parameters;
+use kernel::run::parameters::bind_parameters;
+use providers::aws::iam::simulate;
+use providers::kubernetes::{KubernetesAction, access_review};
+use providers::registry::actions::is_regional;
+use providers::registry::touches;
+use providers::sdk::action::autoscaler::would_change_limits;
+use providers::sdk::clients::Clients;
+use providers::sdk::readiness::reachability::check_certificate_expiry;
+use providers::sdk::traits::{ActionContext, Authority, Denied, ReadyContext, ReadyLimits};
+use providers::{ActionConfig, Requirements};
 
-pub use kept::{Baseline, BaselineError, baseline_path};
-pub(crate) use planned::PlannedRun;
-pub use presented::PeerCertificates;
-pub use subject::ReadinessConfig;
+pub use baseline::{Baseline, BaselineError, baseline_path};
+pub use inputs::ReadinessConfig;
+pub use peer_certificates::PeerCertificates;
+pub(crate) use precheck::PlannedRun;
 
 /// Number of steps checked concurrently in the background.
 const BACKGROUND_CONCURRENCY: usize = 2;
@@ -153,9 +153,9 @@ impl Evaluator {
     ) -> Vec<String> {
         let (parameters, kind) = (&run.parameters, run.kind);
         let configured = subject.plans.iter().find(|configured| configured.name == run.plan);
-        let Some(plan) = &configured.and_then(|plan| {
-            bind_parameters(plan, parameters, &crate::services::registry::action_facts(&self.clients)).ok()
-        }) else {
+        let Some(plan) = &configured
+            .and_then(|plan| bind_parameters(plan, parameters, &providers::registry::action_facts(&self.clients)).ok())
+        else {
             return Vec::new();
         };
         let is_in_run = |step: &&Step| step.terms.only_in.is_none_or(|only| only == kind) && !is_dispensable(step);
@@ -218,7 +218,7 @@ impl Evaluator {
     }
 
     async fn check_action(&self, subject: &ReadinessConfig, step: &Step, spec: &ActionSpec) -> StepCheck {
-        let action = match crate::services::registry::build(spec, &self.clients) {
+        let action = match providers::registry::build(spec, &self.clients) {
             Ok(action) => action,
             Err(error) => {
                 return StepCheck::Found(vec![Finding::not_ready(&spec.target, Aspect::Matches, error.to_string())]);
@@ -277,7 +277,7 @@ impl Evaluator {
         let aws_needs = if subject.table.iam_simulation { needs.aws.clone() } else { Vec::new() };
         let (iam_findings, kubernetes_findings) = tokio::join!(
             simulate::check_permissions(spec, aws_needs, &self.clients, deadline),
-            access::check_permissions(&needs.kubernetes, &self.clients, deadline)
+            access_review::check_permissions(&needs.kubernetes, &self.clients, deadline)
         );
         [iam_findings, kubernetes_findings].concat()
     }
@@ -364,7 +364,7 @@ async fn check_own_certificates(subject: &ReadinessConfig) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (setting, path) in &subject.certificates {
         let name = format!("certificate of {setting} ({})", path.display());
-        let finding = match crate::settings::text_file::read(path)
+        let finding = match providers::sdk::config::text_file::read(path)
             .map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()))
         {
             Ok(Ok(certificate)) => check_certificate_expiry(name, &certificate, ready_limits(subject).certificate_left),

@@ -13,9 +13,9 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use crate::config::shape::VantageTls;
-use crate::settings::text_file;
+use crate::config::raw::VantageTls;
 use kernel::model::{FailureDomain, VantageId};
+use providers::sdk::config::text_file;
 
 /// An error loading a vantage's identity. Never contains a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -10,9 +10,9 @@ use tokio_util::sync::CancellationToken;
 use url::Url;
 
 use super::identity::{CertificateSubject, parse_subject};
-use crate::clients::failure::format_error_chain;
-use crate::state::etcd::{MemberReport, PeerState};
+use crate::store::etcd::{MemberReport, PeerState};
 use kernel::model::VantageId;
+use providers::sdk::failure::format_error_chain;
 
 const PATH: &str = "/v1/member";
 const MAX_RESPONSE_BYTES: u64 = 64 << 10;

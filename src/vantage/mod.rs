@@ -1,7 +1,7 @@
 //! The protocol between vantages.
 //!
 //! Contains their private CA and its certificates ([`run`]), a vantage's identity ([`identity`]), the wire format of
-//! ballots ([`wire`]), the ballot server ([`serve`]) and its client ([`ask`]). Ballot validation is in `core::ballot`,
+//! ballots ([`wire`]), the ballot server ([`serve`]) and its client ([`poll`]). Ballot validation is in `core::ballot`,
 //! and the loops that probe and decide are in `daemon`. Imports `model`, `core`, `config`, `clients` (error formatting)
 //! and `control` (the accept loop).
 //!
@@ -9,10 +9,10 @@
 //! is signed with the key of the certificate that names the vantage and its failure domain; and it repeats a nonce
 //! generated for this request.
 
-pub mod ask;
 pub mod certs;
 pub mod identity;
 pub mod member;
+pub mod poll;
 pub mod serve;
 pub mod wire;
 

@@ -24,7 +24,7 @@ use tokio_rustls::{Accept, TlsAcceptor};
 
 use super::identity::Identity;
 use super::wire::{MAX_REQUEST_BYTES, PATH, SIGNATURE_HEADER, sign_ballot};
-use crate::control::serve::{ConnectionLimits, Source};
+use crate::api::serve::{ConnectionLimits, Source};
 use kernel::model::{Ballot, BallotRequest, BallotVote, BootId};
 
 /// Connection limits, which are low because few vantages poll.

@@ -11,8 +11,8 @@ use super::certs::{create_ca, issue};
 use super::identity::Identity;
 use super::serve::TlsSource;
 use super::wire::{random_id, sign_ballot, verify_ballot};
-use crate::config::shape::VantageTls;
-use crate::control::serve::Source;
+use crate::api::serve::Source;
+use crate::config::raw::VantageTls;
 use kernel::BallotRejection;
 use kernel::model::Ballot;
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::fleet::load::{self, WriteLoad};
 use anyhow::{Context, Result, bail, ensure};
-use failoverd::control::client::Client;
+use failoverd::api::client::Client;
 use fleet::kube::Kube;
 use fleet::process::{Failoverd, RunningProcess};
 use fleet::world::World;

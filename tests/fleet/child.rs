@@ -200,6 +200,7 @@ fn spawn(mut command: Command) -> std::io::Result<Child> {
     // SAFETY: the closure makes two system calls and touches no memory that other threads may
     // have locked; both are safe between fork and exec. It runs after std has changed the user
     // id, which would have cleared the setting.
+    #[allow(unsafe_code, reason = "`pre_exec` has no safe equivalent")]
     unsafe {
         command.pre_exec(move || {
             rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;

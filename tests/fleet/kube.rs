@@ -1,7 +1,7 @@
 //! Kubernetes for tests and the demo: the real API server, or a fake if the real one is not installed.
 //!
 //! Both write a kubeconfig with the same contexts and users, so callers need not know which one they use.
-//! `tests/it/kube_contract.rs` runs the same checks against both to keep the fake accurate.
+//! `tests/it/kube_contract/mod.rs` runs the same checks against both to keep the fake accurate.
 
 use std::future::Future;
 use std::path::{Path, PathBuf};

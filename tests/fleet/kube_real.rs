@@ -363,6 +363,7 @@ impl Process {
         command.args(arguments).current_dir(dir).process_group(0);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         // SAFETY: prctl is async-signal-safe and touches no memory of this process.
+        #[allow(unsafe_code, reason = "`pre_exec` has no safe equivalent")]
         unsafe {
             command.pre_exec(|| {
                 rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;

@@ -13,11 +13,11 @@
 // Each consumer (tests, benches, demo) uses its own subset.
 #![allow(dead_code)]
 
-pub mod apart;
 pub mod aws;
 pub mod aws_cbor;
 pub mod canary;
 pub mod child;
+pub mod daemon_cluster;
 pub mod dns;
 pub mod etcd;
 pub mod history;
@@ -28,7 +28,8 @@ pub mod kube_standin;
 pub mod load;
 pub mod mail;
 pub mod moto;
-pub mod nursery;
+pub mod moto_fork_server;
+pub mod netns;
 pub mod partitions;
 pub mod postgres;
 pub mod process;
@@ -37,7 +38,6 @@ pub mod proxy;
 pub mod redis;
 pub mod services;
 pub mod slow_disk;
-pub mod team;
 pub mod wall_clock;
 pub mod world;
 

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::aws::USER_AGENT;
 use super::child::tail;
 use super::dns::Dns;
-use super::nursery::ForkedServer;
+use super::moto_fork_server::ForkedServer;
 use super::postgres::Postgres;
 use super::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 

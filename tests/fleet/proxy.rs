@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 
 use super::START_TIMEOUT;
-use super::apart::Namespace;
+use super::netns::Namespace;
 
 /// The proxy's treatment of connections. A change also applies to open connections.
 #[derive(Clone, Copy, Debug, PartialEq)]

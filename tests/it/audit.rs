@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result};
-use failoverd::ports::Journal;
-use failoverd::state::SqliteState;
+use failoverd::store::SqliteState;
 use kernel::model::{Entry, Record, WallTime};
+use providers::sdk::traits::Journal;
 
 struct Harness {
     dir: tempfile::TempDir,

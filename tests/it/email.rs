@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use failoverd::clients::Clients;
-use failoverd::notify::{NotifyRoute, Templates, build};
-use failoverd::ports::AnyNotifier;
-use failoverd::settings::Limits;
+use providers::notify::{NotifyRoute, Templates, build};
+use providers::sdk::clients::Clients;
+use providers::sdk::config::Limits;
+use providers::sdk::traits::AnyNotifier;
 use serde_json::{Value, json};
 
 use crate::fleet::mail::{LOGIN, MailServer, REJECTED_RECIPIENT};

@@ -4,8 +4,8 @@ use std::io::Read;
 use std::os::linux::fs::MetadataExt;
 use std::process::{Command, Stdio};
 
-use failoverd::config::shape::Log;
-use failoverd::daemon::logging;
+use failoverd::config::raw::Log;
+use failoverd::daemon::telemetry::logging;
 
 const CHILD_ENV: &str = "FAILOVERD_TEST_LOG";
 

@@ -10,10 +10,10 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
-use failoverd::clients::Clients;
-use failoverd::notify::{NotifyRoute, Templates, build};
-use failoverd::ports::AnyNotifier;
-use failoverd::settings::Limits;
+use providers::notify::{NotifyRoute, Templates, build};
+use providers::sdk::clients::Clients;
+use providers::sdk::config::Limits;
+use providers::sdk::traits::AnyNotifier;
 use serde_json::{Value, json};
 
 use crate::fleet::child::{Proc, command};

@@ -6,13 +6,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use kernel::model::{Health, Truth};
 
-use crate::fleet::partitions::arena::Testbed;
+use crate::fleet::partitions::checker::{Detection, Report, check_history};
 use crate::fleet::partitions::fault::{DropMode, Fault, FaultKind, LinkEnds, quorum_can_detect};
-use crate::fleet::partitions::judge::{Detection, Report, check_history};
-use crate::fleet::partitions::part::{self, HelperLauncher};
-use crate::fleet::partitions::place::{Node, Site};
-use crate::fleet::partitions::record::{Budget, ClientRequest, History, InjectedFault, StatusSample};
+use crate::fleet::partitions::helper;
+use crate::fleet::partitions::helper::HelperLauncher;
+use crate::fleet::partitions::history::{Budget, ClientRequest, History, InjectedFault, StatusSample};
 use crate::fleet::partitions::schedule::{Episode, Rng, coverage_episodes, random_episode};
+use crate::fleet::partitions::testbed::Testbed;
+use crate::fleet::partitions::topology::{Node, Site};
 
 /// Determines the directions, endpoints and loss rates that are tried.
 const SEED: u64 = 4;
@@ -23,7 +24,7 @@ const SECOND: i64 = 1_000_000;
 #[test]
 #[ignore = "only in the namespaces that another test of this file makes"]
 fn part_of_it() {
-    part::run_helper().unwrap();
+    helper::run_helper().unwrap();
 }
 
 async fn start_arena() -> Result<Testbed> {

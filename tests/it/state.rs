@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use failoverd::ports::{Authority, Journal, JournalError};
-use failoverd::state::{SqliteState, audit, read_records};
+use failoverd::store::{SqliteState, audit, read_records};
 use kernel::model::{Entry, Epoch, Record, StepName, WallTime};
+use providers::sdk::traits::{Authority, Journal, JournalError};
 
 /// Environment variable: the path of the state that the child appends to.
 const STATE_ENV: &str = "FAILOVERD_TEST_STATE";
@@ -166,7 +166,7 @@ fn crash_points_fire_at_the_named_record() {
     ] {
         let directory = tempfile::tempdir().unwrap();
         let state = directory.path().join("state.db");
-        let mut writer = ChildWriter::start(child_command(&state).env(failoverd::state::crash::VARIABLE, crash_point));
+        let mut writer = ChildWriter::start(child_command(&state).env(failoverd::store::crash::VARIABLE, crash_point));
         writer.last_durable();
         let status = writer.child.wait().unwrap();
         assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status), Some(9), "{crash_point}: {status}");

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use failoverd::config::shape::Log;
-use failoverd::daemon::logging;
-use failoverd::daemon::notify_socket::Systemd;
-use failoverd::ports::Journal;
-use failoverd::state::SqliteState;
+use failoverd::config::raw::Log;
+use failoverd::daemon::systemd::Systemd;
+use failoverd::daemon::telemetry::logging;
+use failoverd::store::SqliteState;
 use kernel::model::{Entry, Record, WallTime};
+use providers::sdk::traits::Journal;
 
 /// The maximum accepted exposure score, in tenths (0 is best, 100 worst). The remaining exposure is essential: the
 /// network, Unix sockets, and callers that keep their identity. `operations::sandbox` tests that all of these work in

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::control::client::Client;
+use failoverd::api::client::Client;
 use kernel::Command;
 use kernel::model::{Decision, Health};
 use kernel::report::view::{ProbeView, RunView, StatusView};

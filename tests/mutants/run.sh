@@ -35,8 +35,8 @@ journal() {
   mkdir -p src tests/disk
   cp -r "$root/src/kernel" "$root/Cargo.lock" .
   cp -r "$root/src/state" "$root/src/ports" src/
-  rm -r src/state/etcd
-  sed -i '/^pub mod etcd;$/d' src/state/mod.rs
+  rm -r src/store/etcd
+  sed -i '/^pub mod etcd;$/d' src/store/mod.rs
   printf 'pub mod ports;\npub mod state;\n' >src/lib.rs
   cp "$root/tests/it/state.rs" tests/disk/
   printf 'mod state;\n' >tests/disk/main.rs
@@ -45,8 +45,8 @@ journal() {
 
 # What tests the tests themselves says nothing of a mutant, and takes longer than all the others.
 skipped=()
-for test in each_mutation_is_seen each_broken_brain_is_found the_same_seed_is_the_same_story \
-  a_brain_made_of_its_checkpoint_goes_on_as_it_would_have; do
+for test in each_mutation_is_detected each_sabotage_is_detected same_seed_gives_same_trace \
+  engine_restored_from_checkpoint_gives_same_trace; do
   skipped+=(--skip "$test")
 done
 
@@ -80,8 +80,8 @@ for file in "${files[@]}"; do
   [[ -f $file ]] || { echo "mutants: there is no $file" >&2; exit 1; }
   case "$file" in
     src/kernel/*) in_kernel+=("${file#src/kernel/}") ;;
-    src/state/*) in_state+=("$file") ;;
-    *) echo "mutants: $file lies in neither src/kernel nor src/state" >&2; exit 1 ;;
+    src/store/*) in_state+=("$file") ;;
+    *) echo "mutants: $file lies in neither src/kernel nor src/store" >&2; exit 1 ;;
   esac
 done
 # Not `play … || …`: bash would go on after an error within it.

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use failoverd::config::Loaded;
 use kernel::model::{PlanName, StepName, Work};
 
-use crate::played::{Coverage, execute_all};
+use crate::coverage::{Coverage, execute_all};
 use crate::{example_dir, load_example};
 
 const TABLE_MARKER: &str = "<!-- made of runbook.txt and the marks in failoverd.toml -->";

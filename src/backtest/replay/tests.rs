@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::backtest::replay::settings;
 use kernel::model::*;
 
 const HOUR: i64 = 3_600_000;
@@ -260,11 +261,11 @@ fn endless_flapping_stops_replay_early() {
 #[test]
 fn assumptions_are_listed() {
     let history = History::new([recorded_series("api", 10, &[])]).expect("some");
-    let assumptions = stage::assumptions(&settings(), &history).join("\n");
+    let assumptions = settings::assumptions(&settings(), &history).join("\n");
     for needle in ["quorum is 2", "recorded of backup", "anchor:1.1.1.1:443", "RPO of api-outage"] {
         assert!(assumptions.contains(needle), "{needle}: {assumptions}");
     }
-    assert!((stage::attempts_per_minute(&settings()) - 90.0).abs() < 0.001);
+    assert!((settings::attempts_per_minute(&settings()) - 90.0).abs() < 0.001);
 }
 
 /// The engine computes a window from the recorded samples of its sources.
@@ -291,7 +292,7 @@ fn window_detects_gray_failure_from_source_samples() {
     // A third of the responses are slow, so after 36 s a tenth of the window is.
     assert!((1030.0..1060.0).contains(&seconds(result.incidents[0].at)), "{result:?}");
     assert_eq!(result.trips.len(), 1, "{result:?}");
-    let assumptions = stage::assumptions(&settings, &history).join("\n");
+    let assumptions = settings::assumptions(&settings, &history).join("\n");
     assert!(!assumptions.contains("whole"), "{assumptions}");
-    assert!((stage::attempts_per_minute(&settings) - 90.0).abs() < 0.001, "a window asks nobody");
+    assert!((settings::attempts_per_minute(&settings) - 90.0).abs() < 0.001, "a window asks nobody");
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::cli::args::Global;
-use crate::cli::check::{load_options, load_or_report};
+use crate::cli::commands::setup::check::{load_options, load_or_report};
 use crate::cli::exit::{Exit, Failure, print, print_json};
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::daemon::etcd_settings;
-use crate::state::etcd::{EndpointState, MemberReport, inspect};
+use crate::store::etcd::{EndpointState, MemberReport, inspect};
 use crate::vantage::identity::Identity;
-use crate::vantage::{ask, member};
+use crate::vantage::{member, poll};
 use kernel::model::VantageId;
 
 /// etcd's default storage quota: <https://etcd.io/docs/v3.5/dev-guide/limit/>
@@ -42,7 +42,7 @@ pub(super) async fn run(global: &Global) -> Result<(), Failure> {
             "this daemon is alone: `failoverd cluster init` sets up several",
         ));
     };
-    let client = Identity::load(tls).and_then(|identity| ask::client(&identity));
+    let client = Identity::load(tls).and_then(|identity| poll::client(&identity));
     let client = client
         .map_err(|error| Failure::usage(format!("{error}; run this on a member, as a user who may read its key")))?;
 

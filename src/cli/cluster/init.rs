@@ -13,9 +13,9 @@ use clap::Args;
 use serde_json::json;
 
 use crate::cli::exit::{Exit, Failure, print, print_json};
-use crate::config::shape::StateAddress;
-use crate::settings::suggest::is_plain_name;
+use crate::config::raw::StateAddress;
 use crate::vantage::certs::{CA_CERTIFICATE, create_ca, issue};
+use providers::sdk::config::diagnostics::suggest::is_plain_name;
 
 /// The directory for the CA keys, which must be kept offline.
 const AUTHORITY_DIR: &str = "authority";

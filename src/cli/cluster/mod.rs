@@ -17,7 +17,7 @@ pub enum ClusterCommand {
     Check,
 }
 
-pub(super) async fn run(global: &Global, subcommand: &ClusterCommand) -> Result<(), Failure> {
+pub(crate) async fn run(global: &Global, subcommand: &ClusterCommand) -> Result<(), Failure> {
     match subcommand {
         ClusterCommand::Init(args) => init::run(args, global.json),
         ClusterCommand::Check => check::run(global).await,

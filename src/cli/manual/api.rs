@@ -1,11 +1,11 @@
 //! The reference page of the control API: its routes, and each command as JSON.
 
-use super::super::pages::{Rows, Section};
+use super::super::reference::{Rows, Section};
 use super::Page;
-use crate::control::api::command_name;
-use crate::control::openapi::{ROUTES, Route};
+use crate::api::openapi::{ROUTES, Route};
+use crate::api::routes::command_name;
 use kernel::Command;
-use kernel::event::rights::rule_for;
+use kernel::event::permissions::rule_for;
 
 /// Returns an example `Grade` command.
 pub(super) fn example_grade() -> Command {

@@ -3,10 +3,10 @@
 use clap::{Arg, CommandFactory};
 
 use super::super::args::{Cli, ModeArg};
-use super::super::pages::{Rows, Section};
+use super::super::reference::{Rows, Section};
 use super::Page;
 use kernel::Command;
-use kernel::event::rights::rule_for;
+use kernel::event::permissions::rule_for;
 use kernel::model::access::Role;
 
 /// The way in which a subcommand uses the daemon.

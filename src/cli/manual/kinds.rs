@@ -1,7 +1,7 @@
 //! The reference pages of actions and probes.
 
-use super::super::{actions, probes};
 use super::Page;
+use crate::cli::commands::setup::{actions, probes};
 
 pub(super) fn actions() -> Page {
     Page {

@@ -2,12 +2,12 @@
 
 use prometheus::proto::MetricType;
 
-use super::super::pages::{Rows, Section};
+use super::super::reference::{Rows, Section};
 use super::Page;
-use crate::control::metrics::Metrics;
+use crate::api::metrics::registry::Metrics;
 
 pub(super) fn page() -> prometheus::Result<Page> {
-    let row = |family: &crate::control::metrics::MetricDescription| {
+    let row = |family: &crate::api::metrics::registry::MetricDescription| {
         let kind = match family.kind {
             MetricType::COUNTER => "counter",
             MetricType::HISTOGRAM => "histogram",

@@ -4,10 +4,10 @@
 mod api;
 mod commands;
 mod configuration;
+#[cfg(test)]
+mod doc_tests;
 mod kinds;
 mod metrics;
-#[cfg(test)]
-mod written;
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -18,18 +18,18 @@ use clap_mangen::roff::{Roff, bold, italic, roman};
 
 use super::args::{Cli, ManArgs};
 use super::exit::{Exit, Failure, print};
-use super::pages::Section;
+use super::reference::Section;
 
 /// A page of the reference.
-pub(super) struct Page {
+pub(crate) struct Page {
     /// The file name in `docs/reference`, without `.md`.
-    pub(super) file: &'static str,
+    pub(crate) file: &'static str,
     /// The man page's name and section.
-    pub(super) man: (&'static str, &'static str),
-    pub(super) title: &'static str,
+    pub(crate) man: (&'static str, &'static str),
+    pub(crate) title: &'static str,
     /// The introduction. Backticks are the only Markdown syntax allowed.
-    pub(super) about: String,
-    pub(super) sections: Vec<Section>,
+    pub(crate) about: String,
+    pub(crate) sections: Vec<Section>,
 }
 
 fn pages() -> Result<Vec<Page>, Failure> {
@@ -41,7 +41,7 @@ fn pages() -> Result<Vec<Page>, Failure> {
 ///
 /// # Errors
 /// Returns a [`Failure`] if there is no such page or it cannot be written.
-pub(super) fn run(args: &ManArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &ManArgs) -> Result<(), Failure> {
     let files = if args.markdown {
         pages()?.iter().map(|page| (format!("{}.md", page.file), to_markdown(page))).collect()
     } else {
@@ -63,7 +63,11 @@ pub(super) fn run(args: &ManArgs) -> Result<(), Failure> {
         |file: &str| file == requested || file.rsplit_once('.').is_some_and(|(name, _)| name == requested);
     match files.iter().find(|(file, _)| is_requested(file)) {
         Some((_, text)) => print(text),
-        None => Err(super::show::not_found("page", requested, files.iter().map(|(file, _)| file.as_str()))),
+        None => Err(super::commands::operate::show::not_found(
+            "page",
+            requested,
+            files.iter().map(|(file, _)| file.as_str()),
+        )),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kernel::model::WallTime;
-pub use kernel::model::said::format_span;
+pub use kernel::model::time_format::format_span;
 
 /// Formats a duration in whole seconds, so that live counters do not flicker.
 pub fn whole_seconds(time: Duration) -> String {
@@ -43,7 +43,7 @@ pub fn time_of_day(at: WallTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::sample::{NOW, ago, from_now};
+    use crate::api::sample::{NOW, ago, from_now};
 
     #[test]
     fn spans_have_two_units_at_most() {

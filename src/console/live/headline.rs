@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Line, Tone, ViewBuilder, common_value, format_seconds, format_services, service_name};
-use kernel::model::{Decision, Health, HoldReason, Truth, said};
+use kernel::model::{Decision, Health, HoldReason, Truth, time_format};
 use kernel::report::view::ScenarioView;
 
 impl ViewBuilder<'_> {
@@ -121,7 +121,9 @@ impl ViewBuilder<'_> {
                     let failing = scenario.guards.iter().filter(|guard| !guard.passes && guard.name != "leads");
                     let mut details: Vec<String> = failing
                         .map(|guard| match guard.until {
-                            Some(at) => format!("{} ({} left)", guard.detail, said::format_span(at.since(self.now))),
+                            Some(at) => {
+                                format!("{} ({} left)", guard.detail, time_format::format_span(at.since(self.now)))
+                            }
                             None => guard.detail.clone(),
                         })
                         .collect();

@@ -1,8 +1,8 @@
 //! Builds the content and buttons of the live page from a snapshot, without I/O.
 
+mod approval;
 mod headline;
-mod people;
-mod question;
+mod operators;
 mod regions;
 mod runs;
 #[cfg(test)]
@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-pub(super) use self::question::Loss;
-use super::links::Claim;
+pub(super) use self::approval::Loss;
+use super::signing::Claim;
 use super::snapshot::Snapshot;
-use crate::control::caller::Identity;
+use crate::api::auth::caller::Identity;
 use kernel::Command;
-use kernel::event::rights::rule_for;
-use kernel::model::{IncidentId, WallTime, said};
+use kernel::event::permissions::rule_for;
+use kernel::model::{IncidentId, WallTime, time_format};
 use kernel::report::view::{ScenarioView, StatusView};
 
 /// The event loop publishes its status every second. A status older than this is stale.
@@ -86,7 +86,7 @@ pub(super) struct Live {
     pub(super) is_missing: bool,
     incident: Option<IncidentId>,
     warnings: Vec<String>,
-    pub(super) question: Option<question::ApprovalRequest>,
+    pub(super) question: Option<approval::ApprovalRequest>,
     /// The reason that this visitor has no approval request to respond to.
     pub(super) no_question: String,
     runs: Vec<runs::Run>,
@@ -192,7 +192,7 @@ impl<'a> ViewBuilder<'a> {
     }
 
     fn format_clock(&self, at: WallTime) -> String {
-        said::format_clock(self.now, at)
+        time_format::format_clock(self.now, at)
     }
 
     fn timeline(&self) -> Vec<(WallTime, String, String)> {
@@ -204,7 +204,7 @@ impl<'a> ViewBuilder<'a> {
         let newest = lines.into_iter().rev().take(MAX_ROWS).map(|(incident, line)| {
             let text =
                 if incidents.len() > 1 { format!("{}: {}", incident.scenario, line.text) } else { line.text.clone() };
-            (line.at, said::format_clock_seconds(self.now, line.at), text)
+            (line.at, time_format::format_clock_seconds(self.now, line.at), text)
         });
         newest.collect()
     }
@@ -242,5 +242,5 @@ fn common_value<T: PartialEq>(mut values: impl Iterator<Item = Option<T>>) -> Op
 
 /// Formats a duration in whole seconds, so that counters do not flicker.
 fn format_seconds(time: Duration) -> String {
-    said::format_span(Duration::from_secs(time.as_secs()))
+    time_format::format_span(Duration::from_secs(time.as_secs()))
 }

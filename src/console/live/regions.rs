@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::{Line, Tone, ViewBuilder, service_name, truncate_lines};
-use kernel::model::said::format_span;
+use kernel::model::time_format::format_span;
 use kernel::model::{Health, RegionName, Role};
 use kernel::report::view::ProbeView;
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{Button, MAX_ROWS, Tone, ViewBuilder, format_seconds, service_name};
 use kernel::Command;
 use kernel::model::RunResult;
-use kernel::model::said::format_span;
+use kernel::model::time_format::format_span;
 use kernel::report::view::{RunView, StepStateView, StepView};
 
 /// The time for which a finished run stays on the page.

@@ -1,8 +1,9 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::control::Role;
-use crate::control::sample::{self, NOW, ago, from_now};
+use crate::api::Role;
+use crate::api::sample;
+use crate::api::sample::{NOW, ago, from_now};
 use kernel::model::{Decision, HoldReason, HumanDuration, Truth};
 use kernel::report::view::{EventView, MovedView};
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use crate::decide::state::ScenarioState;
 use crate::detect::monitor::Monitor;
-use crate::journal::book::Journal;
+use crate::journal::writer::Journal;
 use crate::model::{Arguments, IncidentId, Plan, PlanHash, PlanName, ScenarioName, ScenarioSettings, Settings};
-use crate::plan::related::{RelatedScenarios, related_scenarios};
+use crate::plan::correlation::{RelatedScenarios, related_scenarios};
 use crate::plan::shared_regions;
 
 /// The state from which guards and decisions are computed.

@@ -1,8 +1,8 @@
 //! Notifies operators once that a scenario is waiting for a flapping probe.
 
 use crate::decide::decider::Decider;
-use crate::journal::book::Journal;
-use crate::model::said::format_dated;
+use crate::journal::writer::Journal;
+use crate::model::time_format::format_dated;
 use crate::model::{Importance, NoticeKind, Now, ScenarioSettings, Truth};
 
 impl Decider {

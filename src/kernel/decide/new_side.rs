@@ -1,11 +1,11 @@
 //! Monitors the side that a service has moved to, from the moment that traffic may reach it.
 
 use crate::decide::decider::Decider;
-use crate::detect::fallback::Outage;
 use crate::detect::monitor::Monitor;
-use crate::journal::book::Journal;
-use crate::journal::incident::Incident;
-use crate::journal::run::RunLedger;
+use crate::detect::voting::quorum_loss::Outage;
+use crate::journal::state::incident::Incident;
+use crate::journal::state::run::RunLedger;
+use crate::journal::writer::Journal;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
     CauseKind, Condition, EffectKind, Health, Now, ProbeName, ScenarioName, ScenarioSettings, Subject, Truth, WallTime,

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use crate::decide::decider::Decider;
-use crate::detect::fallback::Outage;
-use crate::journal::book::Journal;
-use crate::journal::incident::Incident;
-use crate::journal::run::RunLedger;
+use crate::detect::voting::quorum_loss::Outage;
+use crate::journal::state::incident::Incident;
+use crate::journal::state::run::RunLedger;
+use crate::journal::writer::Journal;
 use crate::model::{
     Decision, Entry, HoldReason, Importance, IncidentId, NoticeKind, Now, OnNoAnswer, ProbeName, RunResult,
     ScenarioSettings, Trigger, Truth,
@@ -276,7 +276,7 @@ impl Decider {
     }
 
     /// Returns the reason that there is no quorum, if there is none.
-    pub(super) fn no_quorum_reason(&self, now: Now, index: usize, scenario: &ScenarioSettings) -> Option<String> {
+    pub(crate) fn no_quorum_reason(&self, now: Now, index: usize, scenario: &ScenarioSettings) -> Option<String> {
         self.scenarios[index].lacks_quorum.then(|| self.monitor.describe_no_quorum(&scenario.when, now.mono))
     }
 }
@@ -324,7 +324,7 @@ impl Journal {
     }
 }
 
-pub(super) fn plan_name(scenario: &ScenarioSettings) -> &str {
+pub(crate) fn plan_name(scenario: &ScenarioSettings) -> &str {
     scenario.plan.as_ref().map_or("", crate::model::PlanName::as_str)
 }
 

@@ -1,6 +1,6 @@
 //! The in-memory state of a scenario.
 
-use crate::detect::fallback::Outage;
+use crate::detect::voting::quorum_loss::Outage;
 use crate::model::{MonoTime, Truth};
 
 /// The state of a scenario that is not persisted across restarts.

@@ -9,10 +9,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::detect::flap::FlapState;
-use crate::detect::positions::Positions;
-use crate::detect::received::ReplicaPosition;
-use crate::detect::sightings::LastUpByDomain;
-use crate::detect::trail::LogHistory;
+use crate::detect::replication::log_history::LogHistory;
+use crate::detect::replication::positions::Positions;
+use crate::detect::replication::replica_position::ReplicaPosition;
+use crate::detect::voting::last_up::LastUpByDomain;
 use crate::model::{Cause, Facts, Follower, Health, Lag, MonoTime, Observation, ProbeName, ProbeSettings, Role, Vote};
 
 /// Maximum number of lag samples: twenty minutes at a 2 s interval.
@@ -463,5 +463,4 @@ impl Detector {
 }
 
 #[cfg(test)]
-#[path = "detector_tests.rs"]
 mod tests;

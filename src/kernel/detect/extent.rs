@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use crate::detect::monitor::Monitor;
-use crate::model::extent::MAX_STORED_NAMES;
+use crate::model::detection::extent::MAX_STORED_NAMES;
 use crate::model::{Condition, Extent, MonoTime, ProbeName, Reach, RegionName, Settings, Verdict, ZoneName};
 
 /// The indices of each region's probes, excluding anchors.

@@ -26,7 +26,7 @@ pub(crate) struct FlapState {
     since: MonoTime,
     is_interrupted: bool,
     /// The penalty as of `at`.
-    #[serde(with = "crate::model::exact::bits")]
+    #[serde(with = "crate::model::serde_helpers::bits")]
     penalty: f64,
     at: MonoTime,
     is_suppressed: bool,

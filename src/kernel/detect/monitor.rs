@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::detect::detector::{Detector, Pace};
 use crate::detect::extent::{ProbesByRegion, group_by_region};
-use crate::detect::quorum::PeerVote;
+use crate::detect::voting::quorum::PeerVote;
 use crate::model::{MonoTime, Now, ProbeName, Reach, Settings, VantageId};
 
 /// The probes with their votes, and the state that invalidates votes (isolation, tilt).

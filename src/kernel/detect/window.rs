@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::histogram::{BUCKETS, Bucket};
+use crate::model::detection::histogram::{BUCKETS, Bucket};
 use crate::model::{
     BurnRate, Cause, CauseKind, Facts, HumanDuration, LatencyLimit, Meaning, Measurement, MonoTime, Observation,
     ProbeSettings, WindowSettings,
@@ -74,7 +74,7 @@ struct Ring {
     slices: Vec<Slice>,
     sum: Tally,
     /// The latency histogram of all slices; `None` if there is no latency limit.
-    #[serde(rename = "answers", with = "crate::model::exact::boxed")]
+    #[serde(rename = "answers", with = "crate::model::serde_helpers::boxed")]
     latencies: Option<Box<[u64; BUCKETS]>>,
 }
 
@@ -408,5 +408,4 @@ fn format_percent(share: f64) -> String {
 }
 
 #[cfg(test)]
-#[path = "window_tests.rs"]
 mod tests;

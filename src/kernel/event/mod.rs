@@ -1,6 +1,6 @@
 //! The engine's inputs (events and commands) and outputs (effects).
 
-pub mod rights;
+pub mod permissions;
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Journal entries for drill verdicts and for abandoned calls.
 
-use crate::journal::book::Journal;
-use crate::journal::run::StepState;
+use crate::journal::state::run::StepState;
+use crate::journal::writer::Journal;
 use crate::model::{Applied, DrillVerdict, Entry, HumanDuration, Now, RunId};
 
 impl Journal {

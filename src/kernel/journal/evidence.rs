@@ -6,7 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::journal::ledger::Ledger;
+use crate::journal::state::ledger::Ledger;
 use crate::model::{
     ActionKind, HumanDuration, Plan, PlanName, ScenarioName, ScenarioSettings, Settings, Step, StepName,
 };
@@ -221,5 +221,4 @@ fn next_random(state: &mut u64, bound: usize) -> usize {
 }
 
 #[cfg(test)]
-#[path = "evidence_tests.rs"]
 mod tests;

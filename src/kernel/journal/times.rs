@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::journal::falls::{FailoverGroup, FailoverWindow};
-use crate::journal::index::MAX_RECENT_RUNS;
-use crate::journal::ledger::Ledger;
+use crate::journal::failover_window::{FailoverGroup, FailoverWindow};
+use crate::journal::state::index::MAX_RECENT_RUNS;
+use crate::journal::state::ledger::Ledger;
 use crate::model::access::user_name;
 use crate::model::{Entry, IncidentId, MonoTime, Now, RunId, ServiceName, StepName, WallTime, Work};
 

@@ -7,25 +7,25 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::declared::Declaration;
-use super::drill::DrillVerdict;
-use super::extent::{Choice, Extent};
-use super::grade::Grade;
-use super::guard::GuardStop;
+use super::detection::extent::{Choice, Extent};
+use super::detection::vote::{ReplicationEvidence, VoteEvidence};
+use super::execution::drill::DrillVerdict;
+use super::execution::guard::GuardStop;
+use super::execution::plan::Plan;
+use super::execution::step::{Applied, Outputs};
+use super::execution::terms::RunKind;
 use super::ids::{
     DrillTarget, DutyName, Epoch, IncidentId, PlanHash, PlanName, RunId, ScenarioName, ServiceName, StepName, Term,
     VantageId,
 };
-use super::loss::{Divergence, PredictedLoss, Writes};
-use super::notice::Stage;
-use super::objectives::{Objectives, Outlook};
-use super::plan::Plan;
-use super::policy::{Decision, LossShown, Mode, Severity, Trigger};
-use super::severity::Duty;
-use super::step::{Applied, Outputs};
-use super::terms::RunKind;
+use super::response::declaration::Declaration;
+use super::response::grade::Grade;
+use super::response::loss::{Divergence, PredictedLoss, Writes};
+use super::response::notice::Stage;
+use super::response::objectives::{Objectives, Outlook};
+use super::response::policy::{Decision, LossShown, Mode, Severity, Trigger};
+use super::response::severity::Duty;
 use super::time::{HumanDuration, WallTime};
-use super::vote::{ReplicationEvidence, VoteEvidence};
 
 /// A journal record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

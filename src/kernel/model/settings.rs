@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::condition::Condition;
-use super::drill::Drills;
-use super::health::{CauseKind, Meaning};
+use super::detection::condition::Condition;
+use super::detection::health::{CauseKind, Meaning};
+use super::detection::window::WindowSettings;
+use super::execution::drill::Drills;
+use super::execution::plan::Plan;
 use super::ids::{
     FailureDomain, PlanName, ProbeName, RegionName, RouteName, ScenarioName, ServiceName, TargetHash, VantageId,
     ZoneName,
 };
-use super::plan::Plan;
-use super::policy::{Mode, OnNoAnswer, OnSilentWitnesses, Severity};
-use super::severity::SeveritySettings;
-use super::slo::ServiceSettings;
+use super::response::policy::{Mode, OnNoAnswer, OnSilentWitnesses, Severity};
+use super::response::severity::SeveritySettings;
+use super::response::slo::ServiceSettings;
 use super::time::HumanDuration;
-use super::window::WindowSettings;
 
 /// The engine's complete settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

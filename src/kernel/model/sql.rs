@@ -153,7 +153,7 @@ fn dollar_tag(chars: &[char]) -> Option<String> {
 }
 
 /// Returns true if a value follows `text`, so that `$1` could be used there.
-pub(super) fn expects_value(text: &str) -> bool {
+pub(crate) fn expects_value(text: &str) -> bool {
     match lex_state(text) {
         LexState::Quoted { quote, .. } => quote == '\'',
         LexState::Bare { next, within_word } => next == ExpectedToken::Value && !within_word,
@@ -165,7 +165,7 @@ pub(super) fn expects_value(text: &str) -> bool {
 ///
 /// # Errors
 /// Fails if the value cannot be escaped at that position.
-pub(super) fn escape(text: &str, value: &str) -> Result<String, String> {
+pub(crate) fn escape(text: &str, value: &str) -> Result<String, String> {
     let reject = |position: &str| {
         Err(format!("`{value}` cannot stand {position} of a statement: write $1 there, and the value in `parameters`"))
     };

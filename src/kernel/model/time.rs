@@ -60,7 +60,7 @@ impl WallTime {
         self.timestamp().strftime("%Y-%m-%d").to_string()
     }
 
-    pub(super) fn timestamp(self) -> jiff::Timestamp {
+    pub(crate) fn timestamp(self) -> jiff::Timestamp {
         jiff::Timestamp::from_millisecond(self.0).unwrap_or(jiff::Timestamp::UNIX_EPOCH)
     }
 }

@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::journal::incident::Incident;
-use crate::journal::run::{RunLedger, StepLedger, StepState};
+use crate::journal::state::incident::Incident;
+use crate::journal::state::run::{RunLedger, StepLedger, StepState};
 use crate::model::{Entry, Health, StepEnd, StepName, VoteEvidence, WallTime};
 use crate::report::incident::ChainedRecord;
 

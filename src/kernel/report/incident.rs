@@ -5,17 +5,17 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::journal::incident::Incident;
-use crate::journal::ledger::{IllegalRecord, Ledger};
-use crate::journal::run::{RunLedger, StepState};
+use crate::journal::state::incident::Incident;
+use crate::journal::state::ledger::{IllegalRecord, Ledger};
+use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{
     Applied, Divergence, EffectKind, Entry, Epoch, HumanDuration, IncidentId, LossShown, Objectives, Outlook, PlanHash,
     PlanName, Record, RunId, RunResult, ScenarioName, ServiceName, Severity, StepEnd, StepName, VoteEvidence, WallTime,
     Work,
 };
 use crate::report::chart::build_chart;
-use crate::report::hindsight::retrospective;
-use crate::report::known::{IncidentContext, is_daemon_entry};
+use crate::report::incident_context::{IncidentContext, is_daemon_entry};
+use crate::report::retrospective::retrospective;
 use crate::report::view::SplitView;
 
 pub use crate::report::chart::{Chart, Lane, LaneKind, Mark, Span, Tone};
@@ -392,7 +392,7 @@ fn describe_outlook(outlook: Option<&Outlook>) -> Vec<String> {
 }
 
 fn run_report(run: &RunLedger, records: &[&ChainedRecord]) -> RunReport {
-    let step = |(definition, ledger): (&crate::model::Step, &crate::journal::run::StepLedger)| {
+    let step = |(definition, ledger): (&crate::model::Step, &crate::journal::state::run::StepLedger)| {
         let (state, detail) = describe_step_state(&ledger.state);
         let (kind, target) = match &definition.work {
             Work::Action(spec) => (spec.kind.to_string(), spec.target.clone()),

@@ -8,8 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::evidence::{Budget, Quantiles, Source, budget};
-use crate::journal::ledger::Ledger;
-use crate::journal::outcome::Outcome;
+use crate::journal::state::ledger::Ledger;
+use crate::journal::state::outcome::Outcome;
 use crate::model::{
     DrillSettings, DrillTarget, DrillVerdict, HumanDuration, PlanName, RunId, ScenarioName, ScenarioSettings, Settings,
     Severity, WallTime,

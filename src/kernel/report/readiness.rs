@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::readiness::UNOBSERVABLE;
+use crate::model::execution::readiness::UNOBSERVABLE;
 use crate::model::{
     ActionKind, Aspect, Dependency, DependencyLocation, Drift, EffectKind, Finding, HumanDuration, Lag, MonoTime,
     OnError, Plan, PlanReadiness, Readiness, RegionName, Step, StepCheck, StepName, StepReadiness, Work,
@@ -374,5 +374,4 @@ impl LagHistory {
 }
 
 #[cfg(test)]
-#[path = "readiness_tests.rs"]
 mod tests;

@@ -6,11 +6,11 @@ use std::ops::Bound::{Excluded, Unbounded};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::event::rights::Authorized;
+use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, refuse};
-use crate::journal::book::Journal;
-use crate::journal::grades::Graded;
-use crate::journal::ledger::Ledger;
+use crate::journal::state::grades::Graded;
+use crate::journal::state::ledger::Ledger;
+use crate::journal::writer::Journal;
 use crate::model::{Entry, Grade, HumanDuration, IncidentId, Now, PlanName, ScenarioName, Severity, WallTime};
 use crate::report::view::Page;
 
@@ -76,7 +76,7 @@ pub struct GradeCount {
 /// Builds the scorecard with one page of its incidents.
 #[allow(clippy::cast_precision_loss, reason = "there are not 2^53 incidents")]
 pub fn scorecard(ledger: &Ledger, page: &Page) -> Scorecard {
-    let row = |incident: &crate::journal::incident::Incident| {
+    let row = |incident: &crate::journal::state::incident::Incident| {
         let would_act = incident.would_act.as_ref()?;
         let outlook = would_act.outlook.as_ref();
         let objectives = incident.objectives.as_ref();

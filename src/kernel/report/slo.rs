@@ -5,8 +5,8 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::journal::book::Journal;
-use crate::journal::ledger::Ledger;
+use crate::journal::state::ledger::Ledger;
+use crate::journal::writer::Journal;
 use crate::model::{HumanDuration, Now, ServiceName, ServiceSettings, Settings, Slo, SloTarget, WallTime};
 
 /// The usage of a service's error budget.

@@ -10,12 +10,12 @@ use crate::model::{
     ReplicationEvidence, RunId, RunResult, ScenarioName, ServiceName, Severity, StepName, StopReason, Truth, VantageId,
     WallTime, Writes, ZoneName,
 };
-use crate::report::coded;
+pub use crate::report::cluster_view::{MemberView, MembershipView};
+use crate::report::decision_code;
+pub use crate::report::notification_view::{DeclaredView, DutyView, EscalationView, NoticeState, NoticeView};
 use crate::report::protection::Protection;
 use crate::report::scorecard::GradeCount;
 use crate::report::slo::ServiceLevel;
-pub use crate::report::view_members::{MemberView, MembershipView};
-pub use crate::report::view_people::{DeclaredView, DutyView, EscalationView, NoticeState, NoticeView};
 
 /// A snapshot of the daemon's status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -298,7 +298,7 @@ pub struct ScenarioView {
     #[serde(default)]
     pub choice: Option<Choice>,
     /// The policy's decision; `None` while the condition is not met.
-    #[serde(serialize_with = "coded::serialize")]
+    #[serde(serialize_with = "decision_code::serialize")]
     pub decision: Option<Decision>,
     /// The state of each guard: why it blocks, what would change that, and when.
     pub guards: Vec<GuardView>,
@@ -382,7 +382,7 @@ pub struct IncidentView {
     /// The operator who acknowledged the incident.
     pub acknowledged_by: Option<String>,
     /// The newest decision.
-    #[serde(serialize_with = "coded::serialize")]
+    #[serde(serialize_with = "decision_code::serialize")]
     pub decision: Option<Decision>,
     /// The pending approval request.
     pub approval: Option<ApprovalView>,

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::model::{CallId, MonoTime, Now, Phase, ProbeName, StepEnd};
 
 /// Grace period after a call's timeout before its outcome is abandoned.
-pub(super) const CALL_GRACE: Duration = Duration::from_secs(5);
+pub(crate) const CALL_GRACE: Duration = Duration::from_secs(5);
 /// Base delay before an inconclusive observation is repeated, while the step has time left.
 const OBSERVE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -102,7 +102,7 @@ impl Activity {
         }
     }
 
-    pub(super) fn next_wakeup(&self) -> Option<MonoTime> {
+    pub(crate) fn next_wakeup(&self) -> Option<MonoTime> {
         if let Some(gate) = &self.gate {
             return Some(gate.wake);
         }
@@ -117,13 +117,13 @@ impl Activity {
         }
     }
 
-    pub(super) fn observe_again(&mut self, now: Now, deadline: Option<MonoTime>) {
+    pub(crate) fn observe_again(&mut self, now: Now, deadline: Option<MonoTime>) {
         self.observations = self.observations.saturating_add(1);
         self.back_off(now, OBSERVE_RETRY_DELAY.saturating_mul(self.observations.min(10)), deadline);
     }
 
     /// Schedules the next observation, no later than the deadline. The observation at the deadline is the deciding one.
-    pub(super) fn back_off(&mut self, now: Now, wait: Duration, deadline: Option<MonoTime>) {
+    pub(crate) fn back_off(&mut self, now: Now, wait: Duration, deadline: Option<MonoTime>) {
         let until = now.mono + wait;
         let until = deadline.filter(|deadline| now.mono < *deadline).map_or(until, |deadline| deadline.min(until));
         self.state = ActivityState::Backoff { until };
@@ -133,11 +133,11 @@ impl Activity {
 /// A step that waits at its gate.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct GateWait {
-    pub(super) since: MonoTime,
-    pub(super) wake: MonoTime,
+    pub(crate) since: MonoTime,
+    pub(crate) wake: MonoTime,
     /// The probes from which a fresh observation was requested.
     #[serde(rename = "asked")]
-    pub(super) requested: Vec<ProbeName>,
+    pub(crate) requested: Vec<ProbeName>,
     /// The probes to check at their fast interval meanwhile.
     pub(crate) probes: Vec<ProbeName>,
     /// The reason for the wait.

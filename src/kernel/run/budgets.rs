@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::decide::decider::Decider;
-use crate::journal::book::Journal;
 use crate::journal::evidence::{Budget, budget};
+use crate::journal::writer::Journal;
 use crate::model::{Entry, Importance, NoticeKind, Now, PlanName, ScenarioSettings};
 use crate::run::Runs;
 

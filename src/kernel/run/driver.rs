@@ -10,20 +10,20 @@ use serde_json::Value;
 
 use crate::decide::decider::Decider;
 use crate::detect::monitor::Monitor;
-use crate::journal::book::Journal;
-use crate::journal::incident::Incident;
-use crate::journal::run::{RunLedger, StepState};
+use crate::journal::state::incident::Incident;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::Journal;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::said::format_span;
+use crate::model::time_format::format_span;
 use crate::model::{
     Arguments, Entry, Gate, Importance, MonoTime, NoticeKind, Now, Phase, Plan, RunId, RunKind, RunResult,
     ScenarioSettings, Step, StepCall, StepEnd, Trigger, Urgency,
 };
 use crate::run::Runs;
 use crate::run::activity::{Activity, ActivityState, CALL_GRACE, ObservedChange};
-use crate::run::gate::{GateResult, PendingChange};
+use crate::run::guards::gate::{GateResult, PendingChange};
+use crate::run::guards::precheck::Precheck;
 use crate::run::overdue::Overdue;
-use crate::run::precheck::Precheck;
 use crate::run::shared::{SharedStep, relied_on};
 use crate::run::undo::Undo;
 
@@ -54,7 +54,7 @@ pub(crate) struct Driver {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pending_change: Option<PendingChange>,
     #[serde(default)]
-    pub(super) overdue: Overdue,
+    pub(crate) overdue: Overdue,
 }
 
 /// A run to be started, with its parameters filled in.

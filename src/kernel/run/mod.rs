@@ -2,23 +2,16 @@
 
 pub(crate) mod activity;
 pub(crate) mod budgets;
-pub mod drill;
-pub(crate) mod drill_clock;
-pub(crate) mod drill_run;
+pub mod drills;
 pub(crate) mod driver;
-pub(crate) mod gate;
-pub mod given;
-mod guards;
-mod loss_guard;
+pub(crate) mod guards;
 pub(crate) mod outcome;
 mod overdue;
 pub(crate) mod pace;
-pub(crate) mod persons;
-pub(crate) mod precheck;
+pub mod parameters;
 pub(crate) mod retry;
 pub(crate) mod shared;
-pub mod stand_ins;
-pub(crate) mod turn;
+pub(crate) mod start_step;
 pub(crate) mod undo;
 pub mod values;
 
@@ -38,11 +31,11 @@ pub(crate) struct Runs {
     /// The recovery budget of each scenario.
     pub(crate) budgets: budgets::Budgets,
     /// The drill schedule.
-    pub(crate) drill_clock: drill_clock::DrillScheduler,
+    pub(crate) drill_clock: drills::schedule::DrillScheduler,
     /// Metadata about action kinds.
-    pub(crate) facts: given::ActionFacts,
+    pub(crate) facts: parameters::ActionFacts,
     /// The changes that require several approvers.
-    pub(crate) guarded: persons::ApprovalRequirements,
+    pub(crate) guarded: guards::approvers::ApprovalRequirements,
 }
 
 impl Runs {
@@ -55,9 +48,9 @@ impl Runs {
             next_call: 0,
             // Measurements from earlier processes count from the start.
             budgets: budgets::Budgets::unknown(),
-            drill_clock: drill_clock::DrillScheduler::new(last_record_at),
-            facts: given::ActionFacts::default(),
-            guarded: persons::ApprovalRequirements::default(),
+            drill_clock: drills::schedule::DrillScheduler::new(last_record_at),
+            facts: parameters::ActionFacts::default(),
+            guarded: guards::approvers::ApprovalRequirements::default(),
         }
     }
 

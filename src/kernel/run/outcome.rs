@@ -1,8 +1,8 @@
 //! Handles the outcomes of calls.
 
 use crate::decide::decider::Decider;
-use crate::journal::book::Journal;
-use crate::journal::run::StepState;
+use crate::journal::state::run::StepState;
+use crate::journal::writer::Journal;
 use crate::model::{
     Applied, CallId, CallOutcome, Entry, Importance, NoticeKind, Now, Observed, OnError, Phase, Repeat, StepEnd,
     Verified,
@@ -201,7 +201,7 @@ impl Journal {
 
     /// Fails or stops a step. `recheck` is the phase to repeat while it is stopped, so that it can resume
     /// automatically.
-    pub(super) fn fail_or_stop(
+    pub(crate) fn fail_or_stop(
         &mut self,
         now: Now,
         driver: &mut Driver,
@@ -263,7 +263,7 @@ impl Journal {
 }
 
 impl Decider {
-    pub(super) fn on_verified(&mut self, now: Now, driver: &mut Driver, index: usize, verified: Verified) {
+    pub(crate) fn on_verified(&mut self, now: Now, driver: &mut Driver, index: usize, verified: Verified) {
         let run = &self.journal.ledger.runs[&driver.run];
         if run.is_stopped(index) {
             return;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::decider::Decider;
-use crate::journal::run::{RunLedger, StepState};
-use crate::model::said::format_span;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::time_format::format_span;
 use crate::model::{Importance, MonoTime, NoticeKind, Now, Trigger, Work};
 use crate::plan::critical_path;
 use crate::run::activity::ActivityState;

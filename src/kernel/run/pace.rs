@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use crate::decide::decider::Decider;
 use crate::detect::detector::Pace;
 use crate::event::Effect;
-use crate::journal::book::Journal;
+use crate::journal::writer::Journal;
 use crate::model::{CallId, ProbeName, Work};
 use crate::run::Runs;
 use crate::run::activity::{Activity, ActivityState};

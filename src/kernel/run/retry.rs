@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::decide::decider::Decider;
-use crate::journal::book::Journal;
-use crate::journal::run::{RunLedger, StepState};
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::Journal;
 use crate::model::{
     Applied, CallOutcome, EffectKind, MonoTime, Now, Observed, OnError, Phase, Repeat, Retry, RunKind, Step, Verified,
 };

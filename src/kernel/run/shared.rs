@@ -8,8 +8,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
-use crate::journal::ledger::Ledger;
-use crate::journal::run::{RunLedger, StepState};
+use crate::journal::state::ledger::Ledger;
+use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{ResourceKind, RunId, StepEnd, Touch, Trigger};
 use crate::run::Runs;
 use crate::run::driver::Driver;

@@ -6,14 +6,14 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::decider::Decider;
-use crate::journal::book::Journal;
-use crate::journal::run::{RunLedger, StepState};
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::Journal;
 use crate::model::{
     Applied, CallId, CallOutcome, Entry, MonoTime, Now, Observed, Phase, RunId, RunResult, StepCall, StepEnd,
 };
 use crate::run::Runs;
 use crate::run::activity::ActivityState;
-use crate::run::drill_run::may_undo_in_drill;
+use crate::run::drills::lifecycle::may_undo_in_drill;
 use crate::run::driver::Driver;
 
 /// Maximum number of calls to undo one step, including observations.

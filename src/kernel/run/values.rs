@@ -5,8 +5,8 @@ use minijinja::{Environment, UndefinedBehavior};
 use serde_json::{Map, Value, json};
 
 use crate::detect::monitor::Monitor;
-use crate::journal::run::{RunLedger, StepState};
-use crate::model::reference::{Reference, format_for_target, resolve, resolve_at};
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::execution::reference::{Reference, format_for_target, resolve, resolve_at};
 use crate::model::{ActionSpec, DrillPart, MonoTime, StepEnd, StepEndKind, StepGuard, StepName, Terms, Trigger, Truth};
 
 /// Maximum work that rendering one template may do.

@@ -1,10 +1,10 @@
 //! Faults with one real daemon in the full environment. Each fault must produce one clear message at every receiver,
 //! and nothing may be lost.
 
-mod cluster;
-mod eyes;
-mod messages;
-mod services;
+mod aws;
+mod false_alarms;
+mod kubernetes;
+mod notifications;
 
 use anyhow::{Context, Result, ensure};
 use kernel::event::Command;
@@ -12,9 +12,9 @@ use kernel::model::{RunResult, StepName};
 use kernel::report::view::RunView;
 use serde_json::Value;
 
+use crate::fixture::{Daemon, DaemonFixture, WAIT_TIMEOUT, describe_run, is_finished_or_stopped, stopped_step};
 use crate::fleet::eventually;
 use crate::fleet::world::World;
-use crate::rig::{Daemon, DaemonFixture, WAIT_TIMEOUT, describe_run, is_finished_or_stopped, stopped_step};
 
 /// Waits until the run has stopped at `step` and every receiver has a page that contains all of `fragments`.
 async fn wait_for_stop(rig: &DaemonFixture, daemon: &mut Daemon, step: &str, fragments: &[&str]) -> Result<RunView> {

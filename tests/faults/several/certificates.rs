@@ -10,7 +10,7 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, PKCS_EC
 use rustix::process::Signal;
 
 use super::{WAIT_TIMEOUT, leaders, other_members, start_cluster, wait_for_notice, wait_for_single_failover};
-use crate::fleet::team::{DaemonCluster, MEMBER_NAMES};
+use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 
 /// A validity that is long enough for all members to load their certificates and exchange votes.
 const SHORT_VALIDITY_SECS: i64 = 10;

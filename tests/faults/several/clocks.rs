@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::{epochs, leaders, other_members, prepare_cluster, wait_for_notice, wait_for_single_failover};
-use crate::fleet::team::{DaemonCluster, MEMBER_NAMES};
+use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 use crate::fleet::wall_clock::WallClock;
 
 const HOUR_SECS: i64 = 3600;

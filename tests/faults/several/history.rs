@@ -7,8 +7,8 @@ use rustix::process::Signal;
 use super::{WAIT_TIMEOUT, epochs, start_cluster, wait_for_single_failover};
 #[cfg(feature = "crash-points")]
 use super::{leaders, start_with_crash_point};
+use crate::fleet::daemon_cluster::DaemonCluster;
 use crate::fleet::history::{Clients, Side};
-use crate::fleet::team::DaemonCluster;
 
 /// Stops the clients and checks that no write was lost and that there was never more than one primary.
 async fn check_history(cluster: &DaemonCluster, clients: Clients) -> Result<()> {

@@ -3,17 +3,17 @@
 mod certificates;
 mod clocks;
 mod disks;
+mod etcd_auth;
 mod history;
-mod leading;
+mod leadership;
 mod network;
 mod operators;
+mod provisioning;
 mod region;
-mod secured;
-mod set_up;
+mod standalone;
 mod store;
 #[cfg(feature = "crash-points")]
 mod takeover;
-mod without_cluster;
 
 use std::time::Duration;
 
@@ -21,9 +21,9 @@ use anyhow::{Context, Result, ensure};
 use kernel::model::{Entry, Epoch, Record, Truth};
 use serde_json::Value;
 
+use crate::fleet::daemon_cluster::{DaemonCluster, Edit, MEMBER_NAMES};
 use crate::fleet::eventually;
 use crate::fleet::kube::Kube;
-use crate::fleet::team::{DaemonCluster, Edit, MEMBER_NAMES};
 
 /// Upper bound for any wait, even on a loaded machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);

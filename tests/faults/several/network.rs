@@ -5,10 +5,10 @@ use anyhow::{Context, Result, ensure};
 use kernel::model::{Entry, Record};
 
 use super::{WAIT_TIMEOUT, epochs, leaders, other_members, wait_for_notice};
-use crate::fleet::apart::Direction;
+use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 use crate::fleet::eventually;
 use crate::fleet::kube::Kube;
-use crate::fleet::team::{DaemonCluster, MEMBER_NAMES};
+use crate::fleet::netns::Direction;
 
 const BOTH_DIRECTIONS: &[Direction] = &[Direction::ToStore, Direction::FromStore];
 

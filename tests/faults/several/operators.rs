@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 #[cfg(feature = "crash-points")]
-use failoverd::state::etcd::JOURNAL_SCHEMA;
+use failoverd::store::etcd::JOURNAL_SCHEMA;
 use kernel::Command;
 use kernel::model::{Entry, Record};
 use rustix::process::Signal;
@@ -12,9 +12,9 @@ use rustix::process::Signal;
 #[cfg(feature = "crash-points")]
 use super::other_members;
 use super::{WAIT_TIMEOUT, leaders, start_cluster, wait_for_outage, wait_for_single_failover};
+use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 use crate::fleet::eventually;
 use crate::fleet::process::Failoverd;
-use crate::fleet::team::{DaemonCluster, MEMBER_NAMES};
 
 async fn run_cli(cluster: &DaemonCluster, member: usize, args: &[&str]) -> Result<(bool, String)> {
     let output = cluster.command(member, args).run(Duration::from_secs(30)).await?;
@@ -161,7 +161,7 @@ async fn a_rolling_restart_in_an_outage_loses_nothing() -> Result<()> {
 async fn restart_with_schema(cluster: &mut DaemonCluster, member: usize, schema: u32) -> Result<()> {
     let status = cluster.member(member).process.terminate(Duration::from_secs(40)).await?;
     ensure!(status.success(), "{status}");
-    cluster.set_member_env(member, failoverd::state::crash::SCHEMA, &schema.to_string());
+    cluster.set_member_env(member, failoverd::store::crash::SCHEMA, &schema.to_string());
     cluster.start_member(member, None)
 }
 

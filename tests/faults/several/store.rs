@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use failoverd::state::etcd::JOURNAL_SCHEMA;
+use failoverd::store::etcd::JOURNAL_SCHEMA;
 use kernel::model::Entry;
 use kernel::report::view::StatusView;
 use rustix::process::Signal;
@@ -12,9 +12,9 @@ use super::{
     WAIT_TIMEOUT, chat_subjects, epochs, leaders, other_members, prepare_cluster, start_cluster, wait_for_notice,
     wait_for_outage, wait_for_single_failover,
 };
+use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 use crate::fleet::eventually;
 use crate::fleet::proxy::Mode;
-use crate::fleet::team::{DaemonCluster, MEMBER_NAMES};
 
 /// Waits until every member reports that it is not the leader.
 pub(super) async fn wait_for_no_leader(cluster: &mut DaemonCluster) -> Result<()> {

@@ -8,7 +8,7 @@ use kernel::model::{Entry, Record};
 use rustix::process::Signal;
 
 use super::{WAIT_TIMEOUT, epochs, leaders, start_with_crash_point, wait_for_single_failover};
-use crate::fleet::team::{DaemonCluster, MEMBER_NAMES};
+use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 
 /// Starts an outage in a cluster whose first member leads and will reach the crash point `point`.
 async fn outage_at(point: &str) -> Result<DaemonCluster> {

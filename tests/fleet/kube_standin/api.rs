@@ -14,7 +14,7 @@ use super::faults::{self, Fault};
 use super::patch::{ListStrategy, merge};
 use super::status::{StatusError, qualified_name};
 use super::store::{Key, WriteResult, check_resource_version, desired_replicas};
-use super::{RecordedApiRequest, Shared, objects, watching};
+use super::{RecordedApiRequest, Shared, objects, watches};
 
 const MAX_BODY_BYTES: usize = 3 << 20;
 const ANONYMOUS: &str = "system:anonymous";
@@ -146,7 +146,7 @@ fn dispatch(shared: &Arc<Shared>, call: &ApiCall, path: &str, headers: &HeaderMa
     match (call.resource, call.verb) {
         ("namespaces" | "pods", _) => objects::serve(shared, call),
         ("selfsubjectaccessreviews", "create") => review_access(user, &json_body(call)?),
-        ("deployments", "watch") => watching::serve(shared, call),
+        ("deployments", "watch") => watches::serve(shared, call),
         ("deployments", "list") => objects::list_deployments(shared, call),
         ("deployments", "create") => create(shared, call),
         ("deployments", _) => handle_deployment(shared, call),

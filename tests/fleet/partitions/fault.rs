@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::place::{ANCHORS, Node, Site, VANTAGES};
+use super::topology::{ANCHORS, Node, Site, VANTAGES};
 
 /// Drops packets from any node in `from` to any node in `to`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,11 +11,11 @@
 //! long as the process that holds it, and that process dies with the test. Nothing is left behind however the test
 //! ends, and the host's own network is not touched.
 
-pub mod arena;
+pub mod checker;
 pub mod fault;
-pub mod judge;
+pub mod helper;
+pub mod history;
 pub mod net;
-pub mod part;
-pub mod place;
-pub mod record;
 pub mod schedule;
+pub mod testbed;
+pub mod topology;

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use super::fault::{DropMode, Fault, FaultKind, LinkEnds};
-use super::place::{ANCHORS, CLIENTS, Node, Site, VANTAGES};
+use super::topology::{ANCHORS, CLIENTS, Node, Site, VANTAGES};
 
 /// A set of faults, after which everything is healed and the daemon must return to normal.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -305,7 +305,7 @@ async fn capacity_matches_peak_of_failed_region() -> Result<()> {
     }
     // Each action gets new clients, as if it ran in a separate process.
     let like = |like: Value| {
-        let home = failoverd::clients::Home { region: None, capacity: Some(dir.path().join("capacity")) };
+        let home = providers::sdk::clients::Home { region: None, capacity: Some(dir.path().join("capacity")) };
         let clients = std::sync::Arc::new(aws_clients(moto.port()).acting_as(None).with_home(home));
         ActionUnderTest::new(
             "autoscaling.set_desired",

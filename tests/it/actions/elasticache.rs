@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use failoverd::clients::Clients;
 use kernel::model::Observed;
+use providers::sdk::clients::Clients;
 use serde_json::{Value, json};
 
 use super::{

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Result, ensure};
-use failoverd::ports::{Authority, Denied};
 use futures::future::LocalBoxFuture;
 use kernel::model::Epoch;
+use providers::sdk::traits::{Authority, Denied};
 use serde_json::{Value, json};
 
 use super::{

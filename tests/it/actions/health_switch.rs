@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use failoverd::clients::health_switch::{Switches, read};
-use failoverd::control::health_switch::{SwitchLookup, router};
+use failoverd::api::health_switch::{SwitchLookup, router};
 use kernel::model::Verified;
+use providers::health_switch::client::{Switches, read};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

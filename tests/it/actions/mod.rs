@@ -5,8 +5,9 @@ mod address;
 mod arc;
 mod aurora;
 mod aws_call;
+mod aws_chaos;
 mod aws_credentials;
-mod bad_hour;
+mod aws_signing;
 pub mod cloudflare;
 mod compute;
 mod dns;
@@ -16,21 +17,20 @@ mod fencing;
 mod health_switch;
 mod http;
 mod iam;
-mod identity;
 pub mod kube;
 mod kubernetes;
-mod notices;
+mod notifications;
 mod postgres;
-mod postgres_data;
 mod postgres_fence;
 mod postgres_follow;
+mod postgres_restore;
 pub mod postgres_sql;
-mod rds;
 mod rds_fence;
 mod rds_instance;
+mod rds_promote;
 mod rds_restore;
-mod redis;
-mod redis_more;
+mod redis_commands;
+mod redis_promote;
 mod route53;
 mod route53_batches;
 mod route53_policies;
@@ -43,9 +43,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use aws_credential_types::Credentials;
-use failoverd::clients::Clients;
-use failoverd::ports::{ActionContext, AnyAction, Authority, Denied, ReadyContext, ReadyLimits};
-use failoverd::settings::Limits;
+use providers::sdk::clients::Clients;
+use providers::sdk::config::Limits;
+use providers::sdk::traits::{ActionContext, AnyAction, Authority, Denied, ReadyContext, ReadyLimits};
 use serde_json::{Value, json};
 
 use crate::fleet::{moto, postgres as pg};
@@ -106,7 +106,7 @@ impl ActionUnderTest {
             role: None,
             params: json!({ family: { verb: params } }),
         };
-        let action = failoverd::services::registry::build(&spec, clients).unwrap_or_else(|error| panic!("{error}"));
+        let action = providers::registry::build(&spec, clients).unwrap_or_else(|error| panic!("{error}"));
         let permits = Arc::new(FakeAuthority { denied: None, requests: AtomicU32::new(0) });
         let context = ActionContext {
             run: Some("RUN-20261101-001".into()),

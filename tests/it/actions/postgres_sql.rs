@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::services::ActionConfig;
+use providers::ActionConfig;
 use serde_json::{Value, json};
 
 use super::{
@@ -243,7 +243,7 @@ fn mutating_statement_in_read_only_step_fails_validation() {
         let config: ActionConfig =
             serde_json::from_value(json!({ "postgres": { "sql": params } })).expect("it is read");
         let spec = config.to_spec().expect("a specification");
-        let describe_spec = failoverd::services::registry::build(&spec, &Arc::new(clients()));
+        let describe_spec = providers::registry::build(&spec, &Arc::new(clients()));
         (spec.effect, spec.repeat, describe_spec.err().map(|error| error.to_string()))
     };
     let read_only_spec = (EffectKind::Verify, Repeat::ByObservation, None);

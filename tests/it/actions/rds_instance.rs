@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use failoverd::clients::Clients;
+use providers::sdk::clients::Clients;
 use serde_json::json;
 
 use super::{

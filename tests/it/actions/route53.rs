@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use failoverd::clients::Clients;
 use kernel::model::{AwsRole, Observed, Verified};
+use providers::sdk::clients::Clients;
 use serde_json::{Value, json};
 
 use super::{

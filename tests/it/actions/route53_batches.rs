@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use failoverd::clients::Clients;
-use failoverd::control::client::Client;
-use failoverd::settings::Limits;
+use failoverd::api::client::Client;
 use futures::future::join_all;
 use kernel::model::RunResult;
+use providers::sdk::clients::Clients;
+use providers::sdk::config::Limits;
 use serde_json::json;
 
 use super::{ActionUnderTest, WAIT_TIMEOUT, expect_accepted, expect_refused};

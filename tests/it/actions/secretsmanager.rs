@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::clients::Clients;
+use providers::sdk::clients::Clients;
 use serde_json::{Value, json};
 
 use super::{

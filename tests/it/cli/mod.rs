@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use assert_cmd::Command;
 use async_trait::async_trait;
-use failoverd::control::serve::{ConnectionLimits, UnixSource, serve};
-use failoverd::control::socket::{self, SocketPath};
-use failoverd::control::{AccessLists, Gate, Handle, Metrics, api};
+use failoverd::api::serve::{ConnectionLimits, UnixSource, serve};
+use failoverd::api::socket;
+use failoverd::api::socket::SocketPath;
+use failoverd::api::{AccessLists, Gate, Handle, Metrics, routes};
 use kernel::model::{IncidentId, RunId, RunResult};
 use kernel::report::matrix::EvidenceView;
 use kernel::report::view::{IncidentView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
@@ -225,7 +226,7 @@ impl Handle for FakeHandle {
     async fn report(&self, id: &kernel::model::IncidentId) -> Result<kernel::report::incident::Report, Refusal> {
         Err(Refusal { code: "not_found".into(), message: format!("there is no incident {id}") })
     }
-    async fn command(&self, by: String, _: failoverd::control::Role, command: Wanted) -> Result<Answer, Refusal> {
+    async fn command(&self, by: String, _: failoverd::api::Role, command: Wanted) -> Result<Answer, Refusal> {
         let json = serde_json::to_string(&command).expect("JSON");
         self.commands.lock().expect("whole").push(json);
         match command {
@@ -265,7 +266,7 @@ fn start_daemon(view: StatusView) -> FakeDaemon {
         commands: Mutex::default(),
     });
     let gate = Arc::new(Gate::for_this_process(AccessLists::default()).0);
-    let router = api::router(fake.clone(), Arc::clone(&gate), Metrics::new().expect("metrics"));
+    let router = routes::router(fake.clone(), Arc::clone(&gate), Metrics::new().expect("metrics"));
     let stop = CancellationToken::new();
     tokio::spawn(serve(UnixSource { listener, gate }, router, ConnectionLimits::default(), stop.clone()));
     FakeDaemon { fake, socket: path.to_string_lossy().into_owned(), _path, _stop: stop.drop_guard(), _dir: dir }

@@ -5,13 +5,13 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use failoverd::state::read_records;
+use failoverd::store::read_records;
 use kernel::Command;
 use kernel::model::RunResult;
 
-use super::traces::{ObservedEffects, baseline_effects, finish_and_collect};
+use super::effects::{ObservedEffects, baseline_effects, finish_and_collect};
+use crate::fixture::{Daemon, DaemonFixture, WAIT_TIMEOUT};
 use crate::fleet::eventually;
-use crate::rig::{Daemon, DaemonFixture, WAIT_TIMEOUT};
 
 /// The plan's calls. The daemon is killed once after each. A sent message cannot be verified, so it has no verify call.
 const CALLS: [&str; 13] = [
@@ -163,7 +163,7 @@ async fn crash_and_verify(
         daemon.wait_for_hold(if last_durable == "daemon_started" { "lag_unknown" } else { "lag_above_rpo" }).await?;
         let (scenario, allow_data_loss) = ("regional-outage".into(), Some("1h".parse()?));
         daemon.client.command(&Command::Failover { scenario, allow_data_loss }).await?;
-        let trigger = crate::rig::latest_run(&daemon).await?.trigger;
+        let trigger = crate::fixture::latest_run(&daemon).await?.trigger;
         ensure!(trigger.starts_with("by hand"), "the trigger is {trigger}");
         expected.insert("the trigger".into(), trigger);
     }
@@ -179,7 +179,7 @@ async fn wait_for_crash(daemon: &mut Daemon) -> Result<bool> {
             return Ok(true);
         }
         let run = daemon.client.runs().await?.into_iter().next().context("there is no run")?;
-        ensure!(run.result == Some(RunResult::Done), "{}", crate::rig::describe_run(&run));
+        ensure!(run.result == Some(RunResult::Done), "{}", crate::fixture::describe_run(&run));
         let decision = daemon.explain().await?.decision;
         let settled =
             matches!(&decision, Some(kernel::model::Decision::Hold(reason)) if reason.name() == "already_run");

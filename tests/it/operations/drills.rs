@@ -1,7 +1,7 @@
 //! Drills against real servers: substitutes change, production does not, and cleanup completes even after a crash.
 
 use anyhow::{Context, Result, ensure};
-use failoverd::state::crash::VARIABLE;
+use failoverd::store::crash::VARIABLE;
 use kernel::model::{DrillVerdict, Entry, RunResult};
 use kernel::report::matrix::{Compliance, EvidenceView};
 use kernel::report::view::RunView;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use kernel::Command;
-use kernel::event::rights::RULES;
+use kernel::event::permissions::RULES;
 use kernel::model::access::Role;
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::control::client::Client;
-use failoverd::state::read_records;
+use failoverd::api::client::Client;
+use failoverd::store::read_records;
 use kernel::model::{Decision, Entry, Health, Record};
 use kernel::report::view::{IncidentView, RunView, StatusView, StepStateView};
 use serde_json::Value;

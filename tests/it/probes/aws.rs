@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use failoverd::clients::Clients;
-use failoverd::ports::AnyProbe;
-use failoverd::probing::{ProbeClients, ProbeContext, attempt};
-use failoverd::settings::Limits;
+use providers::sdk::clients::Clients;
+use providers::sdk::config::Limits;
+use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
+use providers::sdk::traits::AnyProbe;
 use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, observe, parse_kind};
@@ -225,7 +225,7 @@ async fn probes_share_rate_limit_with_plans() -> Result<()> {
     let shop =
         aws_probe_with_timeout(&clients, SHORT_TIMEOUT, json!({ "rds": { "region": EAST, "instance": "shop" } }));
     // A plan takes this second's only call before the probe does.
-    clients.pace(failoverd::clients::Api::Rds, std::time::Instant::now() + WAIT_TIMEOUT).await?;
+    clients.pace(providers::sdk::clients::Api::Rds, std::time::Instant::now() + WAIT_TIMEOUT).await?;
     let observation = attempt(&*shop, SHORT_TIMEOUT).await;
     assert_observed(&observation, Health::Unknown, CauseKind::LocalThrottled);
     assert!(moto.calls_of("DescribeDBInstances").await?.is_empty(), "AWS was asked without a place in the limit");

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use failoverd::ports::AnyProbe;
-use failoverd::probing::{ProbeClients, ProbeContext};
+use providers::sdk::prober::{ProbeClients, ProbeContext};
+use providers::sdk::traits::AnyProbe;
 use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, assert_observed, expect_facts, observe, parse_kind};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use failoverd::probing::attempt;
+use providers::sdk::prober::attempt;
 use serde_json::json;
 
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, build_probe};

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::ports::AnyProbe;
-use failoverd::probing::attempt;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Node;
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
+use providers::sdk::prober::attempt;
+use providers::sdk::traits::AnyProbe;
 use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, build_probe, observe};

@@ -14,9 +14,9 @@ mod scale;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use failoverd::ports::AnyProbe;
-use failoverd::probing::{ProbeClients, ProbeContext, attempt};
-use failoverd::services::ProbeKind;
+use providers::ProbeKind;
+use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
+use providers::sdk::traits::AnyProbe;
 
 use kernel::model::{CauseKind, Facts, Health, Observation};
 

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use failoverd::clients::FailureKind;
-use failoverd::clients::postgres::connect;
-use failoverd::settings::SecretText;
+use providers::postgres::client::connect;
+use providers::sdk::clients::FailureKind;
+use providers::sdk::config::SecretText;
 use serde_json::json;
 
 use super::{LONG_TIMEOUT, assert_observed, build_probe, expect_facts, observe};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use failoverd::ports::AnyProbe;
-use failoverd::probing::attempt;
+use providers::sdk::prober::attempt;
+use providers::sdk::traits::AnyProbe;
 use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, build_probe, observe};

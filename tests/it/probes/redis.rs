@@ -1,9 +1,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use failoverd::clients::FailureKind;
-use failoverd::clients::redis::{connect, query};
-use failoverd::settings::SecretText;
+use providers::redis::client::{connect, query};
+use providers::sdk::clients::FailureKind;
+use providers::sdk::config::SecretText;
 use serde_json::json;
 
 use super::{LONG_TIMEOUT, assert_observed, assert_times_out, build_probe, expect_facts, observe};

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use failoverd::probing::runner::{ProbeRunner, ProbeSpec, RunnerEvent};
-use failoverd::probing::{ProbeClients, ProbeContext};
+use providers::sdk::prober::runner::{ProbeRunner, ProbeSpec, RunnerEvent};
+use providers::sdk::prober::{ProbeClients, ProbeContext};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::clients::Clients;
 use failoverd::config::{LoadOptions, load};
 use failoverd::readiness::{Evaluator, PeerCertificates, ReadinessConfig};
 use kernel::model::{Aspect, Finding, PlanReadiness, WallTime};
+use providers::sdk::clients::Clients;
 
 use crate::actions::assert_no_secret;
 

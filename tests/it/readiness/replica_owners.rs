@@ -15,7 +15,7 @@ use crate::actions::kube::{kubectl, kubectl_with};
 use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_not_done};
 use crate::fleet::eventually;
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
-use crate::rights::impersonating_kubeconfig;
+use crate::permissions::impersonating_kubeconfig;
 
 /// A cluster, and the kubeconfig of failoverd's service account in it.
 struct Harness {

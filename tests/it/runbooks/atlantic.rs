@@ -9,8 +9,8 @@ use kernel::report::view::StepStateView::{Failed, Parked, Skipped};
 use kube::Api;
 use serde_json::{Value, json};
 
-use super::outside::received_values;
-use super::stage::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
+use super::example_env::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
+use super::external::received_values;
 use crate::fleet::aws_cbor::AwsCbor;
 use crate::fleet::child::command;
 use crate::fleet::eventually;

@@ -10,7 +10,7 @@ use kernel::report::view::StepStateView;
 use kube::Api;
 use serde_json::Value;
 
-use super::stage::{ExampleEnv, assert_done_except};
+use super::example_env::{ExampleEnv, assert_done_except};
 use crate::fleet::child::command;
 use crate::fleet::dns::Dns;
 use crate::fleet::eventually;

@@ -9,8 +9,8 @@ use kernel::report::view::StepStateView::{Failed, Parked, Skipped};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use super::outside::received_values;
-use super::stage::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
+use super::example_env::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
+use super::external::received_values;
 use crate::fleet::child::{Proc, command};
 use crate::fleet::dns::Dns;
 use crate::fleet::http_app::{LocalApp, MockResponse};

@@ -2,8 +2,8 @@
 
 mod atlantic;
 mod corporate_intel;
+pub mod example_env;
+mod external;
 mod firm_template;
-mod outside;
 mod platform;
-pub mod stage;
 mod waqiti;

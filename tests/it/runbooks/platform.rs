@@ -8,11 +8,11 @@ use kernel::report::view::StepStateView::{Failed, Parked, Skipped};
 use kube::Api;
 use serde_json::{Value, json};
 
-use super::outside::{
+use super::example_env::{ExampleEnv, assert_done_except};
+use super::external::{
     aws_cli, create_node, create_service, create_velero_backup, install_script, jsonpath, kubeconfig, kubectl, psql,
     read_secret, received_values, restored_backups, start_cron_job, start_velero, upload_backup,
 };
-use super::stage::{ExampleEnv, assert_done_except};
 use crate::fleet::dns::Dns;
 use crate::fleet::eventually;
 use crate::fleet::http_app::{LocalApp, MockResponse};

@@ -9,11 +9,11 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-use super::outside::{
+use super::example_env::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
+use super::external::{
     create_node, create_service, create_velero_backup, database_url, install_script, jsonpath, kubeconfig, kubectl,
     psql, read_secret, received_values, redis_cli, restored_backups, start_velero, upload_backup,
 };
-use super::stage::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
 use crate::actions::CANARY;
 use crate::actions::cloudflare::MockCloudflare;
 use crate::fleet::eventually;

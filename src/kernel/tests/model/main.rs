@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use failoverd_kernel::journal::lease::Lease;
+use failoverd_kernel::journal::cluster::lease::Lease;
 use failoverd_kernel::model::{MonoTime, Term};
 use stateright::{Checker, Model, Property};
 

@@ -15,15 +15,15 @@
 //! | promise | location |
 //! |---|---|
 //! | S1 | `driver.rs` for each durable record, `world.rs` for each promotion, `store_faults.rs` after a restore |
-//! | S2 | `check.rs`, `check_call`: the intent is durable before the call is dispatched |
-//! | S3 | `check.rs`, `check_call_epoch`; `member.rs`, `check_leaders` after each step; `world.rs` at each target |
+//! | S2 | `check/mod.rs`, `check_call`: the intent is durable before the call is dispatched |
+//! | S3 | `check/mod.rs`, `check_call_epoch`; `member.rs`, `check_leaders` after each step; `world.rs` at each target |
 //! | S4, S5, S10 | `check/starts.rs`, with an independent vote count (`votes.rs`) and the ground truth |
-//! | S6, S7 | `check.rs`, `check_order`: fence before promotion, promotion before traffic |
-//! | S8 | `check.rs`, `check_outcome_resolved`; `world.rs` for changes that must not be repeated |
-//! | S9 | `check.rs`, `check_call_decision`, and at the end of each run |
-//! | S11 | `check/starts.rs`; `check.rs`, `check_call_decision` |
-//! | S12 | `check.rs`, `check_ledger_matches`, whenever no write is pending; byte for byte at the end |
-//! | S13 | `driver.rs`, `check_command_journaled`. The audit chain is tested with the store (`src/state/tests`) |
+//! | S6, S7 | `check/mod.rs`, `check_order`: fence before promotion, promotion before traffic |
+//! | S8 | `check/mod.rs`, `check_outcome_resolved`; `world.rs` for changes that must not be repeated |
+//! | S9 | `check/mod.rs`, `check_call_decision`, and at the end of each run |
+//! | S11 | `check/starts.rs`; `check/mod.rs`, `check_call_decision` |
+//! | S12 | `check/mod.rs`, `check_ledger_matches`, whenever no write is pending; byte for byte at the end |
+//! | S13 | `driver.rs`, `check_command_journaled`. The audit chain is tested with the store (`src/store/tests`) |
 //! | S14 | not here: the engines hold no secrets |
 //! | S16, S17, L4 | `data/checker.rs`, in a separate simulation whose databases have content |
 //! | L1 | `sim.rs`, `check_detection_budget`: fault-free outages, including a leader crash |
@@ -33,24 +33,24 @@
 //! The simulator is itself tested by breaking the engine's surroundings (`mutation.rs`) and the engine itself
 //! (`sabotage.rs`, only with the `sabotage` feature).
 
-mod body;
-#[cfg(feature = "sabotage")]
-mod broken;
-mod calls;
 mod check;
 mod data;
+mod driver;
+mod executor;
 mod member;
 mod mutation;
 mod node;
-mod peers;
-mod people;
+mod operators;
 mod pins;
+mod probes;
 mod rng;
+#[cfg(feature = "sabotage")]
+mod sabotage;
 mod setup;
 mod sim;
 mod store;
+mod store_faults;
 mod trace;
-mod troubles;
 mod votes;
 mod world;
 

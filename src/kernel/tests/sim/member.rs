@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use failoverd_kernel::journal::adopt::next_term;
-use failoverd_kernel::journal::campaign::may_campaign;
-use failoverd_kernel::journal::lease::Lease;
+use failoverd_kernel::journal::cluster::adopt::next_term;
+use failoverd_kernel::journal::cluster::campaign::may_campaign;
+use failoverd_kernel::journal::cluster::lease::Lease;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Effect, Engine, Event, StepDownReason};
 
@@ -232,7 +232,7 @@ impl Sim {
         let is_full = shell.full_at.is_some_and(|at| now.since(at) < STORE_UNREACHABLE_AFTER);
         let store_error = match now.since(shell.last_response) > STORE_UNREACHABLE_AFTER {
             true => Some("no answer".to_owned()),
-            false if is_full => Some(format!("it is full: {}", crate::troubles::REMEDY)),
+            false if is_full => Some(format!("it is full: {}", crate::store_faults::REMEDY)),
             false => shell.unproven.clone(),
         };
         if store_error != shell.store_error {
@@ -317,7 +317,7 @@ impl Sim {
                 shell.full_at = Some(now);
                 self.trace.count("store full");
                 self.resign();
-                return self.step_down(&format!("it is full: {}", crate::troubles::REMEDY));
+                return self.step_down(&format!("it is full: {}", crate::store_faults::REMEDY));
             }
             Response::Held { by } => return self.deliver_event(Event::Follows { leader: Some(by.into()) }),
             Response::Renewed => {

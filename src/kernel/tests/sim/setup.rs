@@ -4,7 +4,7 @@ use failoverd_kernel::model::*;
 use serde_json::{Value, json};
 
 use crate::rng::Rng;
-use crate::troubles::StoreFaults;
+use crate::store_faults::StoreFaults;
 
 pub const PRIMARY_PROBES: [&str; 3] = ["api", "db", "cache"];
 pub const STANDBY: &str = "standby";

@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
-use failoverd_kernel::journal::ledger::Ledger;
+use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
 
 use crate::mutation::Mutation;
 use crate::node::{Clock, Node};
-use crate::peers::PeerState;
+use crate::probes::PeerState;
 use crate::rng::Rng;
 use crate::setup::{Case, FAULTS_END_MS, FaultRates, PROBE_INTERVAL_MS};
 use crate::store::{Request, Response, Store};
@@ -408,7 +408,7 @@ impl Sim {
     }
 
     /// Returns true if the run is waiting for an operator who has been paged.
-    fn is_settled(&self, run: &failoverd_kernel::journal::run::RunLedger) -> bool {
+    fn is_settled(&self, run: &failoverd_kernel::journal::state::run::RunLedger) -> bool {
         let doubt = self.nodes.iter().any(|node| node.is_deciding() && node.checker.doubt_paged);
         let paged = self.nodes.iter().any(|node| node.checker.paged_runs.contains(&run.id));
         doubt || (paged && crate::check::Checker::is_stuck(run))

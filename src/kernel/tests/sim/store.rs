@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use failoverd_kernel::journal::restore::{Position, is_restored};
+use failoverd_kernel::journal::cluster::restore::{Position, is_restored};
 use failoverd_kernel::model::*;
 
 /// The TTL of the leader's lease, in milliseconds of etcd's clock.

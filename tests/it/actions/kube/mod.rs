@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Result, bail, ensure};
-use failoverd::ports::{Authority, Denied};
 use k8s_openapi::api::core::v1::Pod;
 use kernel::model::{Epoch, Observed, Outputs, Verified};
+use providers::sdk::traits::{Authority, Denied};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 

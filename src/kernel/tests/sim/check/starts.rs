@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use failoverd_kernel::journal::run::RunLedger;
+use failoverd_kernel::journal::state::run::RunLedger;
 use failoverd_kernel::model::*;
 
 use super::{Checker, GroundTruth, MAX_APPROVAL_AGE};

@@ -4,8 +4,8 @@ use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::protection::Reason;
 
-use super::play::Simulation;
 use super::setup::{SCENARIO, Setup};
+use super::simulation::Simulation;
 use super::world::{EAST, WEST, World};
 
 fn settled(setup: Setup) -> Simulation {

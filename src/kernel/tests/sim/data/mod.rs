@@ -4,9 +4,9 @@
 //! `SIM_SEED=17 cargo test --package failoverd-kernel --test sim data::seeds -- --nocapture` runs one seed.
 
 mod cases;
-mod play;
-mod referee;
+mod checker;
 mod setup;
+mod simulation;
 mod world;
 
 use std::collections::BTreeSet;
@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::{Entry, Role, RunResult, Trigger};
 
-use self::play::Simulation;
 use self::setup::Setup;
+use self::simulation::Simulation;
 use self::world::{EAST, WEST, World};
 use crate::rng::Rng;
 use crate::trace::Violation;
@@ -49,7 +49,7 @@ fn run_seed(seed: u64) -> (Simulation, Vec<String>, Result<(), Violation>) {
         sim.run_for(pause);
     }
     sim.run_for(45);
-    let result = sim.violation.clone().map_or_else(|| referee::check_limits(&sim.records), Err);
+    let result = sim.violation.clone().map_or_else(|| checker::check_limits(&sim.records), Err);
     (sim, log, result)
 }
 

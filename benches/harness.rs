@@ -1,0 +1,103 @@
+//! Runs the daemon as a process with a benchmark's configuration.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use failoverd::api::client::Client;
+use kernel::model::Health;
+use kernel::report::view::StatusView;
+use tempfile::TempDir;
+
+use crate::fleet::process::{Failoverd, RunningProcess};
+use crate::fleet::{port, scratch_dir};
+
+/// Returns the path in `FAILOVERD_BENCH_BINARY`, or else the binary that `cargo bench` built.
+pub fn binary() -> PathBuf {
+    std::env::var_os("FAILOVERD_BENCH_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_failoverd").into(), PathBuf::from)
+}
+
+/// A running daemon.
+pub struct Harness {
+    pub daemon: RunningProcess,
+    pub client: Client,
+    metrics_port: u16,
+    dir: TempDir,
+}
+
+impl Harness {
+    /// Starts the daemon with the common configuration followed by `config_tail`.
+    pub async fn start(mode: &str, config_tail: &str) -> Result<Self> {
+        Self::start_in(scratch_dir("bench")?, mode, config_tail).await
+    }
+
+    /// Like `start`, but in a directory that may already hold state.
+    pub async fn start_in(dir: TempDir, mode: &str, config_tail: &str) -> Result<Self> {
+        let metrics = port()?;
+        let common = common_config(dir.path(), mode, &format!("127.0.0.1:{metrics}"));
+        let config = dir.path().join("failoverd.toml");
+        std::fs::write(&config, format!("{common}\n{config_tail}"))?;
+        let daemon = Failoverd::new(binary()).args(["run", "--config"]).arg(&config).start()?;
+        let client = Client::new(&dir.path().join("failoverd.sock"))?;
+        let mut this = Self { daemon, client, metrics_port: metrics, dir };
+        this.wait_until_healthy().await?;
+        Ok(this)
+    }
+
+    /// Returns the daemon's state directory.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// Waits until every probe is up and no incident is open.
+    pub async fn wait_until_healthy(&mut self) -> Result<StatusView> {
+        let client = self.client.clone();
+        self.daemon
+            .wait_ready(Duration::from_secs(30), "failoverd to see everything up", async || {
+                let status = client.status().await?;
+                let down = status.probes.iter().find(|probe| probe.health != Health::Up);
+                ensure!(down.is_none(), "{down:?}");
+                let open = status.scenarios.iter().find(|scenario| scenario.incident.is_some());
+                ensure!(open.is_none() && status.run.is_none(), "an incident is open");
+                Ok(status)
+            })
+            .await
+    }
+
+    /// Returns the number of journal writes so far and their total time in milliseconds.
+    pub async fn journal_writes(&self) -> Result<(f64, f64)> {
+        let url = format!("http://127.0.0.1:{}/metrics", self.metrics_port);
+        let text = crate::fleet::http_client().get(url).send().await?.error_for_status()?.text().await?;
+        let value = |name: &str| {
+            let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+            line.and_then(|value| value.trim().parse::<f64>().ok()).with_context(|| format!("no metric {name}"))
+        };
+        let seconds = value("failoverd_journal_append_seconds_sum")?;
+        Ok((value("failoverd_journal_append_seconds_count")?, seconds * 1000.0))
+    }
+}
+
+/// Returns the tables that every benchmark's configuration starts with.
+pub fn common_config(dir: &Path, mode: &str, metrics: &str) -> String {
+    let dir = dir.display();
+    format!(
+        r#"[daemon]
+name = "bench"
+mode = "{mode}"
+state = "sqlite:{dir}/state.db"
+socket = "{dir}/failoverd.sock"
+[metrics]
+listen = "{metrics}"
+[policy]
+startup_grace = "0s"
+cool_down = "0s"
+failover_limit = 10000
+[policy.flap_damping]
+enabled = false
+[regions.primary]
+role = "primary"
+[regions.backup]
+role = "backup"
+"#
+    )
+}

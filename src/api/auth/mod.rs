@@ -1,0 +1,5 @@
+//! Caller identity and authorization: local accounts, peer credentials and roles.
+
+pub mod accounts;
+pub mod caller;
+pub mod peer;

@@ -1,0 +1,211 @@
+//! Counts, causes and durations of each probe's attempts, in a compact custom collector.
+//!
+//! A `prometheus` label vector stores a metric, its description and a hash entry per probe and label, about 3 KiB per
+//! probe, and needs a label lookup on every attempt. With ten thousand probes that would be most of the daemon's
+//! memory. Here a probe costs about 200 bytes, and the metric families are built at scrape time.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::{Bucket, Counter, Histogram, LabelPair, Metric, MetricFamily, MetricType};
+
+use kernel::model::{CauseKind, Health, Observation, ProbeName};
+
+/// Bucket bounds in seconds, from a round trip within a region to beyond a probe's usual timeout.
+const BUCKETS: [f64; 12] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
+
+const ATTEMPTS: (&str, &str) = ("failoverd_probe_attempts_total", "Number of checks of a probe.");
+const FAILURES: (&str, &str) =
+    ("failoverd_probe_failures_total", "Number of checks with the result down, unknown or degraded.");
+const DURATION: (&str, &str) = ("failoverd_probe_duration_seconds", "Duration of a probe's checks, successful or not.");
+
+/// Attempt statistics of all probes since startup. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct AttemptCollector {
+    table: Arc<Mutex<HashMap<ProbeName, ProbeStats>>>,
+    descriptions: Arc<[Desc; 3]>,
+}
+
+/// Attempt statistics of one probe.
+#[derive(Default)]
+struct ProbeStats {
+    up: u64,
+    down: u64,
+    unknown: u64,
+    /// Number of attempts per duration bucket, not cumulative.
+    bucket_counts: [u64; BUCKETS.len()],
+    total_seconds: f64,
+    /// A list suffices, because a probe only ever sees a few distinct causes.
+    causes: Vec<(CauseKind, u64)>,
+}
+
+impl AttemptCollector {
+    /// Creates an empty collector.
+    ///
+    /// # Errors
+    /// Returns an error if a metric name is invalid.
+    pub(crate) fn new() -> prometheus::Result<Self> {
+        let describe = |(name, help): (&str, &str), labels: &[&str]| {
+            let labels = labels.iter().map(|label| (*label).to_owned()).collect();
+            Desc::new(name.to_owned(), help.to_owned(), labels, std::collections::HashMap::new())
+        };
+        Ok(Self {
+            table: Arc::default(),
+            descriptions: Arc::new([
+                describe(ATTEMPTS, &["probe", "result"])?,
+                describe(FAILURES, &["probe", "cause"])?,
+                describe(DURATION, &["probe"])?,
+            ]),
+        })
+    }
+
+    /// Records one finished attempt.
+    pub(crate) fn record(&self, probe: &ProbeName, observation: &Observation, elapsed: Duration) {
+        let mut table = self.lock();
+        match table.get_mut(probe) {
+            Some(stats) => stats.record(observation, elapsed),
+            None => table.entry(probe.clone()).or_default().record(observation, elapsed),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<ProbeName, ProbeStats>> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ProbeStats {
+    fn record(&mut self, observation: &Observation, elapsed: Duration) {
+        match observation.health() {
+            Health::Up => self.up += 1,
+            Health::Down => self.down += 1,
+            Health::Unknown => self.unknown += 1,
+        }
+        let elapsed = elapsed.as_secs_f64();
+        self.total_seconds += elapsed;
+        if let Some(bucket) = BUCKETS.iter().position(|bound| elapsed <= *bound) {
+            self.bucket_counts[bucket] += 1;
+        }
+        if let Some(cause) = observation.cause().map(|cause| cause.kind) {
+            match self.causes.iter_mut().find(|(existing, _)| *existing == cause) {
+                Some((_, count)) => *count += 1,
+                None => self.causes.push((cause, 1)),
+            }
+        }
+    }
+
+    fn total_attempts(&self) -> u64 {
+        self.up + self.down + self.unknown
+    }
+
+    fn histogram(&self) -> Histogram {
+        let mut histogram = Histogram::default();
+        let mut cumulative = 0;
+        let buckets = BUCKETS.iter().zip(self.bucket_counts).map(|(bound, in_bucket)| {
+            cumulative += in_bucket;
+            let mut bucket = Bucket::default();
+            bucket.set_upper_bound(*bound);
+            bucket.set_cumulative_count(cumulative);
+            bucket
+        });
+        histogram.set_bucket(buckets.collect());
+        histogram.set_sample_count(self.total_attempts());
+        histogram.set_sample_sum(self.total_seconds);
+        histogram
+    }
+}
+
+fn label_pairs(pairs: &[(&str, &str)]) -> Vec<LabelPair> {
+    // Sort by name, as the text format does for other metrics.
+    let mut labels: Vec<LabelPair> = pairs
+        .iter()
+        .map(|(name, value)| {
+            let mut pair = LabelPair::default();
+            pair.set_name((*name).to_owned());
+            pair.set_value((*value).to_owned());
+            pair
+        })
+        .collect();
+    labels.sort_by(|a, b| a.name().cmp(b.name()));
+    labels
+}
+
+fn counter_metric(pairs: &[(&str, &str)], count: u64) -> Metric {
+    let mut metric = Metric::from_label(label_pairs(pairs));
+    let mut counter = Counter::default();
+    #[allow(clippy::cast_precision_loss, reason = "a counter is a float; 2^53 attempts are enough")]
+    counter.set_value(count as f64);
+    metric.set_counter(counter);
+    metric
+}
+
+fn metric_family((name, help): (&str, &str), kind: MetricType, metrics: Vec<Metric>) -> MetricFamily {
+    let mut family = MetricFamily::default();
+    family.set_name(name.to_owned());
+    family.set_help(help.to_owned());
+    family.set_field_type(kind);
+    family.set_metric(metrics);
+    family
+}
+
+impl Collector for AttemptCollector {
+    fn desc(&self) -> Vec<&Desc> {
+        self.descriptions.iter().collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let table = self.lock();
+        let (mut attempts, mut failures, mut durations) = (Vec::new(), Vec::new(), Vec::new());
+        for (probe, stats) in &*table {
+            let probe = probe.as_str();
+            let results = [("up", stats.up), ("down", stats.down), ("unknown", stats.unknown)];
+            let nonzero = results.into_iter().filter(|(_, count)| *count > 0);
+            attempts
+                .extend(nonzero.map(|(result, count)| counter_metric(&[("probe", probe), ("result", result)], count)));
+            let causes = stats.causes.iter();
+            failures.extend(
+                causes.map(|(kind, count)| counter_metric(&[("cause", kind.as_str()), ("probe", probe)], *count)),
+            );
+            let mut metric = Metric::from_label(label_pairs(&[("probe", probe)]));
+            metric.set_histogram(stats.histogram());
+            durations.push(metric);
+        }
+        // The registry omits empty families.
+        vec![
+            metric_family(ATTEMPTS, MetricType::COUNTER, attempts),
+            metric_family(FAILURES, MetricType::COUNTER, failures),
+            metric_family(DURATION, MetricType::HISTOGRAM, durations),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exposition_matches_recorded_attempts() {
+        let attempts = AttemptCollector::new().unwrap();
+        let registry = prometheus::Registry::new();
+        registry.register(Box::new(attempts.clone())).unwrap();
+        assert!(registry.gather().is_empty());
+        let ms = Duration::from_millis;
+        attempts.record(&"api".into(), &Observation::up(ms(2)), ms(2));
+        attempts.record(&"api".into(), &Observation::up(ms(2)), ms(300));
+        attempts.record(&"api".into(), &Observation::down(CauseKind::Timeout, ""), ms(20_000));
+        let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
+        for line in [
+            r#"failoverd_probe_attempts_total{probe="api",result="down"} 1"#,
+            r#"failoverd_probe_attempts_total{probe="api",result="up"} 2"#,
+            r#"failoverd_probe_failures_total{cause="timeout",probe="api"} 1"#,
+            r#"failoverd_probe_duration_seconds_bucket{probe="api",le="0.001"} 0"#,
+            r#"failoverd_probe_duration_seconds_bucket{probe="api",le="0.0025"} 1"#,
+            r#"failoverd_probe_duration_seconds_bucket{probe="api",le="10"} 2"#,
+            r#"failoverd_probe_duration_seconds_bucket{probe="api",le="+Inf"} 3"#,
+            r#"failoverd_probe_duration_seconds_count{probe="api"} 3"#,
+        ] {
+            assert!(text.contains(line), "no {line} in\n{text}");
+        }
+    }
+}

@@ -1,0 +1,504 @@
+//! The API routes, served on the Unix socket and behind the console: HTTP/1.1 with JSON.
+//!
+//! [`openapi::ROUTES`] lists the routes. Every error response is a [`Refusal`]: `{"code": …, "message": …}`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use axum::body::{Body, Bytes};
+use axum::extract::{MatchedPath, Path, Query, Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Extension, Json, Router};
+use futures::Stream;
+use serde::Deserialize;
+use tokio::sync::watch;
+
+use super::auth::caller::{Caller, Identity};
+use super::auth::peer::{Gate, Peer, Role, required_role};
+use super::metrics::registry::Metrics;
+use super::{events, openapi};
+use kernel::model::token::Token;
+use kernel::model::{IncidentId, RunId};
+use kernel::report::incident::Report;
+use kernel::report::matrix::EvidenceView;
+use kernel::report::scorecard::Scorecard;
+use kernel::report::view::{
+    IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, ScenarioView, StatusView,
+};
+use kernel::{Answer, Command, Refusal};
+
+/// Maximum size of a request body in bytes.
+pub const MAX_BODY_BYTES: usize = 64 * 1024;
+
+/// Timeout for receiving a request body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Timeout for the daemon's response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Timeout for a fresh status, after which the last published one is returned.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Number of list entries fetched from the event loop at a time.
+const PAGE_SIZE: usize = 500;
+
+/// Interval at which a watcher receives the status even if nothing changes.
+const WATCH_HEARTBEAT: Duration = Duration::from_secs(5);
+
+/// Maximum number of denied remote requests audited per minute.
+const MAX_AUDITS_PER_MINUTE: std::num::NonZeroU32 = std::num::NonZeroU32::MIN.saturating_add(19);
+
+/// The daemon's operations, as used by the API.
+#[async_trait]
+pub trait Handle: Send + Sync + 'static {
+    /// Returns the current status.
+    async fn status(&self) -> StatusView;
+    /// Returns a page of incidents, newest first.
+    async fn incidents(&self, page: Page) -> Vec<IncidentView>;
+    /// Returns the incident with this ID.
+    async fn incident(&self, id: &IncidentId) -> Option<IncidentView>;
+    /// Returns a page of runs, newest first.
+    async fn runs(&self, page: Page) -> Vec<RunView>;
+    /// Returns the run with this ID.
+    async fn run(&self, id: &RunId) -> Option<RunView>;
+    /// Returns the undelivered notices, newest first.
+    async fn notices(&self) -> Vec<NoticeView> {
+        Vec::new()
+    }
+    /// Returns the recovery-time matrix, budgets and drills of all plans, or `None` during shutdown.
+    async fn evidence(&self) -> Option<EvidenceView>;
+    /// Returns what alert-only mode would have done, with a page of its incidents, or `None` during shutdown.
+    async fn scorecard(&self, _page: Page) -> Option<Scorecard> {
+        None
+    }
+    /// Builds the report on an incident.
+    ///
+    /// # Errors
+    /// Returns a [`Refusal`] if the incident does not exist or the journal cannot be read.
+    async fn report(&self, id: &IncidentId) -> Result<Report, Refusal>;
+    /// Executes and journals a command on behalf of a caller.
+    ///
+    /// # Errors
+    /// Returns a [`Refusal`] if a guard or the current state forbids it.
+    async fn command(&self, by: String, role: Role, command: Command) -> Result<Answer, Refusal>;
+    /// Returns the result of each plan's latest readiness check.
+    async fn readiness(&self) -> ReadinessView;
+    /// Requests a new readiness check of all plans.
+    async fn look_at_readiness(&self) -> ReadinessRequested;
+    /// Returns the currently valid API tokens.
+    fn tokens(&self) -> Vec<Token> {
+        Vec::new()
+    }
+    /// Subscribes to status changes.
+    fn watch(&self) -> watch::Receiver<Arc<StatusView>>;
+    /// Journals a request that was denied for lack of permission.
+    fn audit_refused(&self, by: String, operation: String);
+}
+
+#[derive(Clone)]
+struct ApiState {
+    handle: Arc<dyn Handle>,
+    gate: Arc<Gate>,
+    metrics: Metrics,
+    /// Limits the rate at which denied remote requests are audited.
+    audit_limiter: Arc<governor::DefaultDirectRateLimiter>,
+}
+
+/// Builds the router. Each request must carry its [`Peer`] or its [`Caller`] as an extension.
+pub fn router(handle: Arc<dyn Handle>, gate: Arc<Gate>, metrics: Metrics) -> Router {
+    let audit_limiter = Arc::new(governor::RateLimiter::direct(governor::Quota::per_minute(MAX_AUDITS_PER_MINUTE)));
+    let api = ApiState { handle, gate, metrics, audit_limiter };
+    Router::new()
+        .route("/v1/status", get(status))
+        .route("/v1/explain", get(explain))
+        .route("/v1/incidents", get(incidents))
+        .route("/v1/incidents/{id}", get(incident))
+        .route("/v1/incidents/{id}/report", get(report))
+        .route("/v1/runs", get(runs))
+        .route("/v1/runs/{id}", get(run))
+        .route("/v1/notices", get(notices))
+        .route("/v1/evidence", get(evidence))
+        .route("/v1/scorecard", get(scorecard))
+        .route("/v1/readiness", get(readiness).post(check_readiness))
+        .route("/v1/watch", get(watch))
+        .route("/v1/events", get(stream_events))
+        .route("/v1/tokens", get(tokens))
+        .route("/v1/openapi.json", get(async || Json(&*openapi::DOCUMENT)))
+        .route("/v1/command", post(command))
+        .fallback(async || ApiError::new(StatusCode::NOT_FOUND, "no_route", "there is no such route"))
+        .method_not_allowed_fallback(async || {
+            ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "wrong_method", "this route has another method")
+        })
+        .layer(middleware::from_fn_with_state(api.clone(), require_viewer))
+        .with_state(api)
+}
+
+/// Middleware that requires at least the viewer role and applies the response timeout. It wraps all routes, so none can
+/// omit the check.
+async fn require_viewer(State(api): State<ApiState>, mut request: Request, next: Next) -> Response {
+    let local_caller = || request.extensions().get().copied().map(Caller::Local);
+    let Some(caller) = request.extensions().get::<Caller>().cloned().or_else(local_caller) else {
+        return ApiError::unauthenticated().into_response();
+    };
+    request.extensions_mut().insert(caller.clone());
+    let operation = format!("{} {}", request.method(), request.uri().path());
+    if let Err(error) = api.authorize(&caller, Role::Viewer, &operation) {
+        return error.into_response();
+    }
+    let route = request.extensions().get::<MatchedPath>().cloned();
+    match tokio::time::timeout(RESPONSE_TIMEOUT, next.run(request)).await {
+        Ok(response) if matches!(caller, Caller::Local(_)) => response,
+        Ok(response) => add_seconds_fields(route, response).await,
+        Err(_) => ApiError::new(
+            StatusCode::GATEWAY_TIMEOUT,
+            "timeout",
+            "the daemon did not answer in time; a command may still have been carried out: look with `failoverd status`",
+        )
+        .into_response(),
+    }
+}
+
+/// Adds a numeric `_seconds` field next to each duration in a response. Responses on the Unix socket skip this, so they
+/// keep their format and speed.
+async fn add_seconds_fields(route: Option<MatchedPath>, response: Response) -> Response {
+    let is_json = response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+    let Some(route) = route.filter(|_| is_json && response.status().is_success()) else { return response };
+    let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap_or_default();
+    let rewritten = tokio::task::spawn_blocking(move || {
+        let mut value = serde_json::from_slice(&body).unwrap_or_default();
+        openapi::add_seconds_for_route(route.as_str(), &mut value);
+        Json(value).into_response()
+    });
+    rewritten.await.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
+}
+
+impl ApiState {
+    fn identify(&self, caller: &Caller) -> Option<Identity> {
+        caller.identify(&self.gate, &*self.handle)
+    }
+
+    fn authorize(&self, caller: &Caller, required: Role, operation: &str) -> Result<Identity, ApiError> {
+        match (self.identify(caller), caller) {
+            (Some(identity), _) if identity.role >= required => Ok(identity),
+            (_, Caller::Local(peer)) => Err(self.deny_local(*peer, required, operation)),
+            (Some(Identity { by, role }), _) => {
+                let message = format!("{by} is {role}; this needs {required}");
+                Err(self.deny_remote(by, operation, message))
+            }
+            (None, _) => Err(ApiError::unauthenticated()),
+        }
+    }
+
+    fn deny_remote(&self, by: String, operation: &str, message: String) -> ApiError {
+        if self.audit_limiter.check().is_ok() {
+            self.handle.audit_refused(by, operation.to_owned());
+        }
+        ApiError::new(StatusCode::FORBIDDEN, "role", message)
+    }
+
+    fn deny_local(&self, peer: Peer, required: Role, operation: &str) -> ApiError {
+        if self.gate.should_audit(peer) {
+            self.handle.audit_refused(self.gate.name(peer), operation.to_owned());
+        } else {
+            tracing::debug!(uid = peer.uid, "a refusal was not audited: too many of this user within the minute");
+        }
+        ApiError::new(StatusCode::FORBIDDEN, "role", self.gate.denial_message(peer, required))
+    }
+}
+
+async fn status(State(api): State<ApiState>) -> Json<StatusView> {
+    Json(latest_status(&*api.handle).await)
+}
+
+/// Returns the current status. If the event loop is stuck, returns the last published one, whose `at` shows its age: an
+/// operator paged for a stuck daemon needs its last known state.
+async fn latest_status(handle: &dyn Handle) -> StatusView {
+    match tokio::time::timeout(STATUS_TIMEOUT, handle.status()).await {
+        Ok(view) => view,
+        Err(_) => StatusView::clone(&handle.watch().borrow()),
+    }
+}
+
+async fn incidents(State(api): State<ApiState>, Query(page): Query<Page>) -> Json<Vec<IncidentView>> {
+    let handle = &api.handle;
+    Json(fetch_paged(page, |page| handle.incidents(page), |incident| incident.id.as_str()).await)
+}
+
+async fn incident(State(api): State<ApiState>, Path(id): Path<String>) -> Result<Json<IncidentView>, ApiError> {
+    let not_found =
+        || ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is no incident `{}`", truncate(&id)));
+    api.handle.incident(&IncidentId::from(id.as_str())).await.map(Json).ok_or_else(not_found)
+}
+
+/// Fetches the requested part of a list page by page, so that years of history cannot block the event loop.
+async fn fetch_paged<T, F: Future<Output = Vec<T>>>(
+    requested: Page,
+    fetch: impl Fn(Page) -> F,
+    id: impl Fn(&T) -> &str,
+) -> Vec<T> {
+    let (mut items, mut before) = (Vec::new(), requested.before);
+    loop {
+        let page_limit = requested.limit.map_or(PAGE_SIZE, |limit| PAGE_SIZE.min(limit.saturating_sub(items.len())));
+        let page = fetch(Page { before, limit: Some(page_limit), open: requested.open }).await;
+        let is_last = page.len() < PAGE_SIZE;
+        items.extend(page);
+        if is_last {
+            return items;
+        }
+        before = items.last().map(|last| id(last).to_owned());
+    }
+}
+
+async fn readiness(State(api): State<ApiState>) -> Json<ReadinessView> {
+    Json(api.handle.readiness().await)
+}
+
+/// Requires the operator role: the check changes nothing, but it calls external systems.
+async fn check_readiness(
+    State(api): State<ApiState>,
+    Extension(caller): Extension<Caller>,
+) -> Result<Json<ReadinessRequested>, ApiError> {
+    api.authorize(&caller, Role::Operator, "look at the readiness of all plans")?;
+    Ok(Json(api.handle.look_at_readiness().await))
+}
+
+async fn report(State(api): State<ApiState>, Path(id): Path<String>) -> Result<Json<Report>, ApiError> {
+    api.handle.report(&IncidentId::from(id.as_str())).await.map(Json).map_err(ApiError::from)
+}
+
+async fn runs(State(api): State<ApiState>, Query(page): Query<Page>) -> Json<Vec<RunView>> {
+    let handle = &api.handle;
+    Json(fetch_paged(page, |page| handle.runs(page), |run| run.id.as_str()).await)
+}
+
+async fn notices(State(api): State<ApiState>) -> Json<Vec<NoticeView>> {
+    Json(api.handle.notices().await)
+}
+
+async fn run(State(api): State<ApiState>, Path(id): Path<String>) -> Result<Json<RunView>, ApiError> {
+    let not_found =
+        || ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is no run `{}`", truncate(&id)));
+    api.handle.run(&RunId::from(id.as_str())).await.map(Json).ok_or_else(not_found)
+}
+
+async fn scorecard(State(api): State<ApiState>, Query(page): Query<Page>) -> Result<Json<Scorecard>, ApiError> {
+    let shutting_down = || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "ending", "the daemon is shutting down");
+    api.handle.scorecard(page).await.map(Json).ok_or_else(shutting_down)
+}
+
+async fn evidence(State(api): State<ApiState>) -> Result<Json<EvidenceView>, ApiError> {
+    let shutting_down = || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "ending", "the daemon is shutting down");
+    api.handle.evidence().await.map(Json).ok_or_else(shutting_down)
+}
+
+#[derive(Deserialize)]
+struct ExplainQuery {
+    scenario: Option<String>,
+}
+
+async fn explain(
+    State(api): State<ApiState>,
+    Query(query): Query<ExplainQuery>,
+) -> Result<Json<Vec<ScenarioView>>, ApiError> {
+    let mut scenarios = latest_status(&*api.handle).await.scenarios;
+    if let Some(name) = query.scenario {
+        let names: Vec<String> = scenarios.iter().map(|scenario| scenario.name.to_string()).collect();
+        scenarios.retain(|scenario| scenario.name.as_str() == name);
+        if scenarios.is_empty() {
+            let message = format!("there is no scenario `{}`; there are: {}", truncate(&name), names.join(", "));
+            return Err(ApiError::new(StatusCode::NOT_FOUND, "not_found", message));
+        }
+    }
+    Ok(Json(scenarios))
+}
+
+async fn watch(State(api): State<ApiState>, Extension(caller): Extension<Caller>) -> Response {
+    let stream = Body::from_stream(status_lines(api, caller));
+    ([(header::CONTENT_TYPE, "application/x-ndjson")], stream).into_response()
+}
+
+/// Streams the status as one line per change. A slow reader skips intermediate states, so nothing queues up. Ends at
+/// shutdown or when the caller loses access.
+fn status_lines(api: ApiState, caller: Caller) -> impl Stream<Item = Result<Bytes, serde_json::Error>> {
+    let mut views = api.handle.watch();
+    views.mark_changed();
+    futures::stream::unfold(Some((views, api, caller)), move |state| async move {
+        let (mut views, api, caller) = state?;
+        let changed = tokio::time::timeout(WATCH_HEARTBEAT, views.changed()).await;
+        if matches!(changed, Ok(Err(_))) || api.identify(&caller).is_none() {
+            return None;
+        }
+        let line = match changed {
+            Ok(_) => encode_line(&views.borrow_and_update()),
+            // Nothing changed, but the times in the status have advanced.
+            Err(_) => encode_line(&latest_status(&*api.handle).await),
+        };
+        let next_state = line.is_ok().then_some((views, api, caller));
+        Some((line, next_state))
+    })
+}
+
+fn encode_line(view: &StatusView) -> Result<Bytes, serde_json::Error> {
+    let mut line = serde_json::to_vec(view)?;
+    line.push(b'\n');
+    Ok(line.into())
+}
+
+async fn command(
+    State(api): State<ApiState>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+) -> Result<Json<Answer>, ApiError> {
+    let body = read_body(request).await?;
+    let command: Command = serde_json::from_slice(&body)
+        .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, "bad_request", format!("not a command: {error}")))?;
+    let name = command_name(&command);
+    // The audit log records the request verbatim.
+    let operation = serde_json::to_string(&command).unwrap_or_else(|_| name.to_owned());
+    let identity = api
+        .authorize(&caller, required_role(&command), &operation)
+        .inspect_err(|_| api.metrics.command(name, "forbidden"))?;
+    if matches!(command, Command::TokenCreate { .. }) && !matches!(caller, Caller::Local(_)) {
+        // Otherwise a stolen token would outlive its revocation.
+        api.metrics.command(name, "forbidden");
+        return Err(api.deny_remote(
+            identity.by,
+            &operation,
+            "tokens are created on the daemon's host, through its socket".into(),
+        ));
+    }
+    execute_command(api.handle, api.metrics, identity, command).await.map(Json).map_err(ApiError::from)
+}
+
+/// Logs and counts a command and passes it to the daemon. This is the only entry point for commands from the socket,
+/// the network and the console.
+///
+/// # Errors
+/// Returns a [`Refusal`] if the daemon rejects the command.
+pub async fn execute_command(
+    handle: Arc<dyn Handle>,
+    metrics: Metrics,
+    Identity { by, role }: Identity,
+    command: Command,
+) -> Result<Answer, Refusal> {
+    let name = command.name();
+    tracing::info!(%by, command = %serde_json::to_string(&command).unwrap_or_default(), "command");
+    // Run on a separate task, so that a disconnecting caller cannot cancel a command halfway.
+    let task = tokio::spawn(async move { handle.command(by, role, command).await });
+    let task_failed = |_| Refusal { code: "internal".into(), message: "the daemon failed on this command".into() };
+    let result = task.await.map_err(task_failed)?;
+    let outcome = match &result {
+        Ok(_) => "done",
+        Err(refusal) if refusal.code == "role" => "forbidden",
+        Err(_) => "refused",
+    };
+    metrics.command(name, outcome);
+    result
+}
+
+async fn tokens(
+    State(api): State<ApiState>,
+    Extension(caller): Extension<Caller>,
+) -> Result<Json<Vec<Token>>, ApiError> {
+    api.authorize(&caller, Role::Operator, "list the tokens")?;
+    Ok(Json(api.handle.tokens()))
+}
+
+async fn stream_events(State(api): State<ApiState>, Extension(caller): Extension<Caller>) -> Response {
+    events::stream(Arc::clone(&api.handle), move || api.identify(&caller).is_some())
+}
+
+async fn read_body(request: Request) -> Result<Bytes, ApiError> {
+    let reading = axum::body::to_bytes(request.into_body(), MAX_BODY_BYTES);
+    match tokio::time::timeout(BODY_TIMEOUT, reading).await {
+        Ok(Ok(bytes)) => Ok(bytes),
+        Ok(Err(_)) => Err(ApiError::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too_large",
+            format!("the body was cut off, or is longer than {MAX_BODY_BYTES} bytes"),
+        )),
+        Err(_) => Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body did not come in time")),
+    }
+}
+
+/// Returns the command's name for metrics, from a fixed set.
+pub fn command_name(command: &Command) -> &'static str {
+    command.name()
+}
+
+/// Truncates caller-supplied text for use in a message.
+fn truncate(text: &str) -> String {
+    text.chars().take(80).collect()
+}
+
+/// A refusal with its HTTP status.
+#[derive(Debug)]
+pub(crate) struct ApiError {
+    status: StatusCode,
+    refusal: Refusal,
+}
+
+impl ApiError {
+    /// Returns the error for a caller whose credentials identify no one.
+    pub(crate) fn unauthenticated() -> Self {
+        let message = "the token or client certificate is missing, expired, revoked, or has no role: see `failoverd token list` \
+                    on the daemon's host";
+        Self::new(StatusCode::UNAUTHORIZED, "unauthorized", message)
+    }
+
+    pub(crate) fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
+        Self { status, refusal: Refusal { code: code.to_owned(), message: message.into() } }
+    }
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        let status = match refusal.code.as_str() {
+            "not_found" => StatusCode::NOT_FOUND,
+            "role" => StatusCode::FORBIDDEN,
+            "internal" => StatusCode::INTERNAL_SERVER_ERROR,
+            "ending" => StatusCode::SERVICE_UNAVAILABLE,
+            // The current state forbids it: a guard, the point of no return, or something already finished.
+            _ => StatusCode::CONFLICT,
+        };
+        Self { status, refusal }
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        (self.status, Json(self.refusal)).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Ids from `1999` down to `1000`, as the daemon gives them.
+    fn fetch(page: Page) -> std::future::Ready<Vec<String>> {
+        let before = page.before.map_or(2000, |before| before.parse().expect("an id"));
+        let ids = (1000..before).rev().map(|id: u32| id.to_string());
+        std::future::ready(ids.take(page.limit.expect("never all at once")).collect())
+    }
+
+    #[tokio::test]
+    async fn list_is_fetched_in_pages() {
+        for (limit, before, first, count) in [
+            (None, None, "1999", 1000),
+            (Some(500), None, "1999", 500),
+            (Some(501), Some("1900"), "1899", 501),
+            (Some(7), None, "1999", 7),
+            (Some(5000), Some("1003"), "1002", 3),
+        ] {
+            let requested = Page { before: before.map(str::to_owned), limit, open: false };
+            let items = fetch_paged(requested, fetch, String::as_str).await;
+            assert_eq!((items[0].as_str(), items.len()), (first, count));
+            assert!(items.is_sorted_by(|previous, next| previous > next), "each once");
+        }
+    }
+}

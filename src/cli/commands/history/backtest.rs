@@ -1,0 +1,192 @@
+//! `failoverd backtest`: replays recorded history through the configured detection settings and variants of them.
+
+use std::io::IsTerminal;
+use std::path::Path;
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+use crate::backtest::history::History;
+use crate::backtest::report::{Advice, Job, Report, run};
+use crate::backtest::sweep::Sweep;
+use crate::backtest::{BacktestError, labels, moment, page, source_csv, source_daemon, source_prometheus};
+use crate::cli::args::{Backtest, Global};
+use crate::cli::commands::setup::check::{load_options, load_or_report};
+use crate::cli::context::now;
+use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::render::Style;
+use crate::cli::render::history::backtest::render_backtest;
+use crate::config::{LoadOptions, Loaded};
+use crate::store::{history_path, read_history};
+use providers::prometheus::client::Server;
+use providers::sdk::clients::{Clients, Failure as ClientFailure};
+use providers::sdk::config::text_file;
+
+impl From<BacktestError> for Failure {
+    fn from(error: BacktestError) -> Self {
+        match error {
+            BacktestError::Given(message) => Self::new(Exit::Usage, "input", message),
+            BacktestError::Failed(message) => Self::new(Exit::Failed, "source", message),
+        }
+    }
+}
+
+/// Runs `failoverd backtest`.
+///
+/// # Errors
+/// Returns a [`Failure`], with exit code 1 if outages are labelled and no variant handles all of them.
+pub async fn backtest(global: &Global, args: &Backtest) -> Result<(), Failure> {
+    // A backtest contacts no target, so neither targets nor secrets are inspected.
+    let options = LoadOptions { further: None, ..load_options(global, false) };
+    let loaded = load_or_report(global, &options)?;
+    let sweep = args.sweep.as_deref().map(|text| Sweep::parse(text, &loaded.file)).transpose()?.unwrap_or_default();
+    let outages = args.outages.as_deref().map(|path| labels::read(path, &loaded.settings)).transpose()?;
+    let mut notes = Vec::new();
+    let history = load_history(args, &loaded, global.json, &mut notes).await?;
+    let variants = sweep.variants(&loaded.file);
+    let bar = progress_bar(global.json, "{spinner} played {pos} of {len} settings, {elapsed}");
+    bar.set_length(u64::try_from(variants.len()).unwrap_or(u64::MAX).saturating_add(1));
+    let job = Job {
+        options: &options,
+        settings: &loaded.settings,
+        history: &history,
+        labels: outages.map(|outages| labels::filter_to_history(outages, &history)),
+        variants,
+        phases: args.phases,
+        notes,
+    };
+    let report = run(job, &|| bar.inc(1))?;
+    bar.finish_and_clear();
+    if let Some(path) = &args.html {
+        std::fs::write(path, page::render(&report, &history)).map_err(|error| {
+            Failure::new(Exit::Failed, "output", format!("{}: the page cannot be written: {error}", path.display()))
+        })?;
+    }
+    if global.json {
+        print_json(&report)?;
+    } else {
+        print(&render_backtest(&report, &Style::detect()))?;
+    }
+    exit_status(&report)
+}
+
+/// Fails if outages were labelled and no variant is recommended.
+fn exit_status(report: &Report) -> Result<(), Failure> {
+    match (&report.advice, &report.outages) {
+        (Advice::None(_), Some(_)) => Err(Failure::silent(Exit::Failed)),
+        _ => Ok(()),
+    }
+}
+
+async fn load_history(
+    args: &Backtest,
+    loaded: &Loaded,
+    quiet: bool,
+    notes: &mut Vec<String>,
+) -> Result<History, Failure> {
+    let time = |text: &Option<String>, flag: &str| {
+        let result = text.as_deref().map(moment).transpose();
+        result.map_err(|message| Failure::usage(format!("{flag}: {message}")))
+    };
+    let window = (time(&args.from, "--from")?, time(&args.to, "--to")?);
+    if let (Some(from), Some(to)) = window
+        && from >= to
+    {
+        return Err(Failure::usage("--from is not before --to"));
+    }
+    if let Some(file) = &args.history {
+        return load_daemon_history(file.as_deref(), loaded, window, notes);
+    }
+    if let Some(path) = &args.csv {
+        return Ok(source_csv::open(path, &loaded.settings, window)?);
+    }
+    let Some(address) = &args.prometheus else {
+        return Err(Failure::usage("say where the history is: --history, --csv FILE or --prometheus URL"));
+    };
+    let from = window.0.ok_or_else(|| Failure::usage("--prometheus needs --from, and takes --to (default: now)"))?;
+    let to = window.1.unwrap_or_else(|| now().0);
+    let queries = source_prometheus::queries(&args.metric, &loaded.settings)?;
+    let usage_error = |failure: ClientFailure| Failure::usage(failure.to_string());
+    let client = Clients::new(&loaded.file.limits).http(args.ca_file.as_deref()).map_err(usage_error)?;
+    let server = Server::new(client, address, read_token(args.token_file.as_deref())?).map_err(usage_error)?;
+    if args.metric.is_empty() {
+        notes.push(
+            "failoverd_probe_health is the verdict after `fall` and `rise`, and not each look: what was short is \
+             not in it. Better: the looks themselves, with --metric or --csv."
+                .into(),
+        );
+    }
+    let bar = progress_bar(quiet, "{spinner} asked {msg} for {pos} of {len} pieces, {elapsed}");
+    bar.set_message(server.host().to_owned());
+    let progress = |done: u64, total: u64| {
+        bar.set_length(total);
+        bar.set_position(done);
+    };
+    let history = source_prometheus::fetch(&server, &queries, (from, to), &progress).await;
+    bar.finish_and_clear();
+    Ok(history?)
+}
+
+/// Loads the history that the daemon recorded.
+fn load_daemon_history(
+    file: Option<&Path>,
+    loaded: &Loaded,
+    window: source_csv::Window,
+    notes: &mut Vec<String>,
+) -> Result<History, Failure> {
+    let default_path = || history_path(&loaded.file.local_state().unwrap_or_default());
+    let path = file.map_or_else(default_path, Path::to_owned);
+    let result = read_history(&path, window.0, window.1);
+    let runs = result.map_err(|error| Failure::new(Exit::Failed, "source", error.to_string()))?;
+    notes.push(
+        "From the daemon's own history: what a probe saw is exact at each instant; how long a single look took is \
+         known within 5 %, and its place within five minutes."
+            .into(),
+    );
+    Ok(source_daemon::expand(&runs, &loaded.settings, window, notes)?)
+}
+
+fn read_token(path: Option<&Path>) -> Result<Option<String>, Failure> {
+    let Some(path) = path else { return Ok(None) };
+    let read_error = |message: String| Failure::usage(format!("--token-file {}: {message}", path.display()));
+    let text = text_file::read(path).map_err(|error| read_error(error.to_string()))?;
+    match text.trim() {
+        "" => Err(read_error("there is nothing in it".into())),
+        token if token.chars().all(|c| c.is_ascii_graphic()) => Ok(Some(token.to_owned())),
+        _ => Err(read_error("there is more than one token in it".into())),
+    }
+}
+
+fn progress_bar(quiet: bool, template: &str) -> ProgressBar {
+    if quiet || !std::io::stderr().is_terminal() {
+        return ProgressBar::hidden();
+    }
+    let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
+    bar.set_style(ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner()));
+    bar.enable_steady_tick(Duration::from_millis(100));
+    bar
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &[u8]) -> Result<Option<String>, String> {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("token");
+        std::fs::write(&path, text).expect("written");
+        read_token(Some(&path)).map_err(|failure| failure.message)
+    }
+
+    #[test]
+    fn token_file_must_hold_one_token() {
+        assert_eq!(read(b"  sesame.x_y-z==\n"), Ok(Some("sesame.x_y-z==".into())));
+        assert_eq!(read_token(None).map_err(|failure| failure.message), Ok(None));
+        assert!(read(b" \n").expect_err("empty").contains("there is nothing in it"));
+        let two = read(b"sesame\nopen").expect_err("two");
+        assert!(two.contains("more than one token") && !two.contains("sesame"), "{two}");
+        assert!(read(&[0xff, 0xfe]).is_err());
+        let missing = read_token(Some(Path::new("/nowhere/token"))).map_err(|failure| failure.message);
+        assert!(missing.expect_err("gone").starts_with("--token-file /nowhere/token: "));
+    }
+}

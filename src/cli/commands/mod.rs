@@ -1,0 +1,5 @@
+//! The implementations of the subcommands.
+
+pub mod history;
+pub mod operate;
+pub mod setup;

@@ -1,0 +1,104 @@
+//! `failoverd readiness`: reports whether each plan could be executed now.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::show::not_found;
+use crate::cli::args::{Global, Readiness as Args};
+use crate::cli::commands::setup::check::{load_options, load_or_report};
+use crate::cli::context::{Context, now};
+use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::render::Style;
+use crate::cli::render::operate::readiness::render_readiness;
+use crate::readiness::{Baseline, Evaluator, PeerCertificates, ReadinessConfig, baseline_path};
+use kernel::model::{PlanReadiness, Readiness};
+use kernel::report::view::ReadinessView;
+
+/// The interval at which the daemon is polled for the result of a check.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Runs `failoverd readiness [PLAN]`.
+///
+/// # Errors
+/// Returns a [`Failure`], with exit code 5 if a plan is not ready, or 6 if one could not be checked completely.
+pub async fn readiness(global: &Global, args: &Args) -> Result<(), Failure> {
+    let view = if args.local {
+        check_locally(global, args).await?
+    } else {
+        let context = Context::new(global)?;
+        if args.now { check_now(&context, args.within.get()).await? } else { context.client.readiness().await? }
+    };
+    let plan_names = view.plans.iter().map(|plan| plan.plan.as_str());
+    let plans: Vec<&PlanReadiness> = match &args.plan {
+        None => view.plans.iter().collect(),
+        Some(_) if view.rounds == 0 => Vec::new(),
+        Some(name) => {
+            let matching = view.plans.iter().find(|plan| plan.plan.as_str() == name);
+            vec![matching.ok_or_else(|| not_found("plan", name, plan_names))?]
+        }
+    };
+    if global.json {
+        print_json(&plans)?;
+    } else if view.rounds == 0 {
+        print("nothing was looked at yet; `failoverd readiness --now` has it done\n")?;
+    } else {
+        print(&render_readiness(&plans, now(), &Style::detect()))?;
+    }
+    let has_verdict = |verdict: &str| plans.iter().any(|plan| plan.verdict.name() == verdict);
+    if has_verdict("not_ready") {
+        Err(Failure::silent(Exit::NotReady))
+    } else if has_verdict("unknown") || view.rounds == 0 {
+        Err(Failure::silent(Exit::Unknown))
+    } else {
+        Ok(())
+    }
+}
+
+/// Makes the daemon run a readiness check and waits for the result.
+async fn check_now(context: &Context, timeout: Duration) -> Result<ReadinessView, Failure> {
+    let deadline = Instant::now() + timeout;
+    let round = context.client.check_readiness().await?.round;
+    loop {
+        let view = context.client.readiness().await?;
+        if view.rounds >= round {
+            return Ok(view);
+        }
+        if Instant::now() >= deadline {
+            let reason = "the daemon has not looked at everything in time; it looks at nothing while a run is active \
+                       (`failoverd status`), and --within gives it more time";
+            return Err(Failure::new(Exit::Unknown, "timeout", reason));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Checks readiness locally with the caller's permissions. Checks that depend on the daemon's probes are skipped.
+async fn check_locally(global: &Global, args: &Args) -> Result<ReadinessView, Failure> {
+    let loaded = load_or_report(global, &load_options(global, true))?;
+    let subject = ReadinessConfig::from_config(&loaded);
+    let evaluator = Evaluator::new(Arc::new(loaded.file.clients()), PeerCertificates::default());
+    let state = loaded.file.local_state().map(|path| baseline_path(&path));
+    // A caller who cannot read the stored state sees no diff.
+    let stored = state.and_then(|path| Baseline::read(&path).ok()).unwrap_or_default();
+    let mut view = ReadinessView { rounds: 1, ..ReadinessView::default() };
+    for plan in &subject.plans {
+        if args.plan.as_ref().is_none_or(|name| plan.name.as_str() == name) {
+            let last_good = stored.good.get(&plan.name);
+            view.plans.push(evaluator.evaluate(&subject, plan, now(), None, &BTreeMap::new(), last_good).await);
+        }
+    }
+    if let (Some(name), true) = (&args.plan, view.plans.is_empty()) {
+        return Err(not_found("plan", name, subject.plans.iter().map(|plan| plan.name.as_str())));
+    }
+    Ok(view)
+}
+
+/// Returns the display label of a verdict.
+pub(crate) fn verdict_label(verdict: &Readiness) -> &'static str {
+    match verdict {
+        Readiness::Ready => "ready",
+        Readiness::NotReady { .. } => "NOT READY",
+        Readiness::Unknown { .. } => "unknown",
+    }
+}

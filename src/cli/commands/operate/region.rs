@@ -1,0 +1,389 @@
+//! The subcommands that act on all services of a region at once. Each service keeps its own guards, run and approval.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::show::not_found;
+use crate::api::ClientError;
+use crate::cli::args::{Approve, DrillArgs, Failback, Failover, Global};
+use crate::cli::args_region::RegionArgs;
+use crate::cli::commands::setup::check::{load_options, load_or_report};
+use crate::cli::context::{Context, confirm, now};
+use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::render::style::{Tone, render_table, sanitize};
+use crate::cli::render::time::{format_span, timestamp};
+use kernel::model::{RunId, RunKind, RunResult, ServiceName};
+use kernel::plan::home_region;
+use kernel::report::view::{IncidentView, ScenarioView, StatusView, StepStateView};
+use kernel::{Answer, Command};
+
+/// Up to this many services are approved and reported individually. More are sent in batches.
+const MAX_UNBATCHED: usize = 50;
+/// Maximum number of approvals in one request.
+const BATCH_SIZE: usize = 500;
+
+/// The interval at which runs are polled while other services wait for them.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A command for one service of the region.
+type ServiceCommand<'a> = (&'a ScenarioView, Command);
+
+impl Context {
+    /// Approves or denies every open approval request of the region.
+    pub(crate) async fn respond_for_region(
+        &self,
+        scope: &RegionArgs,
+        approve: Option<&Approve>,
+    ) -> Result<(), Failure> {
+        let view = self.client.status().await?;
+        let candidates = region_scenarios(&view, scope)?;
+        let incidents = self.client.open_incidents().await?;
+        let pending = |scenario: &&ScenarioView| -> Option<IncidentView> {
+            let incident = incidents.iter().find(|entry| entry.scenario == scenario.name && entry.approval.is_some());
+            incident.cloned()
+        };
+        let pending: Vec<(&ScenarioView, IncidentView)> =
+            candidates.iter().filter_map(|scenario| Some((*scenario, pending(scenario)?))).collect();
+        if pending.is_empty() {
+            let region = scope.region.as_deref().unwrap_or_default();
+            return Err(Failure::new(Exit::Failed, "not_found", format!("nothing of {region} waits for approval now")));
+        }
+        let shown: Vec<&ScenarioView> = pending.iter().map(|(scenario, _)| *scenario).collect();
+        eprint!("{}", self.format_impact_table(&shown));
+        if approve.is_some_and(|args| !args.yes) {
+            confirm(&format!("Fail over {} now?", format_service_count(pending.len())))?;
+        }
+        // The response is bound to what was shown. A service that fails meanwhile, or whose plan changes, needs a new
+        // one.
+        if pending.len() > MAX_UNBATCHED && !self.json && approve.is_none_or(|args| args.allow_data_loss.is_none()) {
+            let requests = pending
+                .into_iter()
+                .filter_map(|(_, entry)| entry.approval.map(|approval| (entry.id, approval.plan_hash, approval.epoch)));
+            let batch = |chunk: &[_]| {
+                (
+                    format_service_count(chunk.len()),
+                    Command::AnswerMany { approve: approve.is_some(), questions: chunk.to_vec() },
+                )
+            };
+            let commands: Vec<_> = requests.collect::<Vec<_>>().chunks(BATCH_SIZE).map(batch).collect();
+            return self.send_all(&commands).await.map(drop);
+        }
+        let to_command = |(scenario, incident): (&'_ ScenarioView, IncidentView)| -> (String, Command) {
+            let approval = incident.approval.as_ref();
+            let command = match approve {
+                Some(args) => Command::Approve {
+                    plan_hash: approval.map(|approval| approval.plan_hash.clone()),
+                    epoch: approval.map(|approval| approval.epoch),
+                    allow_data_loss: args.allow_data_loss,
+                    incident: incident.id,
+                },
+                None => Command::Deny { incident: incident.id },
+            };
+            (scenario.name.to_string(), command)
+        };
+        let commands: Vec<(String, Command)> = pending.into_iter().map(to_command).collect();
+        self.send_all(&commands).await.map(drop)
+    }
+
+    /// Runs `failoverd failover --region`.
+    pub(crate) async fn failover_region(&self, args: &Failover) -> Result<(), Failure> {
+        let view = self.client.status().await?;
+        let is_at_home = |scenario: &&ScenarioView| view.moved.iter().all(|moved| moved.scenario != scenario.name);
+        let selected: Vec<&ScenarioView> = most_severe_per_service(region_scenarios(&view, &args.of)?)
+            .into_iter()
+            .filter(|scenario| is_at_home(scenario))
+            .collect();
+        eprint!("{}", self.format_impact_table(&selected));
+        let kind = if args.graceful { RunKind::Graceful } else { RunKind::Ungraceful };
+        if !args.yes {
+            confirm(&format!("Fail over {} now ({kind})?", format_service_count(selected.len())))?;
+        }
+        self.lead_without_cluster(args).await?;
+        let commands = selected.into_iter().filter_map(|scenario| {
+            let command = match &scenario.plan {
+                Some(plan) if args.graceful => Command::Execute {
+                    plan: plan.clone(),
+                    parameters: Default::default(),
+                    kind,
+                    allow_data_loss: args.allow_data_loss,
+                    incident: None,
+                    anyway: false,
+                },
+                Some(_) => Command::Failover { scenario: scenario.name.clone(), allow_data_loss: args.allow_data_loss },
+                None => return None,
+            };
+            Some((scenario, command))
+        });
+        self.send_in_waves(&commands.collect::<Vec<_>>()).await
+    }
+
+    /// Runs `failoverd failback --region` for the services that failed over from the region.
+    pub(crate) async fn failback_region(&self, args: &Failback) -> Result<(), Failure> {
+        let view = self.client.status().await?;
+        let is_away =
+            |scenario: &&ScenarioView| view.moved.iter().any(|moved| moved.scenario == scenario.name && moved.failback);
+        let selected: Vec<&ScenarioView> = region_scenarios(&view, &args.of)?.into_iter().filter(is_away).collect();
+        if selected.is_empty() {
+            let message = "no service of it was failed over that has a `failback` plan";
+            return Err(Failure::new(Exit::Failed, "not_found", message));
+        }
+        if !args.yes {
+            let names: Vec<String> = selected.iter().map(|scenario| sanitize(scenario.name.as_str())).collect();
+            let discard = if args.discard { ", and give up what only the old primaries have" } else { "" };
+            confirm(&format!("Bring back {}{discard}?", names.join(", ")))?;
+        }
+        let commands = selected
+            .into_iter()
+            .map(|scenario| (scenario, Command::Failback { scenario: scenario.name.clone(), discard: args.discard }));
+        self.send_in_waves(&commands.collect::<Vec<_>>()).await
+    }
+
+    /// Runs `failoverd drill --region`. The drills run in sequence, because only one can be active.
+    pub(crate) async fn drill_region(&self, args: &DrillArgs) -> Result<(), Failure> {
+        let view = self.client.status().await?;
+        let evidence = self.client.evidence().await?;
+        let mut plans: Vec<_> =
+            region_scenarios(&view, &args.of)?.into_iter().filter_map(|entry| entry.plan.clone()).collect();
+        plans.dedup();
+        plans.retain(|plan| evidence.drills.iter().any(|drill| drill.plan == *plan));
+        if plans.is_empty() {
+            return Err(Failure::new(Exit::Failed, "not_found", "no plan of its services has a drill"));
+        }
+        if !args.yes {
+            let names: Vec<&str> = plans.iter().map(|plan| plan.as_str()).collect();
+            confirm(&format!("Rehearse {}, one after the other?", names.join(", ")))?;
+        }
+        for plan in plans {
+            let target = args.target.as_deref().map(Into::into);
+            let response = self.send_command(Command::Drill { plan, target }).await?;
+            self.wait_for_runs(&response.run.into_iter().collect::<Vec<_>>()).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends each command once the services that it depends on have recovered.
+    async fn send_in_waves(&self, planned: &[ServiceCommand<'_>]) -> Result<(), Failure> {
+        let waves = dependency_waves(planned);
+        for (index, wave) in waves.iter().enumerate() {
+            if waves.len() > 1 && !self.json {
+                eprintln!("wave {} of {}:", index + 1, waves.len());
+            }
+            let commands: Vec<(String, Command)> =
+                wave.iter().map(|(scenario, command)| (scenario.name.to_string(), command.clone())).collect();
+            let runs = self.send_all(&commands).await?;
+            if index + 1 < waves.len() {
+                self.wait_for_runs(&runs).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the commands and prints the responses. Fails if any command was rejected.
+    async fn send_all(&self, commands: &[(String, Command)]) -> Result<Vec<RunId>, Failure> {
+        let (mut runs, mut rejected, mut results) = (Vec::new(), 0, Vec::new());
+        for (scenario, command) in commands {
+            let response: Result<Answer, ClientError> = self.client.command(command).await;
+            let line: Value = match response {
+                Ok(response) => {
+                    runs.extend(response.run.clone());
+                    json!({ "scenario": scenario, "text": response.text, "run": response.run })
+                }
+                Err(ClientError::Refused(refusal)) => {
+                    rejected += 1;
+                    json!({ "scenario": scenario, "code": refusal.code, "message": refusal.message })
+                }
+                Err(error) => return Err(error.into()),
+            };
+            if !self.json {
+                let text = line["text"].as_str().map(str::to_owned);
+                let text = text.unwrap_or_else(|| format!("REFUSED: {}", line["message"].as_str().unwrap_or_default()));
+                print(&format!("{}: {}\n", sanitize(scenario), kernel::model::text::escape_lines(&text)))?;
+            }
+            results.push(line);
+        }
+        if self.json {
+            print_json(&results)?;
+        }
+        if rejected == 0 { Ok(runs) } else { Err(Failure::silent(Exit::Failed)) }
+    }
+
+    /// Waits for the runs to finish. Fails as soon as one is aborted or needs an operator.
+    async fn wait_for_runs(&self, runs: &[RunId]) -> Result<(), Failure> {
+        for id in runs {
+            loop {
+                let run = self.client.run(id).await?;
+                let stopped = run.steps.iter().find(|step| step.state == StepStateView::Parked);
+                match (run.result, stopped) {
+                    (Some(RunResult::Done), _) => break,
+                    (Some(result), _) => {
+                        let message = format!("run {id} was {result}: what comes after it was not begun");
+                        return Err(Failure::new(Exit::Failed, "stopped", message));
+                    }
+                    (None, Some(step)) => {
+                        let message = format!(
+                            "step {} of run {id} waits for a person ({}): what comes after it was not begun. Give the \
+                             same command again once it is done",
+                            step.name,
+                            sanitize(&step.detail)
+                        );
+                        return Err(Failure::new(Exit::Failed, "stopped", message));
+                    }
+                    (None, None) => tokio::time::sleep(POLL_INTERVAL).await,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Formats the services that would fail over, one per line.
+    fn format_impact_table(&self, scenarios: &[&ScenarioView]) -> String {
+        let mut table = self.style.table(&["SCENARIO", "SEV", "DOWN SINCE", "PLAN", "TAKES", "RTO ENDS", "LOSS / RPO"]);
+        for scenario in scenarios {
+            let time = |at: Option<kernel::model::WallTime>| at.map_or("-".to_owned(), |at| timestamp(now(), at));
+            let loss = match (scenario.predicted_loss, scenario.rpo) {
+                (_, None) => "-".to_owned(),
+                (None, Some(rpo)) => format!("UNKNOWN / {}", format_span(rpo.get())),
+                (Some(loss), Some(rpo)) => format!("{} / {}", format_span(loss.get()), format_span(rpo.get())),
+            };
+            let plan = scenario.plan.as_ref().map_or("none", |plan| plan.as_str());
+            table.add_row([
+                self.style.cell(Tone::Head, scenario.name.as_str()),
+                self.style.cell(Tone::Plain, scenario.severity.to_string()),
+                self.style.cell(Tone::Plain, time(scenario.outage_start)),
+                self.style.cell(Tone::Plain, plan),
+                self.style.cell(Tone::Plain, format_span(scenario.budget.get())),
+                self.style.cell(Tone::Plain, time(scenario.deadline)),
+                self.style.cell(Tone::Plain, loss),
+            ]);
+        }
+        render_table(&table)
+    }
+}
+
+/// Runs `failoverd plan --region`: a dry run of each plan of the region.
+///
+/// # Errors
+/// Returns a [`Failure`], with exit code 1 if a step of any plan would block a run.
+pub async fn plan(global: &Global, scope: &RegionArgs, timeout: Duration) -> Result<(), Failure> {
+    let loaded = load_or_report(global, &load_options(global, true))?;
+    let settings = &loaded.settings;
+    let region_name = scope.region.as_deref().unwrap_or_default();
+    let is_included = |service: &ServiceName| scope.except.iter().all(|except| except != service.as_str());
+    let in_region = settings.scenarios.iter().filter(|scenario| {
+        home_region(settings, scenario).is_some_and(|region| region.as_str() == region_name)
+            && is_included(&scenario.service)
+    });
+    let plans: BTreeSet<&str> =
+        in_region.filter_map(|scenario| scenario.plan.as_ref()).map(|plan| plan.as_str()).collect();
+    if plans.is_empty() {
+        let regions: BTreeSet<String> = settings
+            .scenarios
+            .iter()
+            .filter_map(|scenario| home_region(settings, scenario))
+            .map(|region| region.to_string())
+            .collect();
+        return Err(not_found("region with a plan", region_name, regions.iter().map(String::as_str)));
+    }
+    let mut worst = Ok(());
+    for plan in plans {
+        worst = worst.and(crate::cli::commands::setup::dry_run::plan(global, Some(plan), timeout, &[]).await);
+    }
+    worst
+}
+
+/// Returns the scenarios of a region, without the excluded services.
+fn region_scenarios<'a>(view: &'a StatusView, scope: &RegionArgs) -> Result<Vec<&'a ScenarioView>, Failure> {
+    let region_name = scope.region.as_deref().unwrap_or_default();
+    let region = |scenario: &'a ScenarioView| scenario.region.as_ref().map(|region| region.as_str());
+    let in_region: Vec<&ScenarioView> =
+        view.scenarios.iter().filter(|scenario| region(scenario) == Some(region_name)).collect();
+    if in_region.is_empty() {
+        let candidates: BTreeSet<&str> = view.scenarios.iter().filter_map(region).collect();
+        return Err(not_found("region", region_name, candidates.into_iter()));
+    }
+    let service = |scenario: &'a ScenarioView| scenario.service.as_ref().map(|service| service.as_str());
+    if let Some(except) =
+        scope.except.iter().find(|except| in_region.iter().all(|entry| service(entry) != Some(except.as_str())))
+    {
+        let candidates: BTreeSet<&str> = in_region.iter().copied().filter_map(service).collect();
+        return Err(not_found("service there", except, candidates.into_iter()));
+    }
+    let is_excluded =
+        |entry: &'a ScenarioView| scope.except.iter().any(|except| service(entry) == Some(except.as_str()));
+    Ok(in_region.into_iter().filter(|entry| !is_excluded(entry)).collect())
+}
+
+/// Returns each service's most severe scenario that has a plan.
+fn most_severe_per_service(scenarios: Vec<&ScenarioView>) -> Vec<&ScenarioView> {
+    let mut seen = BTreeSet::new();
+    scenarios.into_iter().filter(|entry| entry.plan.is_some() && seen.insert(entry.service.clone())).collect()
+}
+
+/// Groups the commands into waves in dependency order. Cycles, which validation rejects, go into the last wave.
+fn dependency_waves<'a, 'b>(planned: &'b [ServiceCommand<'a>]) -> Vec<Vec<&'b ServiceCommand<'a>>> {
+    let mut remaining: Vec<&ServiceCommand<'a>> = planned.iter().collect();
+    let mut waves = Vec::new();
+    while !remaining.is_empty() {
+        let waiting: BTreeSet<Option<ServiceName>> = remaining.iter().map(|(entry, _)| entry.service.clone()).collect();
+        let is_ready = |(entry, _): &&ServiceCommand<'_>| {
+            entry.after.iter().all(|dependency| !waiting.contains(&Some(dependency.clone())))
+        };
+        let (ready, blocked): (Vec<_>, Vec<_>) = remaining.into_iter().partition(is_ready);
+        if ready.is_empty() {
+            waves.push(blocked);
+            break;
+        }
+        waves.push(ready);
+        remaining = blocked;
+    }
+    waves
+}
+
+fn format_service_count(count: usize) -> String {
+    if count == 1 { "1 service".to_owned() } else { format!("{count} services") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::sample::outage;
+
+    fn view(services: &[(&str, &str, &[&str])]) -> StatusView {
+        let mut view = outage();
+        let scenario = view.scenarios.remove(0);
+        view.scenarios = services
+            .iter()
+            .map(|(service, region, after)| ScenarioView {
+                name: format!("{service}-outage").as_str().into(),
+                service: Some((*service).into()),
+                region: Some((*region).into()),
+                after: after.iter().map(|name| (*name).into()).collect(),
+                ..scenario.clone()
+            })
+            .collect();
+        view
+    }
+
+    #[test]
+    fn region_excludes_services_and_orders_by_dependency() {
+        let view =
+            view(&[("shop", "east", &["auth"]), ("auth", "east", &["db"]), ("db", "east", &[]), ("far", "west", &[])]);
+        let scope = |region: &str, except: &[&str]| RegionArgs {
+            region: Some(region.into()),
+            except: except.iter().map(|name| (*name).into()).collect(),
+        };
+        let selected = region_scenarios(&view, &scope("east", &["db"])).expect("there is one");
+        let planned: Vec<ServiceCommand<'_>> =
+            selected.into_iter().map(|scenario| (scenario, Command::Pause)).collect();
+        let names: Vec<Vec<&str>> = dependency_waves(&planned)
+            .iter()
+            .map(|wave| wave.iter().map(|(entry, _)| entry.name.as_str()).collect())
+            .collect();
+        assert_eq!(names, [["auth-outage"], ["shop-outage"]], "db is left out, and nobody waits for it");
+        let error = region_scenarios(&view, &scope("north", &[])).expect_err("there is none");
+        assert!(error.message.contains("north") && error.message.contains("east"), "{}", error.message);
+        assert!(region_scenarios(&view, &scope("east", &["far"])).expect_err("elsewhere").message.contains("auth"));
+    }
+}

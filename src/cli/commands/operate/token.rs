@@ -1,0 +1,94 @@
+//! `failoverd token`. The secret is generated here, and only its hash is sent to the daemon.
+
+use clap::{Subcommand, ValueEnum};
+
+use crate::api::auth::caller::{TOKEN_PREFIX, token_hash};
+use crate::cli::context::Context;
+use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::render::style::{Tone, render_table};
+use crate::cli::render::time::absolute;
+use crate::vantage::wire::random_id;
+use kernel::Command;
+use kernel::model::HumanDuration;
+use kernel::model::access::Role;
+
+/// What to do with tokens.
+#[derive(Clone, Debug, Subcommand)]
+pub enum TokenCommand {
+    /// Create a token and print it, once. It acts as you, with at most its own role
+    Create {
+        /// Name of the token [default: its role and a random suffix]
+        name: Option<String>,
+        /// What the token may do
+        #[arg(long, value_enum, default_value = "viewer")]
+        role: RoleArg,
+        /// How long the token is valid
+        #[arg(long, value_name = "DURATION", default_value = "90d")]
+        expires: HumanDuration,
+    },
+    /// List the tokens that are valid
+    List,
+    /// Revoke a token, at once
+    Revoke {
+        /// Name of the token
+        name: String,
+    },
+}
+
+/// A role on the command line.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum RoleArg {
+    /// Read
+    Viewer,
+    /// Also acknowledge, pause, retry and abort
+    Operator,
+    /// Also approve and fail over
+    Approver,
+}
+
+impl Context {
+    pub(crate) async fn token(&self, subcommand: &TokenCommand) -> Result<(), Failure> {
+        match subcommand {
+            TokenCommand::Create { name, role, expires } => self.create_token(name.clone(), *role, *expires).await,
+            TokenCommand::Revoke { name } => {
+                self.send_command(Command::TokenRevoke { name: name.clone() }).await.map(drop)
+            }
+            TokenCommand::List => self.list_tokens().await,
+        }
+    }
+
+    async fn create_token(&self, name: Option<String>, role: RoleArg, expires: HumanDuration) -> Result<(), Failure> {
+        let role = match role {
+            RoleArg::Viewer => Role::Viewer,
+            RoleArg::Operator => Role::Operator,
+            RoleArg::Approver => Role::Approver,
+        };
+        let half =
+            || random_id().ok_or_else(|| Failure::new(Exit::Failed, "random", "the system gives no random numbers"));
+        let secret = format!("{TOKEN_PREFIX}{}{}", half()?, half()?);
+        let hash = token_hash(&secret);
+        let name = name.unwrap_or_else(|| format!("{role}-{hash:.8}"));
+        let response = self.client.command(&Command::TokenCreate { name: name.clone(), role, expires, hash }).await?;
+        if self.json {
+            return print_json(&serde_json::json!({ "name": name, "role": role, "token": secret }));
+        }
+        eprintln!("{}. It is not shown again.", response.text);
+        print(&format!("{secret}\n"))
+    }
+
+    async fn list_tokens(&self) -> Result<(), Failure> {
+        let tokens = self.client.tokens().await?;
+        if self.json {
+            return print_json(&tokens);
+        }
+        if tokens.is_empty() {
+            return print("There is no token. `failoverd token create` makes one.\n");
+        }
+        let mut table = self.style.table(&["TOKEN", "ROLE", "OWNER", "EXPIRES"]);
+        for token in tokens {
+            let cells = [token.name, token.role.to_string(), token.owner, absolute(token.expires)];
+            table.add_row(cells.map(|cell| self.style.cell(Tone::Plain, cell)));
+        }
+        print(&render_table(&table))
+    }
+}

@@ -1,0 +1,344 @@
+//! `failoverd watch`: a live display on a terminal, or one line per change elsewhere.
+
+use std::io::IsTerminal;
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+use crate::api::ClientError;
+use crate::cli::context::{Context, now};
+use crate::cli::exit::{Exit, Failure, print};
+use crate::cli::render::Style;
+use crate::cli::render::operate::changes::{render_changes, render_run_changes};
+use crate::cli::render::operate::run::render_run;
+use crate::cli::render::operate::status::render_status;
+use crate::cli::render::style::Tone;
+use crate::cli::render::time::whole_seconds;
+use kernel::model::{Epoch, RunId, RunResult};
+use kernel::report::view::{RunView, StatusView};
+
+/// Maximum time to wait for a restarting daemon.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The condition that ends watching.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Until {
+    /// Watch until interrupted.
+    Stopped,
+    /// Watch until the active run finishes or, if there is none, until the next one does.
+    NextRunEnds,
+    /// Watch until this run finishes.
+    Ends(RunId),
+}
+
+impl Until {
+    /// Returns the condition for the run that a command started, or for the next run if it has not started yet.
+    pub fn after(run: Option<RunId>) -> Self {
+        run.map_or(Self::NextRunEnds, Self::Ends)
+    }
+}
+
+impl Context {
+    /// Follows the daemon's status until `until` is met.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] if the daemon cannot be reached, or with exit code 1 if the run was aborted.
+    pub async fn watch(&self, until: Until) -> Result<(), Failure> {
+        let mut screen = Screen::new(self.json, self.style);
+        let mut wait = RunWait::new(until);
+        let mut disconnected_since: Option<Instant> = None;
+        let run = loop {
+            match self.follow(&mut screen, &mut wait, &mut disconnected_since).await {
+                Ok(run) => break run,
+                Err(FollowError::Fatal(failure)) => return Err(failure),
+                Err(FollowError::Lost(error)) => {
+                    // Do not retry if the daemon was never reachable, or if a program is reading the output.
+                    if !screen.has_drawn() || self.json {
+                        return Err(error.into());
+                    }
+                    let since = *disconnected_since.get_or_insert_with(Instant::now);
+                    if since.elapsed() > RECONNECT_TIMEOUT {
+                        return Err(error.into());
+                    }
+                    screen.show_disconnected(since.elapsed())?;
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+            }
+        };
+        screen.finish();
+        self.report_result(&run).await
+    }
+
+    /// Follows one connection, and returns the awaited run once it has finished.
+    async fn follow(
+        &self,
+        screen: &mut Screen,
+        wait: &mut RunWait,
+        disconnected_since: &mut Option<Instant>,
+    ) -> Result<RunView, FollowError> {
+        let mut views = Box::pin(self.client.watch().await?);
+        let mut redraw = tokio::time::interval(Duration::from_secs(1));
+        loop {
+            tokio::select! {
+                view = views.next() => {
+                    let view = view.unwrap_or_else(|| Err(self.stream_ended_error()))?;
+                    *disconnected_since = None;
+                    self.show_finished_runs(screen, &view).await?;
+                    let progress = wait.observe(&view);
+                    if !screen.has_drawn() && wait.until == Until::NextRunEnds {
+                        screen.note("no run is active; waiting for the next one").map_err(FollowError::Fatal)?;
+                    }
+                    screen.show(view).map_err(FollowError::Fatal)?;
+                    match progress {
+                        RunProgress::Pending => {}
+                        RunProgress::Finished(run) => return Ok(self.client.run(&run).await?),
+                        RunProgress::FinishedUnseen => return self.fetch_newest_run().await,
+                    }
+                }
+                _ = redraw.tick() => screen.tick().map_err(FollowError::Fatal)?,
+            }
+        }
+    }
+
+    /// Fetches each run that has left the status view and prints its last changes, which would otherwise never be
+    /// shown.
+    async fn show_finished_runs(&self, screen: &Screen, view: &StatusView) -> Result<(), FollowError> {
+        let before = screen.previous_view().map_or(&[][..], StatusView::active_runs);
+        let is_gone = |before: &&RunView| view.active_runs().iter().all(|run| run.id != before.id);
+        for before in before.iter().filter(is_gone) {
+            let after = self.client.run(&before.id).await?;
+            for line in render_run_changes(before, &after, view.at) {
+                print(&format!("{line}\n")).map_err(FollowError::Fatal)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches the newest run, which started and finished between two views.
+    async fn fetch_newest_run(&self) -> Result<RunView, FollowError> {
+        let newest = self.client.newest_runs(1).await?.into_iter().next();
+        newest.ok_or_else(|| FollowError::Fatal(Failure::new(Exit::Failed, "not_found", "the run is gone")))
+    }
+
+    fn stream_ended_error(&self) -> ClientError {
+        ClientError::Broken { socket: self.client.socket().into(), why: "it has stopped".into() }
+    }
+
+    /// Prints a finished run and converts its result into an exit code.
+    async fn report_result(&self, run: &RunView) -> Result<(), Failure> {
+        if !self.json {
+            print(&format!("\n{}", render_run(run, now(), &self.style)))?;
+        }
+        match run.result {
+            Some(RunResult::Done) | None => Ok(()),
+            Some(RunResult::Aborted) => {
+                Err(Failure::new(Exit::Failed, "aborted", format!("run {} was aborted", run.id)))
+            }
+        }
+    }
+}
+
+/// Detects the end of the awaited run from successive status views.
+struct RunWait {
+    until: Until,
+    /// The epoch of the first view. Each run takes a new epoch, which reveals a run that started and finished between
+    /// two views.
+    epoch: Option<Epoch>,
+}
+
+/// The state of the awaited run according to a view.
+#[derive(Debug, PartialEq, Eq)]
+enum RunProgress {
+    /// The run has not finished.
+    Pending,
+    /// This run has finished.
+    Finished(RunId),
+    /// The newest run finished without appearing in any view.
+    FinishedUnseen,
+}
+
+impl RunWait {
+    fn new(until: Until) -> Self {
+        Self { until, epoch: None }
+    }
+
+    fn observe(&mut self, view: &StatusView) -> RunProgress {
+        let active = view.run.as_ref().map(|run| &run.id);
+        let first = *self.epoch.get_or_insert(view.epoch);
+        match (&self.until, active) {
+            (Until::Ends(run), _) if view.active_runs().iter().all(|candidate| candidate.id != *run) => {
+                RunProgress::Finished(run.clone())
+            }
+            (Until::NextRunEnds, Some(active)) => {
+                self.until = Until::Ends(active.clone());
+                RunProgress::Pending
+            }
+            (Until::NextRunEnds, None) if view.epoch > first => RunProgress::FinishedUnseen,
+            (Until::Stopped | Until::NextRunEnds | Until::Ends(_), _) => RunProgress::Pending,
+        }
+    }
+}
+
+/// The reason that following a connection stopped.
+enum FollowError {
+    /// The connection was lost and may come back.
+    Lost(ClientError),
+    /// An error that a retry cannot fix.
+    Fatal(Failure),
+}
+
+impl From<ClientError> for FollowError {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::NotRunning { .. } | ClientError::Broken { .. } => Self::Lost(error),
+            ClientError::Permission { .. } | ClientError::Refused(_) | ClientError::Answer { .. } => {
+                Self::Fatal(error.into())
+            }
+        }
+    }
+}
+
+/// The output of `watch`.
+struct Screen {
+    style: Style,
+    mode: OutputMode,
+    last: Option<StatusView>,
+}
+
+enum OutputMode {
+    /// Redrawn in place.
+    Terminal(ProgressBar),
+    /// One line per change. The flag is true once a lost connection has been reported.
+    Lines(bool),
+    /// One JSON view per line.
+    Json,
+}
+
+impl Screen {
+    fn new(json: bool, style: Style) -> Self {
+        let mode = if json {
+            OutputMode::Json
+        } else if std::io::stdout().is_terminal() {
+            let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout_with_hz(10));
+            bar.set_style(ProgressStyle::with_template("{msg}").unwrap_or_else(|_| ProgressStyle::default_spinner()));
+            OutputMode::Terminal(bar)
+        } else {
+            OutputMode::Lines(false)
+        };
+        Self { style, mode, last: None }
+    }
+
+    fn has_drawn(&self) -> bool {
+        self.last.is_some()
+    }
+
+    /// Returns the previous view, in line mode only.
+    fn previous_view(&self) -> Option<&StatusView> {
+        self.last.as_ref().filter(|_| matches!(self.mode, OutputMode::Lines(_)))
+    }
+
+    /// Prints a line, in line mode only.
+    fn note(&self, text: &str) -> Result<(), Failure> {
+        if matches!(self.mode, OutputMode::Lines(_)) { print(&format!("{text}\n")) } else { Ok(()) }
+    }
+
+    fn show(&mut self, view: StatusView) -> Result<(), Failure> {
+        match &mut self.mode {
+            OutputMode::Terminal(_) => {
+                self.last = Some(view);
+                return self.tick();
+            }
+            OutputMode::Lines(reported) => {
+                *reported = false;
+                for line in render_changes(self.last.as_ref(), &view) {
+                    print(&format!("{line}\n"))?;
+                }
+            }
+            OutputMode::Json if self.last.as_ref() == Some(&view) => {}
+            OutputMode::Json => {
+                let line = serde_json::to_string(&view).unwrap_or_default();
+                print(&format!("{line}\n"))?;
+            }
+        }
+        self.last = Some(view);
+        Ok(())
+    }
+
+    /// Redraws the display, so that countdowns advance between views.
+    fn tick(&mut self) -> Result<(), Failure> {
+        if let (OutputMode::Terminal(bar), Some(view)) = (&self.mode, &self.last) {
+            // Detect the width again, because the terminal may have been resized.
+            self.style.width = Style::detect().width;
+            bar.set_message(fit_to_terminal(&render_status(view, now(), &self.style)));
+            bar.tick();
+        }
+        Ok(())
+    }
+
+    fn show_disconnected(&mut self, since: Duration) -> Result<(), Failure> {
+        match &mut self.mode {
+            OutputMode::Terminal(bar) => {
+                let frame = self.last.as_ref().map_or(String::new(), |view| render_status(view, now(), &self.style));
+                let text = format!("! the daemon does not answer for {}; trying again", whole_seconds(since));
+                bar.set_message(fit_to_terminal(&format!("{frame}{}", self.style.paint(Tone::Bad, &text))));
+                bar.tick();
+                Ok(())
+            }
+            OutputMode::Lines(reported) if !*reported => {
+                *reported = true;
+                print("the daemon does not answer; trying again\n")
+            }
+            OutputMode::Lines(_) | OutputMode::Json => Ok(()),
+        }
+    }
+
+    fn finish(&self) {
+        if let OutputMode::Terminal(bar) = &self.mode {
+            bar.abandon();
+        }
+    }
+}
+
+/// Returns the end of a frame that is taller than the terminal, because the run and the approval request are shown
+/// last.
+fn fit_to_terminal(frame: &str) -> String {
+    let rows = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| usize::from(size.ws_row));
+    let lines: Vec<&str> = frame.trim_end().lines().collect();
+    lines[lines.len().saturating_sub(if rows > 1 { rows - 1 } else { 23 })..].join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::sample::{failing_over, outage};
+
+    fn run_id() -> RunId {
+        failing_over().run.expect("a run").id
+    }
+
+    #[test]
+    fn waits_for_next_run_if_none_is_active() {
+        let mut wait = RunWait::new(Until::NextRunEnds);
+        assert_eq!(wait.observe(&outage()), RunProgress::Pending);
+        assert_eq!(wait.observe(&failing_over()), RunProgress::Pending);
+        assert_eq!(wait.observe(&outage()), RunProgress::Finished(run_id()));
+    }
+
+    #[test]
+    fn unseen_run_is_detected_by_epoch() {
+        let mut wait = RunWait::new(Until::NextRunEnds);
+        let mut view = outage();
+        assert_eq!(wait.observe(&view), RunProgress::Pending);
+        view.epoch = view.epoch.next();
+        assert_eq!(wait.observe(&view), RunProgress::FinishedUnseen);
+    }
+
+    #[test]
+    fn awaited_run_may_have_finished_already() {
+        assert_eq!(RunWait::new(Until::after(Some(run_id()))).observe(&outage()), RunProgress::Finished(run_id()));
+        assert_eq!(RunWait::new(Until::after(Some(run_id()))).observe(&failing_over()), RunProgress::Pending);
+        assert_eq!(RunWait::new(Until::after(None)).observe(&outage()), RunProgress::Pending);
+        assert_eq!(RunWait::new(Until::Stopped).observe(&outage()), RunProgress::Pending);
+    }
+}

@@ -1,0 +1,226 @@
+//! `failoverd init`: generates a first configuration from a few prompts and from discovered resources. It only reads
+//! from external systems.
+
+use std::io::{IsTerminal, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+
+use crate::cli::args::{DEFAULT_CONFIG, Global};
+use crate::cli::context::Context;
+use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::render::style::sanitize;
+use crate::config::{LoadOptions, load};
+use kernel::model::HumanDuration;
+use providers::discovery::draft::{Draft, ProbeTarget, quoted};
+use providers::discovery::{SOURCE_TIMEOUT, aws, kubernetes, monitoring};
+use providers::sdk::clients::Clients;
+use providers::sdk::host::private_file;
+
+/// The configuration that the package installs. An unmodified copy may be replaced.
+const STARTER: &str = include_str!("../../../../config/starter.toml");
+
+/// `failoverd init`.
+#[derive(Clone, Debug, Args)]
+pub struct InitArgs {
+    /// Health URL of your service in the primary region
+    #[arg(long, value_name = "URL")]
+    pub primary: Option<String>,
+    /// Health URL of your service in the backup region
+    #[arg(long, value_name = "URL", requires = "primary")]
+    pub backup: Option<String>,
+    /// Name of the primary region
+    #[arg(long, value_name = "NAME", requires = "backup_region")]
+    pub primary_region: Option<String>,
+    /// Name of the backup region
+    #[arg(long, value_name = "NAME", requires = "primary_region")]
+    pub backup_region: Option<String>,
+    /// Recovery time objective
+    #[arg(long, value_name = "DURATION", default_value = "15m")]
+    pub rto: HumanDuration,
+    /// Read the AWS account: RDS replicas and SNS topics in the backup region, and Route 53 aliases to the primary one
+    #[arg(long, requires = "primary_region")]
+    pub aws: bool,
+    /// Read the backup cluster: its Deployments and CloudNativePG clusters [default: the current context]
+    #[arg(long, value_name = "CONTEXT", require_equals = true)]
+    pub kubernetes: Option<Option<String>>,
+    /// Read the blackbox targets of this Prometheus
+    #[arg(long, value_name = "URL")]
+    pub prometheus: Option<String>,
+    /// Read the Patroni cluster with this REST API; may be repeated
+    #[arg(long, value_name = "URL")]
+    pub patroni: Vec<String>,
+    /// Replace an existing file
+    #[arg(long)]
+    pub force: bool,
+}
+
+pub(crate) async fn run(global: &Global, args: &InitArgs) -> Result<(), Failure> {
+    let is_starter = |path: &Path| std::fs::read_to_string(path).is_ok_and(|text| text == STARTER);
+    let default_path =
+        if Path::new(DEFAULT_CONFIG).parent().is_some_and(Path::exists) { DEFAULT_CONFIG } else { "failoverd.toml" };
+    let path = global.config.clone().unwrap_or_else(|| default_path.into());
+    let was_starter = is_starter(&path);
+    if path.exists() && !was_starter && !args.force {
+        return Err(Failure::usage(format!(
+            "{} exists: name another file with --config, or say --force",
+            path.display()
+        )));
+    }
+    let args = prompt_for_args(args.clone())?;
+    let mut draft = discover(&args).await;
+    if draft.probe_count == 0 {
+        return Err(Failure::new(
+            Exit::Failed,
+            "nothing_found",
+            format!("nothing to watch was found. {}", sanitize(&draft.open_questions.join(" "))),
+        ));
+    }
+    let header = finish_draft(&mut draft, &args);
+    write_validated(&path, &draft.render(&header))?;
+    if global.json {
+        return print_json(
+            &serde_json::json!({ "file": path, "found": draft.summaries, "not_found_out": draft.open_questions }),
+        );
+    }
+    let list = |lines: &[String]| lines.iter().map(|line| format!("  - {}\n", sanitize(line))).collect::<String>();
+    let (file, summary, open) = (path.display(), list(&draft.summaries), list(&draft.open_questions));
+    print(&format!(
+        "Wrote {file}, in mode alert-only.\n{summary}\nNot found out:\n{open}\nNext: failoverd check --explain -c {file}\n"
+    ))?;
+    if was_starter { show_daemon_status(global).await } else { Ok(()) }
+}
+
+/// Prompts for the missing arguments if no flag says what to watch.
+fn prompt_for_args(mut args: InitArgs) -> Result<InitArgs, Failure> {
+    if args.primary.is_some()
+        || args.aws
+        || args.kubernetes.is_some()
+        || args.prometheus.is_some()
+        || !args.patroni.is_empty()
+    {
+        return Ok(args);
+    }
+    if !std::io::stdin().is_terminal() {
+        return Err(Failure::usage(
+            "there is no terminal to ask on: give --primary URL and --backup URL, or see --help",
+        ));
+    }
+    let prompt = |question: &str| {
+        let mut answer = String::new();
+        write!(std::io::stderr(), "{question}: ").and_then(|()| std::io::stdin().read_line(&mut answer)).ok()?;
+        Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty())
+    };
+    args.primary = prompt("Health URL of your service in the primary region");
+    args.backup = prompt("The same in the backup region (Enter: none)");
+    while let Some(answer) = prompt(&format!("Within how long must it be back (Enter: {})", args.rto)) {
+        match answer.parse() {
+            Ok(rto) => return Ok(InitArgs { rto, ..args }),
+            Err(reason) => eprintln!("{reason}"),
+        }
+    }
+    Ok(args)
+}
+
+/// Discovers resources from all sources. A source that fails is reported and does not stop the others.
+async fn discover(args: &InitArgs) -> Draft {
+    let (mut draft, clients) = (Draft::default(), Clients::new(&Default::default()));
+    draft.rto = args.rto;
+    if let Some(url) = &args.primary {
+        let primary = draft.add_probe("primary", &ProbeTarget::http(url, args.primary_region.as_ref()));
+        let backup = args
+            .backup
+            .as_ref()
+            .map(|url| draft.add_probe("backup", &ProbeTarget::http(url, args.backup_region.as_ref())));
+        draft.add_scenario("service", &[primary], backup);
+    }
+    let (mut results, deadline) = (Vec::new(), || Instant::now() + SOURCE_TIMEOUT);
+    if let (true, Some(primary), Some(backup)) = (args.aws, &args.primary_region, &args.backup_region) {
+        results.push(("RDS", aws::discover_replicas(&mut draft, &clients, (primary, backup), deadline()).await));
+        results.push(("Route 53", aws::discover_aliases(&mut draft, &clients, (primary, backup), deadline()).await));
+        results.push(("SNS", aws::discover_topics(&mut draft, &clients, backup, deadline()).await));
+    }
+    if let Some(context) = &args.kubernetes {
+        results.push(("Kubernetes", kubernetes::discover(&mut draft, &clients, context.clone(), deadline()).await));
+    }
+    if let Some(url) = &args.prometheus {
+        results.push(("Prometheus", monitoring::discover_prometheus(&mut draft, &clients, url).await));
+    }
+    for url in &args.patroni {
+        results.push(("Patroni", monitoring::discover_patroni(&mut draft, &clients, url).await));
+    }
+    for (source, result) in results {
+        match result {
+            Ok(summary) => draft.summaries.push(format!("{source}: {summary}")),
+            Err(failure) => draft.open_questions.push(format!(
+                "{source} could not be read: {}. Check its address and your access, then run this again with --force.",
+                failure.reason
+            )),
+        }
+    }
+    draft
+}
+
+/// Adds the open points that discovery cannot settle, and returns the tables that go at the top of the file.
+fn finish_draft(draft: &mut Draft, args: &InitArgs) -> String {
+    let open_points = [
+        "Who is to be told. Until you fill in [notify], outages are only in the log and in `failoverd status`.",
+        "Which steps fail over, and in which order. Write [plans.failover]; `failoverd actions` lists what a step can do.",
+        "What is always reachable from here. Fill in [anchors], or a broken network here looks like an outage.",
+    ];
+    draft.open_questions.extend(open_points.map(str::to_owned));
+    draft.suggest(
+        "notify",
+        "chat",
+        "The file holds the URL of the webhook.",
+        "webhook = { url = { file = \"/etc/failoverd/chat.url\" } }",
+    );
+    let regions = [(&args.primary_region, "primary"), (&args.backup_region, "backup")].into_iter();
+    let regions =
+        regions.filter_map(|(name, role)| Some(format!("\n[regions.{}]\nrole = \"{role}\"\n", quoted(name.as_ref()?))));
+    regions.collect::<String>() + "\n#[anchors]\n#tcp = [\"1.1.1.1:443\", \"9.9.9.9:443\"]\n"
+}
+
+/// Writes the file only if it passes validation, because a daemon may be watching it.
+fn write_validated(path: &Path, text: &str) -> Result<(), Failure> {
+    let write_error = |error| {
+        Failure::new(
+            Exit::Failed,
+            "output",
+            format!("{}: {error}; run it as root, or name another file with --config", path.display()),
+        )
+    };
+    let temp_path = PathBuf::from(format!("{}.{}.new", path.display(), std::process::id()));
+    let mut open_options = std::fs::File::options();
+    std::os::unix::fs::OpenOptionsExt::mode(open_options.write(true).create_new(true), 0o644);
+    open_options.open(&temp_path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(write_error)?;
+    let result = match load(&LoadOptions {
+        further: Some(crate::cli::build_check::validate),
+        ..LoadOptions::file_only(&temp_path)
+    }) {
+        Ok(_) if path.exists() => private_file::replace(path, text.as_bytes()).map_err(write_error),
+        Ok(_) => std::fs::rename(&temp_path, path).map_err(write_error),
+        Err(diagnostics) => Err(Failure::usage(format!(
+            "nothing was written: the configuration would be wrong\n{}",
+            diagnostics.render(false)
+        ))),
+    };
+    let _renamed = std::fs::remove_file(&temp_path);
+    result
+}
+
+/// Shows the status once the packaged daemon has reloaded the file, which it does by itself.
+async fn show_daemon_status(global: &Global) -> Result<(), Failure> {
+    let (context, deadline) = (Context::new(global)?, Instant::now() + SOURCE_TIMEOUT);
+    while let Ok(status) = context.client.status().await
+        && Instant::now() < deadline
+    {
+        if !status.probes.is_empty() && status.probes.iter().all(|probe| probe.since.is_some()) {
+            print("\nThe daemon is watching:\n")?;
+            return context.status(false).await;
+        }
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    }
+    print("The daemon has no results yet. See `systemctl status failoverd` and `failoverd status`.\n")
+}

@@ -1,0 +1,11 @@
+//! Output of the subcommands that show a running daemon.
+
+pub mod changes;
+pub mod drill;
+pub mod explain;
+pub mod follow_ups;
+pub mod incident;
+pub mod members;
+pub mod readiness;
+pub mod run;
+pub mod status;

@@ -1,0 +1,133 @@
+//! Output of `failoverd readiness`.
+
+use std::fmt::Write as _;
+
+use crate::cli::commands::operate::readiness::verdict_label;
+use crate::cli::render::style::{Style, Tone, render_table, sanitize};
+use crate::cli::render::time::{format_span, timestamp};
+use kernel::model::{Drift, Finding, PlanReadiness, Readiness, RegionName, StepCheck, StepReadiness, WallTime};
+
+/// Renders each plan's verdict, steps, dependency proof and drift.
+pub fn render_readiness(plans: &[&PlanReadiness], now: WallTime, style: &Style) -> String {
+    if plans.is_empty() {
+        return "the configuration has no plan\n".into();
+    }
+    plans.iter().map(|plan| render_plan(plan, now, style)).collect::<Vec<_>>().join("\n")
+}
+
+fn tone(verdict: &Readiness) -> Tone {
+    match verdict {
+        Readiness::Ready => Tone::Good,
+        Readiness::NotReady { .. } => Tone::Bad,
+        Readiness::Unknown { .. } => Tone::Warn,
+    }
+}
+
+fn render_plan(plan: &PlanReadiness, now: WallTime, style: &Style) -> String {
+    let mut text = String::new();
+    let unchecked_note = match plan.deferred_count() {
+        0 => String::new(),
+        1 => ", but for 1 step that cannot be looked at before the run".to_owned(),
+        steps => format!(", but for {steps} steps that cannot be looked at before the run"),
+    };
+    let _ = writeln!(
+        text,
+        "{}  {}{unchecked_note}  looked at {}, for {}",
+        style.paint(Tone::Head, &sanitize(plan.plan.as_str())),
+        style.paint(tone(&plan.verdict), verdict_label(&plan.verdict)),
+        timestamp(now, plan.at),
+        format_span(plan.took.get()),
+    );
+    if plan.verdict != Readiness::Ready {
+        let _ = writeln!(text, "{}", style.paint(tone(&plan.verdict), &sanitize(plan.verdict.reason())));
+    }
+    let _ = write!(text, "\n{}", render_steps(plan, style));
+    if !plan.lost.is_empty() {
+        let _ = write!(text, "\n{}", render_dependency_proof(plan, style));
+    }
+    if let Some(last_good) = plan.last_good.filter(|_| !plan.drift.is_empty()) {
+        let _ = writeln!(
+            text,
+            "\n{}",
+            style.paint(Tone::Head, &format!("Different from {}, when it was last ready", timestamp(now, last_good)))
+        );
+        plan.drift.iter().for_each(|drift| text.push_str(&render_drift(drift, style)));
+    }
+    text
+}
+
+fn render_steps(plan: &PlanReadiness, style: &Style) -> String {
+    let mut table = style.table(&["STEP", "VERDICT", "ASPECT", "OF", "DETAIL"]);
+    for step in &plan.steps {
+        match &step.looked {
+            StepCheck::Found(findings) => findings.iter().for_each(|finding| {
+                table.add_row(finding_cells(step.step.as_str(), finding, style));
+            }),
+            other => {
+                table.add_row(unchecked_cells(step, other, style));
+            }
+        }
+    }
+    for finding in &plan.general {
+        table.add_row(finding_cells("-", finding, style));
+    }
+    render_table(&table)
+}
+
+fn finding_cells(step: &str, finding: &Finding, style: &Style) -> Vec<comfy_table::Cell> {
+    vec![
+        style.cell(Tone::Head, step),
+        style.cell(tone(&finding.verdict), verdict_label(&finding.verdict)),
+        style.cell(Tone::Plain, finding.aspect.name()),
+        style.cell(Tone::Plain, finding.subject.as_str()),
+        style.cell(if finding.verdict == Readiness::Ready { Tone::Dim } else { Tone::Plain }, detail(finding)),
+    ]
+}
+
+fn unchecked_cells(step: &StepReadiness, inspection: &StepCheck, style: &Style) -> Vec<comfy_table::Cell> {
+    let (verdict, reason) = match inspection {
+        StepCheck::Later { why: reason } => ("later", reason.as_str()),
+        StepCheck::LeftOut { why: reason } => ("left out", reason.as_str()),
+        StepCheck::Own | StepCheck::Found(_) => ("-", "failoverd does it itself"),
+    };
+    [step.step.as_str(), verdict, "-", step.kind.as_str(), reason].map(|text| style.cell(Tone::Dim, text)).into()
+}
+
+/// Returns the reason for a finding or, if there is none, the observed facts.
+fn detail(finding: &Finding) -> String {
+    match finding.verdict.reason() {
+        "" => {
+            let facts = finding.seen.iter().chain(&finding.measured);
+            facts.map(|(fact, value)| format!("{fact}: {value}")).collect::<Vec<_>>().join("; ")
+        }
+        reason => reason.to_owned(),
+    }
+}
+
+fn render_dependency_proof(plan: &PlanReadiness, style: &Style) -> String {
+    let lost: Vec<&str> = plan.lost.iter().map(RegionName::as_str).collect();
+    let heading = format!("Dependency proof: without {}", lost.join(", "));
+    let mut table = style.table(&["HANGS ON", "VERDICT", "PLACE", "USED BY", "DETAIL"]);
+    for finding in &plan.proof {
+        let fact = |name: &str| finding.seen.get(name).map_or("-", String::as_str);
+        let detail = if finding.verdict == Readiness::Ready { fact("may be lost") } else { finding.verdict.reason() };
+        table.add_row([
+            style.cell(Tone::Plain, finding.subject.as_str()),
+            style.cell(tone(&finding.verdict), verdict_label(&finding.verdict)),
+            style.cell(Tone::Plain, fact("place")),
+            style.cell(Tone::Plain, fact("used by")),
+            style.cell(Tone::Plain, detail),
+        ]);
+    }
+    format!("{}\n{}", style.paint(Tone::Head, &heading), render_table(&table))
+}
+
+fn render_drift(drift: &Drift, style: &Style) -> String {
+    let step = drift.step.as_ref().map(|step| format!("{step}: ")).unwrap_or_default();
+    let about = format!("{step}{}: {}", drift.subject, drift.fact);
+    let diff_line = |sign: &str, value: Option<&String>, tone: Tone| match value {
+        Some(value) => format!("  {}\n", style.paint(tone, &sanitize(&format!("{sign} {about}: {value}")))),
+        None => String::new(),
+    };
+    diff_line("-", drift.was.as_ref(), Tone::Bad) + &diff_line("+", drift.is.as_ref(), Tone::Good)
+}

@@ -1,0 +1,367 @@
+//! Output of `failoverd runs`, and of the runs in `status` and `watch`.
+
+use std::fmt::Write as _;
+
+use crate::cli::render::style::{Style, Tone, render_table, sanitize};
+use crate::cli::render::time::{absolute, format_span, relative, timestamp, whole_seconds};
+use kernel::model::{DrillVerdict, RunResult, WallTime};
+use kernel::report::view::{RunView, StepStateView, StepView};
+
+/// Maximum number of runs summarized in one line each.
+const MAX_SUMMARY_LINES: usize = 20;
+
+/// Renders the active runs: the most urgent in full, and the others in one line each.
+pub fn render_active(runs: &[RunView], now: WallTime, style: &Style) -> String {
+    let Some((first, others)) = runs.split_first() else { return String::new() };
+    let mut text = render(first, !others.is_empty(), now, style);
+    for run in others.iter().take(MAX_SUMMARY_LINES) {
+        let (tone, state) = run_state(run);
+        let finished = run.steps.iter().filter(|step| step.state.is_terminal()).count();
+        let direction = if now < run.deadline { "left" } else { "past" };
+        let time = format_span(run.deadline.since(now).max(now.since(run.deadline)));
+        let _ = writeln!(
+            text,
+            "{}  {} → plan {}  {}  {finished} of {} steps, {time} {direction} of the RTO",
+            style.paint(Tone::Head, run.id.as_str()),
+            run.scenario,
+            run.plan,
+            style.paint(tone, &sanitize(&state)),
+            run.steps.len(),
+        );
+        for step in run.steps.iter().filter(|step| needs_operator(step)) {
+            let _ = writeln!(text, "{}", style.paint(Tone::Bad, &operator_hint(run, step, true)));
+        }
+    }
+    if others.len() > MAX_SUMMARY_LINES {
+        let _ = writeln!(text, "… and {} more: `failoverd runs`", others.len() - MAX_SUMMARY_LINES);
+    }
+    text
+}
+
+/// Renders one run with its progress against the RTO and its steps.
+pub fn render_run(run: &RunView, now: WallTime, style: &Style) -> String {
+    render(run, false, now, style)
+}
+
+/// Renders a run. If `is_one_of_several`, the suggested commands include the run's ID.
+fn render(run: &RunView, is_one_of_several: bool, now: WallTime, style: &Style) -> String {
+    let mut text = String::new();
+    let (tone, state) = run_state(run);
+    let _ = writeln!(
+        text,
+        "{}  {} → plan {} ({})  epoch {}  {}",
+        style.paint(Tone::Head, run.id.as_str()),
+        run.scenario,
+        run.plan,
+        run.plan_hash.short(),
+        run.epoch,
+        style.paint(tone, &sanitize(&state)),
+    );
+    let _ = writeln!(text, "  started   {}, {}", timestamp(now, run.started), sanitize(&run.trigger));
+    let _ = writeln!(text, "  outage    since {}", timestamp(now, run.outage_start));
+    let _ = writeln!(text, "  RTO       {}", render_rto_progress(run, now, style));
+    if run.ended.is_none() && run.drill_on.is_none() {
+        let undo = if run.past_no_return {
+            "no longer: past its point of no return, forward only"
+        } else {
+            "still possible: `failoverd abort`"
+        };
+        let undo =
+            if is_one_of_several { undo.replace("abort`", &format!("abort {}`", run.id)) } else { undo.to_owned() };
+        let _ = writeln!(text, "  undo      {undo}");
+    }
+    if run.last_look {
+        let _ = writeln!(text, "  waiting   for the last look at the primary before the point of no return");
+    }
+    if run.ended.is_some() {
+        let split = run.split;
+        let _ = writeln!(
+            text,
+            "  time      detect {} + decide {} + execute {} + verify {} = {}",
+            format_span(split.detect.get()),
+            format_span(split.decide.get()),
+            format_span(split.execute.get()),
+            format_span(split.verify.get()),
+            format_span(split.detect.get() + split.decide.get() + split.execute.get() + split.verify.get()),
+        );
+    }
+    text.push_str(&render_steps(run, now, style));
+    for step in run.steps.iter().filter(|step| needs_operator(step)) {
+        let _ = writeln!(text, "{}", style.paint(Tone::Bad, &operator_hint(run, step, is_one_of_several)));
+    }
+    text
+}
+
+/// Returns true if the step is stopped or is waiting for approval.
+fn needs_operator(step: &StepView) -> bool {
+    let is_approval = step.kind == "approval" && step.started.is_some();
+    step.state == StepStateView::Parked || is_approval && step.state == StepStateView::Waiting
+}
+
+fn operator_hint(run: &RunView, step: &StepView, is_one_of_several: bool) -> String {
+    let (name, run_arg) = (&step.name, if is_one_of_several { format!(" {}", run.id) } else { String::new() });
+    let run_flag = if is_one_of_several { format!(" --run {}", run.id) } else { String::new() };
+    let abort = format!(", `failoverd abort{run_arg}`");
+    let abort = if run.past_no_return || run.drill_on.is_some() { "" } else { &abort };
+    if step.stopped_by.is_some() {
+        return format!(
+            "→ a guard has stopped {name}: `failoverd step approve {name}{run_flag}` or `failoverd abort{run_arg}`"
+        );
+    }
+    if step.kind == "approval" {
+        return format!("→ {name} waits for a yes: `failoverd step approve {name}{run_flag}`{abort}");
+    }
+    format!(
+        "→ {name} needs somebody: `failoverd step retry {name}{run_flag}`, `failoverd step skip {name}{run_flag}`{abort}"
+    )
+}
+
+/// Formats the state of a drill that has a verdict.
+fn drill_state(run: &RunView, verdict: &DrillVerdict) -> (Tone, String) {
+    let is_stopped = run.steps.iter().any(|step| step.state == StepStateView::Parked);
+    let (tone, suffix) = match (&run.set_aside, run.ended) {
+        (Some(by), _) => (Tone::Warn, format!(", set aside: {by}")),
+        (None, None) if is_stopped => (Tone::Bad, ", PARKED while cleaning up".into()),
+        (None, None) => (Tone::Warn, ", cleaning up".into()),
+        (None, Some(_)) => (if *verdict == DrillVerdict::Passed { Tone::Good } else { Tone::Warn }, String::new()),
+    };
+    (tone, format!("DRILL {verdict}{suffix}"))
+}
+
+fn run_state(run: &RunView) -> (Tone, String) {
+    if let Some(verdict) = &run.verdict {
+        return drill_state(run, verdict);
+    }
+    match (run.result, &run.aborting_by) {
+        (Some(RunResult::Done), _) => (Tone::Good, "DONE".into()),
+        (Some(RunResult::Aborted), _) => (Tone::Warn, "ABORTED".into()),
+        (None, Some(by)) => (Tone::Warn, format!("ABORTING ({by})")),
+        (None, None) if run.steps.iter().any(|step| step.state == StepStateView::Parked) => {
+            (Tone::Bad, "PARKED".into())
+        }
+        (None, None) => (Tone::Warn, "RUNNING".into()),
+    }
+}
+
+/// Renders the used share of the RTO as a bar and as text.
+fn render_rto_progress(run: &RunView, now: WallTime, style: &Style) -> String {
+    let end = run.ended.unwrap_or(now);
+    let rto = run.deadline.since(run.outage_start);
+    let used = end.since(run.outage_start);
+    let late = end > run.deadline;
+    let summary = match (run.ended, late) {
+        _ if run.result == Some(RunResult::Aborted) => {
+            return format!("not recovered by this run: aborted after {}", format_span(used));
+        }
+        (Some(_), false) => format!("met: {} of {} used", format_span(used), format_span(rto)),
+        (Some(_), true) => format!(
+            "MISSED by {}: took {} of {}",
+            format_span(end.since(run.deadline)),
+            format_span(used),
+            format_span(rto)
+        ),
+        (None, false) => format!("{} left of {}", format_remaining(run.deadline, now), format_span(rto)),
+        (None, true) => format!("MISSED {}", relative(now, run.deadline)),
+    };
+    let parts = if rto.is_zero() { 20 } else { (used.as_millis() * 20 / rto.as_millis()).min(20) };
+    let full = usize::try_from(parts).unwrap_or(20);
+    let tone = match full {
+        _ if late => Tone::Bad,
+        15.. => Tone::Warn,
+        _ => Tone::Good,
+    };
+    let bar = format!("{}{}", "█".repeat(full), "░".repeat(20 - full));
+    format!("{} {}", style.paint(tone, &bar), style.paint(if late { Tone::Bad } else { Tone::Plain }, &summary))
+}
+
+fn format_remaining(deadline: WallTime, now: WallTime) -> String {
+    whole_seconds(deadline.since(now))
+}
+
+fn render_steps(run: &RunView, now: WallTime, style: &Style) -> String {
+    match style.width {
+        Some(width) => step_lines(run, now, style, usize::from(width)),
+        None => step_table(run, now, style),
+    }
+}
+
+/// Renders all details of the steps, for output that is not wrapped.
+fn step_table(run: &RunView, now: WallTime, style: &Style) -> String {
+    let mut table = style.table(&["", "STEP", "STATE", "TOOK", "EXPECTED", "WHAT", "DETAIL"]);
+    for step in &run.steps {
+        let (mark, tone) = mark(step.state);
+        table.add_row([
+            style.cell(tone, format!("  {mark}")),
+            style.cell(Tone::Head, step.name.as_str()),
+            style.cell(tone, state_with_attempts(step)),
+            style.cell(Tone::Plain, format_elapsed(step, now)),
+            style.cell(Tone::Dim, format_span(step.estimate.get())),
+            style.cell(Tone::Plain, format!("{} {}", step.kind, step.target)),
+            style.cell(Tone::Plain, step.detail.as_str()),
+        ]);
+    }
+    render_table(&table)
+}
+
+/// Renders one line per step, truncated to the terminal's width, because a frame that wraps is unreadable while it
+/// updates. Errors follow in full.
+fn step_lines(run: &RunView, now: WallTime, style: &Style, width: usize) -> String {
+    let widest = |measure: fn(&StepView) -> usize| run.steps.iter().map(measure).max().unwrap_or(0);
+    let name = widest(|step| step.name.as_str().chars().count());
+    let state = widest(|step| state_with_attempts(step).chars().count());
+    let mut text = String::new();
+    for step in &run.steps {
+        let (mark, tone) = mark(step.state);
+        let description =
+            if step.detail.is_empty() { format!("{} {}", step.kind, step.target) } else { step.detail.clone() };
+        let time = format!("{} of {}", format_elapsed(step, now), format_span(step.estimate.get()));
+        let used = 4 + name + 2 + state + 2 + time.chars().count().max(16) + 2;
+        let _ = writeln!(
+            text,
+            "  {} {}  {}  {time:<16}  {}",
+            style.paint(tone, mark),
+            style.paint(Tone::Head, &format!("{:<name$}", step.name)),
+            style.paint(tone, &format!("{:<state$}", state_with_attempts(step))),
+            style.paint(Tone::Dim, &truncate(&sanitize(&description), width.saturating_sub(used).max(12))),
+        );
+    }
+    for step in run.steps.iter().filter(|step| matches!(step.state, StepStateView::Failed | StepStateView::Parked)) {
+        let _ = writeln!(text, "  {} {}", style.paint(Tone::Bad, &format!("{}:", step.name)), sanitize(&step.detail));
+    }
+    text
+}
+
+fn state_with_attempts(step: &StepView) -> String {
+    let attempts = if step.attempts > 1 { format!(" (attempt {})", step.attempts) } else { String::new() };
+    format!("{}{attempts}", state_label(step.state))
+}
+
+/// Truncates `text` to `max_chars` characters, ending with an ellipsis.
+fn truncate(text: &str, max_chars: usize) -> String {
+    if text.chars().count() <= max_chars {
+        return text.to_owned();
+    }
+    text.chars().take(max_chars.saturating_sub(1)).chain(['…']).collect()
+}
+
+fn format_elapsed(step: &StepView, now: WallTime) -> String {
+    match (step.took, step.started) {
+        (Some(elapsed), _) => format_span(elapsed.get()),
+        (None, Some(started)) if !step.state.is_terminal() => {
+            format!("{} …", whole_seconds(now.since(started)))
+        }
+        (None, _) => "-".into(),
+    }
+}
+
+/// Returns the symbol and tone of a step's state.
+pub fn mark(state: StepStateView) -> (&'static str, Tone) {
+    match state {
+        StepStateView::Pending => ("·", Tone::Dim),
+        StepStateView::Observing | StepStateView::Applying | StepStateView::Verifying => ("▶", Tone::Warn),
+        StepStateView::Waiting => ("◷", Tone::Warn),
+        StepStateView::Parked => ("!", Tone::Bad),
+        StepStateView::Done | StepStateView::AlreadyDone => ("✓", Tone::Good),
+        StepStateView::Failed => ("✗", Tone::Bad),
+        StepStateView::Skipped => ("–", Tone::Dim),
+        StepStateView::Compensated => ("↶", Tone::Warn),
+    }
+}
+
+/// Returns the label of a step's state.
+pub fn state_label(state: StepStateView) -> &'static str {
+    match state {
+        StepStateView::Pending => "pending",
+        StepStateView::Observing => "looking",
+        StepStateView::Waiting => "waiting",
+        StepStateView::Applying => "applying",
+        StepStateView::Verifying => "verifying",
+        StepStateView::Parked => "PARKED",
+        StepStateView::Done => "done",
+        StepStateView::AlreadyDone => "was done",
+        StepStateView::Failed => "FAILED",
+        StepStateView::Skipped => "skipped",
+        StepStateView::Compensated => "undone",
+    }
+}
+
+/// Renders a list of runs, newest first.
+pub fn render_runs(runs: &[RunView], now: WallTime, style: &Style) -> String {
+    if runs.is_empty() {
+        return "There was no run yet.\n".into();
+    }
+    let mut table = style.table(&["RUN", "SCENARIO", "PLAN", "STATE", "STARTED", "TOOK", "RTO"]);
+    for run in runs {
+        let (tone, state) = run_state(run);
+        let end = run.ended.unwrap_or(now);
+        let (objective_tone, objective) = if run.result == Some(RunResult::Aborted) {
+            (Tone::Dim, "not recovered".into())
+        } else if end > run.deadline {
+            (Tone::Bad, format!("missed by {}", format_span(end.since(run.deadline))))
+        } else if run.ended.is_some() {
+            (Tone::Good, format!("met, {} to spare", format_span(run.deadline.since(end))))
+        } else {
+            (Tone::Plain, format!("{} left", format_remaining(run.deadline, now)))
+        };
+        table.add_row([
+            style.cell(Tone::Head, run.id.as_str()),
+            style.cell(Tone::Plain, run.scenario.as_str()),
+            style.cell(Tone::Plain, run.plan.as_str()),
+            style.cell(tone, state),
+            style.cell(Tone::Plain, format!("{} ({})", absolute(run.started), relative(now, run.started))),
+            style.cell(Tone::Plain, whole_seconds(end.since(run.started))),
+            style.cell(objective_tone, objective),
+        ]);
+    }
+    render_table(&table)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::sample::{NOW, ago, from_now, run};
+    use kernel::model::HumanDuration;
+    use kernel::report::view::SplitView;
+
+    #[test]
+    fn renders_stopped_run() {
+        insta::assert_snapshot!(render_run(&run(), NOW, &Style::default()));
+    }
+
+    #[test]
+    fn renders_run_that_missed_rto() {
+        let mut run = run();
+        run.ended = Some(NOW);
+        run.deadline = ago(5);
+        run.result = Some(RunResult::Done);
+        run.split = SplitView {
+            detect: HumanDuration::secs(8),
+            decide: HumanDuration::secs(51),
+            execute: HumanDuration::secs(25),
+            verify: HumanDuration::secs(6),
+        };
+        for step in &mut run.steps {
+            step.state = StepStateView::Done;
+        }
+        insta::assert_snapshot!(render_run(&run, NOW, &Style::default()));
+        insta::assert_snapshot!("a_list_of_runs", render_runs(&[run], NOW, &Style::default()));
+    }
+
+    #[test]
+    fn zero_rto_does_not_divide_by_zero() {
+        let mut run = run();
+        run.deadline = run.outage_start;
+        assert!(render_run(&run, NOW, &Style::default()).contains("MISSED"));
+        run.outage_start = from_now(100);
+        assert!(!render_run(&run, NOW, &Style::default()).is_empty());
+        assert_eq!(render_runs(&[], NOW, &Style::default()), "There was no run yet.\n");
+    }
+
+    #[test]
+    fn aborted_run_meets_no_objective() {
+        let run = RunView { ended: Some(NOW), result: Some(RunResult::Aborted), ..crate::api::sample::run() };
+        for text in [render_run(&run, NOW, &Style::default()), render_runs(&[run], NOW, &Style::default())] {
+            assert!(text.contains("not recovered") && !text.contains("met"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,489 @@
+//! Output of `failoverd status`.
+
+use std::fmt::Write as _;
+
+use super::run::render_active;
+use crate::cli::render::style::{Style, Tone, render_table, sanitize};
+use crate::cli::render::time::{format_span, relative, timestamp, whole_seconds};
+use kernel::model::{Decision, Facts, Health, HoldReason, Readiness, Role, Truth, WallTime, time_format};
+use kernel::report::view::{ProbeView, ScenarioView, StatusView};
+
+/// Maximum number of services listed by name for a region.
+const MAX_NAMED_SERVICES: usize = 8;
+/// Maximum number of rows in a table. Longer tables show only unhealthy rows.
+const MAX_ROWS: usize = 25;
+
+/// Maximum number of incidents shown, so that they fit on a small terminal with their approval requests.
+const MAX_INCIDENTS_SHOWN: usize = 4;
+
+/// Renders the overview: tables first, then problems, and approval requests last so that they stay visible on a
+/// terminal. Long tables show only unhealthy rows.
+pub fn render_status(view: &StatusView, now: WallTime, style: &Style) -> String {
+    render(view, now, style, MAX_ROWS)
+}
+
+/// Renders the overview with all rows, including healthy ones.
+pub fn render_full_status(view: &StatusView, now: WallTime, style: &Style) -> String {
+    render(view, now, style, usize::MAX)
+}
+
+fn render(view: &StatusView, now: WallTime, style: &Style, max_rows: usize) -> String {
+    let mut text = render_protection(view, style, max_rows);
+    let mode_by = view.mode_by.as_deref().map_or(String::new(), |by| format!(", set by {by}"));
+    let _ = writeln!(
+        text,
+        "{}  mode {}{}  epoch {}  up for {}",
+        style.paint(Tone::Head, &sanitize(&view.name)),
+        style.paint(Tone::Head, &view.mode.to_string()),
+        sanitize(&mode_by),
+        view.epoch,
+        whole_seconds(now.since(view.started)),
+    );
+    if view.vantages.len() > 1 {
+        let _ = write!(text, "\n{}", render_vantages(view, now, style));
+    }
+    if !view.probes.is_empty() {
+        let _ = write!(text, "\n{}", render_probes(view, now, style, max_rows));
+    }
+    if !view.scenarios.is_empty() {
+        let _ = write!(text, "\n{}", render_scenarios(view, now, style, max_rows));
+    }
+    text.push_str(&crate::cli::render::history::scorecard::slo_lines(&view.services, style));
+    if !view.active_runs().is_empty() {
+        let _ = write!(text, "\n{}", render_active(view.active_runs(), now, style));
+    }
+    let summary = render_summary(view, now, style, max_rows);
+    style.wrap(&if summary.is_empty() { text } else { format!("{text}\n{summary}") })
+}
+
+/// Renders the line that says whether the services are protected. With several services, the unprotected ones follow.
+fn render_protection(view: &StatusView, style: &Style, max_rows: usize) -> String {
+    let unprotected: Vec<_> = view.protection.iter().filter(|entry| entry.unprotected.is_some()).collect();
+    let (tone, first) = match (view.protection.as_slice(), unprotected.len()) {
+        ([], _) => return String::new(),
+        ([only], count) => (if count == 0 { Tone::Good } else { Tone::Bad }, only.to_string()),
+        (services, 0) => (Tone::Good, format!("all {} services are protected", services.len())),
+        (services, count) => (Tone::Bad, format!("unprotected: {count} of {} services", services.len())),
+    };
+    let mut text = format!("{}\n", style.paint(tone, &sanitize(&first)));
+    let shown = if max_rows == MAX_ROWS { MAX_INCIDENTS_SHOWN } else { max_rows };
+    for entry in unprotected.iter().take(shown).filter(|_| view.protection.len() > 1) {
+        let _ = writeln!(text, "  {}", sanitize(&entry.to_string()));
+    }
+    if let more @ 1.. = unprotected.len().saturating_sub(shown) {
+        let _ = writeln!(text, "  and {more} more: `failoverd status --all`");
+    }
+    text
+}
+
+fn render_summary(view: &StatusView, now: WallTime, style: &Style, max_rows: usize) -> String {
+    let mut text = String::new();
+    if now.since(view.at).as_secs() > 10 {
+        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &format!("! seen {}", timestamp(now, view.at))));
+    }
+    text.push_str(&super::members::render_membership(view, style));
+    for warning in warnings(view, now) {
+        let _ = writeln!(text, "{}", style.paint(Tone::Bad, &format!("! {}", sanitize(&warning))));
+    }
+    for event in &view.events {
+        let region = event.region.as_ref().map_or("Several services", |region| region.as_str());
+        let names: Vec<&str> = event.services.iter().take(MAX_NAMED_SERVICES).map(|service| service.as_str()).collect();
+        let more = event.services.len().saturating_sub(MAX_NAMED_SERVICES);
+        let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+        let (count, since) = (event.services.len(), timestamp(now, event.since));
+        let line = format!("{region} is DOWN since {since}: {count} services: {}{more}", names.join(", "));
+        let _ = writeln!(text, "{}", style.paint(Tone::Bad, &sanitize(&line)));
+    }
+    for moved in view.moved.iter().take(max_rows) {
+        let region = moved.region.as_ref().map_or("its backup", |region| region.as_str());
+        let failback_hint = match moved.failback {
+            true => format!("; back: `failoverd failback {}`", moved.scenario),
+            false => String::new(),
+        };
+        let line = format!(
+            "{} runs in {region} since {} ({}){failback_hint}",
+            moved.service,
+            timestamp(now, moved.since),
+            moved.run
+        );
+        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &sanitize(&line)));
+    }
+    for plan in &view.readiness {
+        let (tone, label) = match &plan.verdict {
+            Readiness::Ready => continue,
+            Readiness::NotReady { .. } => (Tone::Bad, "NOT READY"),
+            Readiness::Unknown { .. } => (Tone::Warn, "readiness unknown"),
+        };
+        let line =
+            format!("! plan {}: {label}: {} (`failoverd readiness {}`)", plan.plan, plan.verdict.reason(), plan.plan);
+        let _ = writeln!(text, "{}", style.paint(tone, &sanitize(&line)));
+    }
+    for task in &view.tasks {
+        let due = task.due.map(|due| match now < due {
+            true => format!("due {}", relative(now, due)),
+            false => format!("OVERDUE since {}", timestamp(now, due)),
+        });
+        let (run, step) = (&task.run, &task.step);
+        let line = format!(
+            "☐ {}, {} (`failoverd step done {step} --run {run}`)",
+            sanitize(&task.message),
+            due.unwrap_or_else(|| "open".into())
+        );
+        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &line));
+    }
+    text.push_str(&super::follow_ups::render_open_items(view, now, style));
+    let mut open: Vec<&ScenarioView> = view.scenarios.iter().filter(|scenario| scenario.incident.is_some()).collect();
+    open.sort_by_key(|scenario| (!matches!(scenario.decision, Some(Decision::AskApproval { .. })), scenario.decide_by));
+    let shown = if max_rows == MAX_ROWS { MAX_INCIDENTS_SHOWN } else { max_rows };
+    if let more @ 1.. = open.len().saturating_sub(shown) {
+        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &format!("→ and {more} more: `failoverd incidents`")));
+    }
+    for hint in open.iter().take(shown).rev().filter_map(|scenario| hint(scenario, now)) {
+        let _ = writeln!(text, "{}", style.paint(Tone::Warn, &hint));
+    }
+    text
+}
+
+fn warnings(view: &StatusView, now: WallTime) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if view.probes.is_empty() {
+        warnings.push("NOTHING IS WATCHED: the configuration has no probe. `failoverd init` writes one.".to_owned());
+    }
+    if let Some(reason) = &view.in_doubt {
+        warnings.push(format!("IN DOUBT: {reason}. Nothing new is started."));
+    }
+    if view.isolated {
+        let anchors = view.connectivity_sources();
+        warnings
+            .push(format!("ISOLATED: {anchors} do not answer, so it may be us who are cut off. Nothing is concluded."));
+    }
+    if let Some(until) = view.tilt_until {
+        warnings
+            .push(format!("TILT: the clock jumped or the loop stalled; only looking until {}.", timestamp(now, until)));
+    }
+    if let Some(by) = &view.paused_by {
+        warnings.push(format!("PAUSED by {by}. Nothing new is started until `failoverd resume`."));
+    }
+    for scenario in &view.scenarios {
+        let Some((first, second)) = &scenario.two_primaries else { continue };
+        warnings.push(format!(
+            "TWO PRIMARIES: {first} and {second} both take writes ({}). Fence one of them now.",
+            scenario.name
+        ));
+    }
+    warnings
+}
+
+fn render_scenarios(view: &StatusView, now: WallTime, style: &Style, max_rows: usize) -> String {
+    let mut table = style.table(&["SCENARIO", "SEV", "MODE", "CONDITION", "DECISION", "BUDGET / RTO", "LOSS / RPO"]);
+    let is_quiet = |scenario: &ScenarioView| scenario.truth == Truth::False && scenario.incident.is_none();
+    let (shown, more) = limit_rows(&view.scenarios, max_rows, is_quiet);
+    for scenario in shown {
+        let (tone, truth) = truth_label(scenario.truth);
+        table.add_row([
+            style.cell(Tone::Head, scenario.name.as_str()),
+            style.cell(Tone::Plain, scenario.severity.to_string()),
+            style.cell(Tone::Plain, scenario.mode.to_string()),
+            style.cell(tone, truth),
+            style.cell(decision_tone(scenario.decision.as_ref()), format_decision(scenario.decision.as_ref(), now)),
+            style.cell(
+                Tone::Plain,
+                format!("{} / {}", format_span(scenario.budget.get()), format_span(scenario.rto.get())),
+            ),
+            loss_cell(scenario, style),
+        ]);
+    }
+    style.fit(table, &[2, 5, 6, 1]) + &more
+}
+
+/// Limits a long list to its unhealthy rows, and returns them with a line about the rest.
+fn limit_rows<T>(rows: &[T], max_rows: usize, is_healthy: impl Fn(&T) -> bool) -> (Vec<&T>, String) {
+    if rows.len() <= max_rows {
+        return (rows.iter().collect(), String::new());
+    }
+    let shown: Vec<&T> = rows.iter().filter(|entry| !is_healthy(entry)).take(max_rows).collect();
+    let (hidden, healthy) = (rows.len() - shown.len(), rows.iter().filter(|entry| is_healthy(entry)).count());
+    let more = format!("and {hidden} more, of which {healthy} are well: `failoverd status --all`\n");
+    (shown, more)
+}
+
+fn loss_cell(scenario: &ScenarioView, style: &Style) -> comfy_table::Cell {
+    match (scenario.predicted_loss, scenario.rpo) {
+        (_, None) => style.cell(Tone::Dim, "-"),
+        (None, Some(rpo)) => style.cell(Tone::Warn, format!("? / {}", format_span(rpo.get()))),
+        (Some(loss), Some(rpo)) => {
+            let tone = if loss > rpo { Tone::Bad } else { Tone::Plain };
+            style.cell(tone, format!("{} / {}", format_span(loss.get()), format_span(rpo.get())))
+        }
+    }
+}
+
+/// Returns the tone and label of a condition's truth value.
+pub fn truth_label(truth: Truth) -> (Tone, &'static str) {
+    match truth {
+        Truth::True => (Tone::Bad, "HOLDS"),
+        Truth::False => (Tone::Good, "quiet"),
+        Truth::Unknown => (Tone::Warn, "cannot tell"),
+    }
+}
+
+/// Formats a decision in one line, with a countdown if it is time-limited.
+pub fn format_decision(decision: Option<&Decision>, now: WallTime) -> String {
+    match decision {
+        None => "-".into(),
+        Some(Decision::AskApproval { until }) => format!("waits for approval, last moment {}", relative(now, *until)),
+        Some(Decision::Hold(reason)) => match hold_until(reason) {
+            Some(until) if until > now => {
+                format!("hold: {}, over {}", reason.code().replace('_', " "), relative(now, until))
+            }
+            Some(_) => format!("hold: {}, about to end", reason.code().replace('_', " ")),
+            None => format!("hold: {reason}"),
+        },
+        Some(other @ (Decision::Alert | Decision::Act)) => other.to_string(),
+    }
+}
+
+fn decision_tone(decision: Option<&Decision>) -> Tone {
+    match decision {
+        None => Tone::Dim,
+        Some(Decision::Hold(_) | Decision::Alert) => Tone::Warn,
+        Some(Decision::AskApproval { .. } | Decision::Act) => Tone::Bad,
+    }
+}
+
+/// Returns the time at which a hold expires by itself, if it does.
+fn hold_until(reason: &HoldReason) -> Option<WallTime> {
+    match reason {
+        HoldReason::Confirming { until }
+        | HoldReason::Flapping { until, .. }
+        | HoldReason::StartupGrace { until }
+        | HoldReason::CoolDown { until }
+        | HoldReason::LooksInVain { until, .. }
+        | HoldReason::FailoverLimit { until }
+        | HoldReason::LowerLayersFirst { until, .. }
+        | HoldReason::Correlating { until, .. }
+        | HoldReason::Tilt { until } => Some(*until),
+        HoldReason::Inconclusive { .. }
+        | HoldReason::ReplicaStreams { .. }
+        | HoldReason::NoQuorum { .. }
+        | HoldReason::Vetoed { .. }
+        | HoldReason::StandbyUnhealthy { .. }
+        | HoldReason::LagUnknown { .. }
+        | HoldReason::OtherCluster { .. }
+        | HoldReason::LagAboveRpo { .. }
+        | HoldReason::Paused { .. }
+        | HoldReason::Quiet { .. }
+        | HoldReason::RunActive { .. }
+        | HoldReason::TooManyAtOnce { .. }
+        | HoldReason::AfterService { .. }
+        | HoldReason::ServiceStuck { .. }
+        | HoldReason::AlreadyRun { .. }
+        | HoldReason::NoAnswer
+        | HoldReason::Denied { .. }
+        | HoldReason::NoPlan
+        | HoldReason::ExplainedBy { .. }
+        | HoldReason::StateInDoubt { .. } => None,
+    }
+}
+
+/// Describes what an operator can do about a scenario's open incident.
+fn hint(scenario: &ScenarioView, now: WallTime) -> Option<String> {
+    let incident = scenario.incident.as_ref()?;
+    // The RTO deadline no longer applies once the run has finished.
+    let has_run = matches!(&scenario.decision, Some(Decision::Hold(HoldReason::AlreadyRun { .. })));
+    let deadline = scenario.deadline.filter(|_| !has_run);
+    let deadline = deadline.map(|at| format!(", RTO ends {}", relative(now, at))).unwrap_or_default();
+    let extent =
+        scenario.extent.as_ref().map(|extent| format!(", {} down", sanitize(&extent.brief()))).unwrap_or_default();
+    let since =
+        scenario.outage_start.map(|at| format!(" since {}", time_format::format_clock(now, at))).unwrap_or_default();
+    let action = match &scenario.decision {
+        Some(Decision::AskApproval { until }) => {
+            let to = scenario.fails_over_to.as_ref().map(|region| format!(" to {region}")).unwrap_or_default();
+            let otherwise = if scenario.acts_unanswered { "it fails over" } else { "nothing is done" };
+            format!(
+                "Fail over{to}? Answer by {}. No answer: {otherwise}.\n  `failoverd approve {incident}` or `failoverd deny {incident}`",
+                time_format::format_deadline(now, *until)
+            )
+        }
+        _ => scenario
+            .remedy()
+            .unwrap_or_else(|| format!("`failoverd incidents {incident}`, `failoverd explain {}`", scenario.name)),
+    };
+    Some(format!("→ {} {}{extent}{since}{deadline}\n  {action}", sanitize(&scenario.severity.0), scenario.name))
+}
+
+fn render_vantages(view: &StatusView, now: WallTime, style: &Style) -> String {
+    let mut table = style.table(&["VANTAGE", "DOMAIN", "HEARD", "UP", "DOWN", "UNKNOWN"]);
+    for vantage in &view.vantages {
+        let last_contact = vantage.heard.map_or("never".into(), |at| relative(now, at));
+        let (tone, last_contact) =
+            if vantage.silent { (Tone::Bad, format!("SILENT, {last_contact}")) } else { (Tone::Good, last_contact) };
+        table.add_row([
+            style.cell(Tone::Head, format!("{}{}", vantage.name, if vantage.own { " (this daemon)" } else { "" })),
+            style.cell(Tone::Plain, vantage.domain.as_str()),
+            style.cell(tone, last_contact),
+            style.cell(Tone::Plain, vantage.up.to_string()),
+            style.cell(if vantage.down > 0 { Tone::Bad } else { Tone::Plain }, vantage.down.to_string()),
+            style.cell(if vantage.unknown > 0 { Tone::Warn } else { Tone::Plain }, vantage.unknown.to_string()),
+        ]);
+    }
+    render_table(&table)
+}
+
+fn render_probes(view: &StatusView, now: WallTime, style: &Style, max_rows: usize) -> String {
+    let mut table = style.table(&["PROBE", "REGION", "HEALTH", "FOR", "SEEN", "LATENCY", "DETAIL"]);
+    let (shown, more) = limit_rows(&view.probes, max_rows, |probe| probe.health == Health::Up && !probe.degraded);
+    for probe in shown {
+        table.add_row([
+            style.cell(Tone::Head, format!("{}{}", probe.name, if probe.anchor { " (anchor)" } else { "" })),
+            style.cell(Tone::Plain, format_location(probe)),
+            style.cell(tone(probe), health_label(probe)),
+            style.cell(Tone::Plain, probe.since.map_or("-".into(), |at| whole_seconds(now.since(at)))),
+            style.cell(Tone::Dim, probe.last_seen.map_or("never".into(), |at| relative(now, at))),
+            style.cell(Tone::Plain, probe.latency_ms.map_or("-".into(), |ms| format!("{ms:.1} ms"))),
+            style.cell(Tone::Plain, probe_detail(probe, now)),
+        ]);
+    }
+    style.fit(table, &[4, 5, 3, 1]) + &more
+}
+
+/// Formats the probe's region and, if it has one, its zone.
+fn format_location(probe: &ProbeView) -> String {
+    let region = probe.region.as_ref().map(|region| region.as_str());
+    let zone = probe.zone.as_ref().map(|zone| zone.as_str());
+    let parts: Vec<&str> = region.into_iter().chain(zone).collect();
+    if parts.is_empty() { "-".into() } else { parts.join(", ") }
+}
+
+fn health_label(probe: &ProbeView) -> String {
+    if probe.degraded { "degraded".into() } else { probe.health.to_string() }
+}
+
+fn tone(probe: &ProbeView) -> Tone {
+    match probe.health {
+        Health::Up if probe.degraded => Tone::Warn,
+        Health::Up => Tone::Good,
+        Health::Down => Tone::Bad,
+        Health::Unknown => Tone::Warn,
+    }
+}
+
+fn probe_detail(probe: &ProbeView, now: WallTime) -> String {
+    let facts = probe.facts.as_ref().map(format_facts).unwrap_or_default();
+    let flaps = probe.flapping_until.map(|until| format!("FLAPS, taken for steady {}", relative(now, until)));
+    [flaps.as_deref().unwrap_or_default(), probe.why.as_str(), facts.as_str()]
+        .into_iter()
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join("; ")
+}
+
+/// Minimum replay backlog to report. A standby is always slightly behind.
+const MIN_REPORTED_BACKLOG: std::time::Duration = std::time::Duration::from_secs(5);
+
+fn format_facts(facts: &Facts) -> String {
+    let mut parts = Vec::new();
+    match facts.role {
+        Some(Role::Primary) => parts.push("primary".to_owned()),
+        Some(Role::Replica) => parts.push("replica".to_owned()),
+        None => {}
+    }
+    if facts.streaming == Some(false) {
+        parts.push("NOT streaming".into());
+    }
+    if let Some(lag) = facts.lag {
+        parts.push(format!("lag {}", format_span(lag.time)));
+    }
+    // Received data is not lost, but a promotion must replay it first.
+    let received = facts.to_replay.filter(|backlog| backlog.time >= MIN_REPORTED_BACKLOG);
+    parts.extend(received.map(|backlog| format!("received and not replayed yet: {}", format_span(backlog.time))));
+    if facts.synchronous == Some(true) {
+        parts.push("synchronous".into());
+    }
+    parts.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::sample::{NOW, ago, failing_over, from_now, healthy, outage};
+    use kernel::report::view::VantageView;
+
+    #[test]
+    fn long_tables_show_only_unhealthy_rows() {
+        let mut view = healthy();
+        let (healthy, mut down) = (view.probes[0].clone(), view.probes[0].clone());
+        (down.name, down.health) = ("broken".into(), Health::Down);
+        view.probes = vec![healthy; 2_000];
+        view.probes.push(down);
+        view.scenarios = vec![view.scenarios[0].clone(); 2_000];
+        let text = render_status(&view, NOW, &Style::default());
+        assert!(text.lines().count() < 20 && text.contains("broken"), "{text}");
+        assert!(text.contains("and 2000 more, of which 2000 are well: `failoverd status --all`"), "{text}");
+        assert!(render_full_status(&view, NOW, &Style::default()).lines().count() > 4_000);
+    }
+
+    #[test]
+    fn renders_healthy_status() {
+        insta::assert_snapshot!(render_status(&healthy(), NOW, &Style::default()));
+    }
+
+    #[test]
+    fn renders_outage_awaiting_approval() {
+        insta::assert_snapshot!(render_status(&outage(), NOW, &Style::default()));
+    }
+
+    #[test]
+    fn renders_all_warnings() {
+        let mut view = failing_over();
+        view.in_doubt = Some("the disk is full".into());
+        view.isolated = true;
+        view.paused_by = Some("alice (uid 1000)".into());
+        view.tilt_until = Some(from_now(20));
+        insta::assert_snapshot!(render_status(&view, NOW, &Style::default()));
+    }
+
+    #[test]
+    fn renders_witnesses() {
+        let mut view = outage();
+        view.isolated = true;
+        let vantage = |name: &str, domain: &str, last_contact, down| VantageView {
+            name: name.into(),
+            domain: domain.into(),
+            own: name == "shop",
+            heard: last_contact,
+            silent: last_contact.is_none_or(|at| at < ago(60)),
+            up: 1,
+            down,
+            unknown: 0,
+        };
+        view.vantages = vec![
+            vantage("shop", "us-west-2", Some(ago(1)), 1),
+            vantage("east", "us-east-1", Some(ago(90)), 0),
+            vantage("eu", "eu-central-1", None, 0),
+        ];
+        view.probes[0].flapping_until = Some(from_now(40));
+        insta::assert_snapshot!(render_status(&view, NOW, &Style::default()));
+    }
+
+    #[test]
+    fn fits_into_a_narrow_terminal() {
+        let style = Style { colour: false, width: Some(80) };
+        let text = render_status(&failing_over(), NOW, &style);
+        let too_long: Vec<&str> =
+            text.lines().filter(|line| line.starts_with(' ') && line.chars().count() > 80).collect();
+        assert!(too_long.is_empty(), "{too_long:#?}\n{text}");
+    }
+
+    #[test]
+    fn small_terminal_ends_with_request_and_keeps_names_whole() {
+        let mut view = outage();
+        view.probes = vec![view.probes[0].clone(); 20];
+        view.probes[0].name = "payments-database-primary".into();
+        let text = render_status(&view, NOW, &Style { colour: false, width: Some(80) });
+        assert!(text.lines().all(|line| line.chars().count() <= 80 && line.matches('`').count() % 2 == 0), "{text}");
+        assert!(text.contains("payments-database-primary") && text.contains(" regional-outage  "), "{text}");
+        assert!(text.ends_with("`failoverd deny INC-20260730-001`\n"), "{text}");
+    }
+}

@@ -1,0 +1,198 @@
+//! Output of `failoverd check` for a valid configuration: the recovery budget of each scenario.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::cli::render::style::{Style, Tone, render_table, sanitize};
+use crate::cli::render::time::format_span;
+use kernel::model::{HumanDuration, LocalFailover, Mode, PlanName, ScenarioName, Settings, Severity, StepName};
+use kernel::plan::correlation_budget;
+use kernel::plan::{RecoveryBudget, detection_budget, precheck_budget};
+
+/// A scenario's worst-case recovery time, compared with its objective.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Objective {
+    /// The scenario.
+    pub scenario: ScenarioName,
+    /// The scenario's severity.
+    pub severity: Severity,
+    /// The effective mode.
+    pub mode: Mode,
+    /// The time from the start of the outage until the condition is met.
+    pub detection: HumanDuration,
+    /// The time for which the condition must stay met.
+    pub confirm_for: HumanDuration,
+    /// A local failover that may repair the outage first. Its grace period overlaps `confirm_for`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_failover_first: Option<LocalFailover>,
+    /// The maximum additional time to rule out a broader scenario.
+    pub correlation: HumanDuration,
+    /// The maximum duration of the precheck before the first change.
+    pub look: HumanDuration,
+    /// The plan's timing. `None` if the scenario only alerts.
+    pub plan: Option<PlannedTime>,
+    /// The recovery-time objective.
+    pub rto: HumanDuration,
+}
+
+/// The plan's share of the recovery budget.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct PlannedTime {
+    /// The plan.
+    pub name: PlanName,
+    /// The plan's longest chain of steps.
+    pub critical_path: Vec<StepName>,
+    /// The duration of the critical path, including the policy's safety factor.
+    pub budget: HumanDuration,
+    /// The remainder of the objective. In mode `approve`, this is the time that an approver has to respond.
+    pub slack: HumanDuration,
+}
+
+/// Returns the recovery budget of each scenario, most severe first.
+pub fn objectives(settings: &Settings, budgets: &[Option<RecoveryBudget>]) -> Vec<Objective> {
+    let to_objective = |(scenario, budget): (&kernel::model::ScenarioSettings, &Option<RecoveryBudget>)| Objective {
+        scenario: scenario.name.clone(),
+        severity: scenario.severity.clone(),
+        mode: scenario.mode.max(settings.mode),
+        detection: detection_budget(settings, &scenario.when).into(),
+        confirm_for: scenario.confirm_for,
+        local_failover_first: scenario.local_failover_first.clone(),
+        correlation: correlation_budget(settings, scenario).into(),
+        look: precheck_budget(settings, scenario).into(),
+        plan: budget.as_ref().map(|budget| PlannedTime {
+            name: budget.plan_name.clone(),
+            critical_path: budget.plan.steps.clone(),
+            budget: budget.plan_with_safety.into(),
+            slack: scenario.rto.get().saturating_sub(budget.total).into(),
+        }),
+        rto: scenario.rto,
+    };
+    settings.scenarios.iter().zip(budgets).map(to_objective).collect()
+}
+
+/// Renders the table of objectives.
+pub fn render_objectives(objectives: &[Objective], style: &Style) -> String {
+    if objectives.is_empty() {
+        return "There is no scenario: nothing is watched for.\n".into();
+    }
+    let mut table = style.table(&[
+        "SCENARIO",
+        "SEV",
+        "MODE",
+        "DETECT",
+        "+ CONFIRM",
+        "+ PRECHECK",
+        "+ PLAN",
+        "+ SLACK",
+        "= RTO",
+        "CRITICAL PATH",
+    ]);
+    for objective in objectives {
+        let plan = objective.plan.as_ref();
+        let time = |time: Option<HumanDuration>| time.map_or("-".into(), |time| format_span(time.get()));
+        let path = plan.map_or("alerts only: no plan".into(), |plan| {
+            plan.critical_path.iter().map(StepName::as_str).collect::<Vec<_>>().join(" → ")
+        });
+        // With so little slack, one slow step would miss the RTO.
+        let tight = plan.is_some_and(|plan| plan.slack.get() < objective.rto.get() / 10);
+        table.add_row([
+            style.cell(Tone::Head, objective.scenario.as_str()),
+            style.cell(Tone::Plain, objective.severity.to_string()),
+            style.cell(Tone::Plain, objective.mode.to_string()),
+            style.cell(Tone::Plain, format_detection(objective.detection.get())),
+            style.cell(Tone::Plain, format_delay(objective)),
+            style.cell(Tone::Plain, time(plan.map(|_| objective.look))),
+            style.cell(Tone::Plain, time(plan.map(|plan| plan.budget))),
+            style.cell(if tight { Tone::Warn } else { Tone::Good }, time(plan.map(|plan| plan.slack))),
+            style.cell(Tone::Plain, format_span(objective.rto.get())),
+            style.cell(Tone::Dim, path),
+        ]);
+    }
+    let mut text = render_table(&table);
+    for objective in objectives.iter().filter(|entry| entry.plan.is_some()) {
+        if let Some(line) = explain_delay(objective) {
+            let _ = writeln!(text, "{}", style.paint(Tone::Dim, &line));
+        }
+    }
+    let needing_approval = objectives.iter().filter(|entry| entry.mode == Mode::Approve && entry.plan.is_some());
+    let tightest = needing_approval.filter_map(|entry| Some((entry.plan.as_ref()?.slack.get(), &entry.scenario))).min();
+    if let Some((slack, scenario)) = tightest {
+        let line = format!("A person has {} at most to answer ({scenario}).", format_span(slack));
+        let _ = writeln!(text, "{}", style.paint(Tone::Dim, &line));
+    }
+    text
+}
+
+/// Formats the maximum delay between the condition being met and the start of the plan.
+fn format_delay(objective: &Objective) -> String {
+    let grace =
+        objective.local_failover_first.as_ref().map(|local_failover| local_failover.grace.get()).unwrap_or_default();
+    let delay = format_span(objective.confirm_for.get().max(grace));
+    match objective.correlation.get() {
+        Duration::ZERO => delay,
+        correlation => format!("{delay} + {}", format_span(correlation)),
+    }
+}
+
+/// Explains the parts of that delay, if there is more than `confirm_for`.
+fn explain_delay(objective: &Objective) -> Option<String> {
+    let mut parts = Vec::new();
+    if let Some(local_failover) = &objective.local_failover_first {
+        let (grace, confirm) = (format_span(local_failover.grace.get()), format_span(objective.confirm_for.get()));
+        parts.push(format!(
+            "{} may mend it by itself for {grace}, beside confirm_for {confirm}",
+            sanitize(&local_failover.layer)
+        ));
+    }
+    if !objective.correlation.get().is_zero() {
+        let max_delay = format_span(objective.correlation.get());
+        parts.push(format!("up to {max_delay} more until it is clear that no broader scenario is meant"));
+    }
+    (!parts.is_empty()).then(|| format!("{}: {}.", objective.scenario, parts.join("; ")))
+}
+
+fn format_detection(time: Duration) -> String {
+    if time == Duration::MAX { "never".into() } else { format!("≤ {}", format_span(time)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn objective(mode: Mode, slack: u64) -> Objective {
+        Objective {
+            scenario: "regional-outage".into(),
+            severity: Severity("P0".into()),
+            mode,
+            detection: HumanDuration::secs(7),
+            confirm_for: HumanDuration::secs(30),
+            local_failover_first: None,
+            correlation: HumanDuration::ZERO,
+            look: HumanDuration::secs(1),
+            plan: Some(PlannedTime {
+                name: "regional-failover".into(),
+                critical_path: vec!["promote".into(), "route".into()],
+                budget: HumanDuration::secs(400),
+                slack: HumanDuration::secs(slack),
+            }),
+            rto: HumanDuration::secs(900),
+        }
+    }
+
+    #[test]
+    fn renders_budget_of_each_scenario() {
+        let mut alerts = objective(Mode::AlertOnly, 0);
+        alerts.plan = None;
+        alerts.detection = Duration::MAX.into();
+        let mut layered = objective(Mode::Auto, 100);
+        layered.scenario = "database-failure".into();
+        layered.local_failover_first =
+            Some(LocalFailover { grace: HumanDuration::secs(90), layer: "RDS Multi-AZ".into() });
+        layered.correlation = HumanDuration::secs(7);
+        let objectives = [layered, objective(Mode::Approve, 463), objective(Mode::Auto, 10), alerts];
+        insta::assert_snapshot!(render_objectives(&objectives, &Style::default()));
+        assert!(render_objectives(&[], &Style::default()).contains("nothing is watched for"));
+    }
+}

@@ -1,0 +1,120 @@
+//! Expands `[each]` templates, which define tables for many similar services at once. Expansion runs before
+//! deserialization, so later stages see only plain tables.
+
+use serde_json::{Map, Value};
+
+use providers::sdk::config::diagnostics::report::Report;
+use providers::sdk::config::diagnostics::suggest;
+use providers::sdk::config::path::Path;
+
+/// Sections that a template may define.
+const SECTIONS: [&str; 6] = ["probes", "groups", "services", "scenarios", "plans", "notify"];
+/// Maximum number of names for one template.
+const MAX_TEMPLATE_ITEMS: usize = 10_000;
+
+/// Expands the templates in `tree` and reports invalid ones. Explicitly defined values take precedence over templated
+/// ones.
+pub fn expand(tree: &mut Value, report: &mut Report<'_>) {
+    let Some(root) = tree.as_object_mut() else { return };
+    let Some(Value::Object(templates)) = root.remove("each") else { return };
+    for (name, template) in &templates {
+        let at = Path::from_keys(&["each", name]);
+        let placeholder = name.to_uppercase().replace('-', "_");
+        let items: Vec<&str> = match template.get("of") {
+            Some(Value::Array(items)) if (1..=MAX_TEMPLATE_ITEMS).contains(&items.len()) => {
+                items.iter().filter_map(Value::as_str).collect()
+            }
+            _ => {
+                let fix = "write `of = [\"auth\", \"shop\"]`";
+                report.error("empty", &at.key("of"), format!("`each.{name}` does not say for which names"), fix);
+                continue;
+            }
+        };
+        for (section, tables) in template.as_object().into_iter().flatten().filter(|(key, _)| *key != "of") {
+            let at = at.key(section);
+            if !SECTIONS.contains(&section.as_str()) {
+                let fix = suggest::fix(section, "table", SECTIONS);
+                report.error_at_key("unknown_key", &at, format!("`{section}` cannot be written for each name"), fix);
+                continue;
+            }
+            for (key, table) in tables.as_object().into_iter().flatten() {
+                let at = at.key(key);
+                if items.len() > 1 && substitute_in_str(key, &placeholder, "") == *key {
+                    let message = format!("each of the names would write the same table `{section}.{key}`");
+                    report.error_at_key("written_twice", &at, message, format!("put {placeholder} into its name"));
+                    continue;
+                }
+                for item in &items {
+                    let expanded_key = substitute_in_str(key, &placeholder, item);
+                    report.alias(Path::from_keys(&[section, &expanded_key]), at.clone());
+                    let section_tables = root.entry(section.clone()).or_insert_with(|| Value::Object(Map::new()));
+                    if let Some(section_tables) = section_tables.as_object_mut() {
+                        merge_defaults(
+                            section_tables.entry(expanded_key).or_insert(Value::Null),
+                            substitute(table, &placeholder, item),
+                        );
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Replaces `placeholder` where it is a whole word: in `SERVICE-api`, but not in `MICROSERVICES`.
+fn substitute_in_str(text: &str, placeholder: &str, item: &str) -> String {
+    let mut output = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(at) = rest.find(placeholder) {
+        let (before, after) = (&rest[..at], &rest[at + placeholder.len()..]);
+        let is_part = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
+        let is_word = !is_part(before.chars().next_back().or_else(|| output.chars().next_back()))
+            && !is_part(after.chars().next());
+        output.push_str(before);
+        output.push_str(if is_word { item } else { placeholder });
+        rest = after;
+    }
+    output + rest
+}
+
+fn substitute(value: &Value, placeholder: &str, item: &str) -> Value {
+    match value {
+        Value::String(text) => substitute_in_str(text, placeholder, item).into(),
+        Value::Array(entries) => entries.iter().map(|entry| substitute(entry, placeholder, item)).collect(),
+        Value::Object(entries) => entries
+            .iter()
+            .map(|(key, entry)| (substitute_in_str(key, placeholder, item), substitute(entry, placeholder, item)))
+            .collect(),
+        other => other.clone(),
+    }
+}
+
+/// Merges `defaults` into `target`, keeping existing values.
+fn merge_defaults(target: &mut Value, defaults: Value) {
+    match (target, defaults) {
+        (Value::Object(target), Value::Object(defaults)) => {
+            for (key, value) in defaults {
+                merge_defaults(target.entry(key).or_insert(Value::Null), value);
+            }
+        }
+        (target @ Value::Null, defaults) => *target = defaults,
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn placeholder_is_replaced_only_as_whole_word() {
+        for (text, expected) in [
+            ("SERVICE-api", "auth-api"),
+            ("https://SERVICE.shop.example/SERVICE", "https://auth.shop.example/auth"),
+            ("MICROSERVICES and SERVICES", "MICROSERVICES and SERVICES"),
+            ("SERVICE_URL", "auth_URL"),
+            ("SERVICESERVICE", "SERVICESERVICE"),
+        ] {
+            assert_eq!(substitute_in_str(text, "SERVICE", "auth"), expected);
+        }
+    }
+}

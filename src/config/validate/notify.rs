@@ -1,0 +1,70 @@
+//! Validates the notification receivers in `[notify]`.
+
+use std::collections::BTreeSet;
+
+use crate::config::raw::File;
+use providers::notify::{KINDS, NotifyRoute};
+use providers::sdk::config::diagnostics::report::Report;
+use providers::sdk::config::path::Path;
+
+/// Validates the receivers and warns if they all depend on the same service.
+pub fn validate(file: &File, report: &mut Report<'_>) {
+    let base = Path::from_keys(&["notify"]);
+    let mut dependencies = BTreeSet::new();
+    for (name, route) in &file.notify {
+        let at = base.key(name);
+        validate_single_kind(route, &at, report);
+        super::escalation::validate_receiver(file, report, &at, name, route);
+        if let Some(role) = route.role() {
+            let calls_aws = route.needs().iter().any(|permissions| !permissions.aws.is_empty());
+            providers::sdk::config::values::aws_identity::validate(report, &at, &role, "route", calls_aws);
+        }
+        if route.reports && (route.s3.is_none() || route.audience() != kernel::model::Audience::Internal) {
+            report.error(
+                "bad_route",
+                &at.key("reports"),
+                "reports are internal, and go to a bucket",
+                "use `s3`, without `audience`",
+            );
+        }
+        dependencies.extend(route.check(&at, report));
+    }
+    // L3: paging must not depend on what failed.
+    if dependencies.len() < 2 && !file.scenarios.is_empty() && !report.overlaps_broken(&base) {
+        let message = match (dependencies.iter().next(), file.notify.len()) {
+            (_, 0) => "nobody is told of anything: there is no route to people".to_owned(),
+            (_, 1) => "there is only one route to people; when it fails too, nobody is told".to_owned(),
+            (first, _) => format!(
+                "all routes to people go through {}; when that fails too, nobody is told",
+                first.map(String::as_str).unwrap_or_default()
+            ),
+        };
+        let fix = match file.notify.len() {
+            0 => {
+                "add [notify.NAME], for example with `webhook = { url = \"https://…\" }`, and a second one that does not fail with it"
+            }
+            _ => "add a second [notify.NAME] that does not fail with the first: another region, or a webhook",
+        };
+        report.warn("one_route", &base, message, fix);
+    }
+}
+
+fn validate_single_kind(route: &NotifyRoute, at: &Path, report: &mut Report<'_>) {
+    match route.kinds()[..] {
+        [_] => {}
+        [first, second, ..] => report.error(
+            "not_exactly_one",
+            &at.key(second),
+            format!("a route is exactly one of {}, and this one is both {first} and {second}", KINDS.join(", ")),
+            "make two routes of it, each with its own name",
+        ),
+        [] if !report.overlaps_broken(at) => {
+            let fix = format!(
+                "add one of {}",
+                KINDS.iter().map(|kind| format!("`{kind} = {{ … }}`")).collect::<Vec<_>>().join(", ")
+            );
+            report.error("not_exactly_one", at, "this route leads nowhere", fix);
+        }
+        [] => {}
+    }
+}

@@ -1,0 +1,9 @@
+//! Validation of the sections that respond to an outage: scenarios, plans, steps, drills and recovery objectives.
+
+pub mod drills;
+pub mod objectives;
+pub mod plans;
+pub(super) mod rds_standby;
+pub mod scenarios;
+pub mod step_outputs;
+pub mod steps;

@@ -1,0 +1,116 @@
+//! Validates `[services]` and `[audit]`.
+
+use std::collections::BTreeSet;
+
+use crate::config::raw::File;
+use kernel::model::{Audience, HumanDuration, ScenarioSettings, ServiceSettings, Slo};
+use providers::sdk::config::diagnostics::report::Report;
+use providers::sdk::config::diagnostics::suggest;
+use providers::sdk::config::path::Path;
+use providers::sdk::config::validators::{report_unknown_name, validate_name_key, validate_nonzero};
+
+/// Minimum interval between audit checkpoints. More frequent ones add no information and fill the receiver's storage.
+const MIN_CHECKPOINT_INTERVAL: HumanDuration = HumanDuration::secs(1);
+
+/// Validates the services and returns their settings.
+pub fn validate(file: &File, scenarios: &[ScenarioSettings], report: &mut Report<'_>) -> Vec<ServiceSettings> {
+    let scenario_services = || scenarios.iter().map(|scenario| scenario.service.as_str());
+    for (name, service) in &file.services {
+        let at = Path::from_keys(&["services"]).key(name);
+        validate_name_key(report, &at, name);
+        validate_nonzero(report, &at.key("window"), Some(service.window));
+        let scenarios_loaded = !report.overlaps_broken(&Path::from_keys(&["scenarios"]));
+        if scenarios_loaded && !scenario_services().any(|service| service == name) {
+            report.warn(
+                "unknown_service",
+                &at,
+                format!("no scenario is of the service `{name}`: no incident will ever count against it"),
+                suggest::fix(name, "service", scenario_services()),
+            );
+        }
+    }
+    let settings = |(name, service): (&String, &crate::config::raw::Service)| ServiceSettings {
+        name: name.as_str().into(),
+        slo: service.slo.map(|target| Slo { target, window: service.window }),
+        after: service.after.iter().map(|name| name.as_str().into()).collect(),
+    };
+    validate_dependencies(file, &scenario_services().collect(), report);
+    file.services.iter().map(settings).collect()
+}
+
+/// Validates the dependencies between services.
+fn validate_dependencies(file: &File, scenario_services: &BTreeSet<&str>, report: &mut Report<'_>) {
+    let candidates =
+        file.services.keys().map(String::as_str).chain(scenario_services.iter().copied()).map(str::to_owned).collect();
+    for (name, service) in &file.services {
+        let at = Path::from_keys(&["services"]).key(name).key("after");
+        for (index, dependency) in service.after.iter().enumerate() {
+            if !scenario_services.contains(dependency.as_str()) && !file.services.contains_key(dependency) {
+                report_unknown_name(report, &at.index(index), "service", dependency, &candidates);
+            }
+        }
+        if let Some(cycle) = find_cycle(file, name) {
+            report.error(
+                "circle",
+                &at,
+                format!("`{name}` waits for itself: {}", cycle.join(" after ")),
+                "leave one of them out: of services that need each other, both fail over at the same time",
+            );
+        }
+    }
+}
+
+/// Returns a dependency cycle through `name`, but only if `name` sorts first in it, so that each cycle is reported
+/// once.
+fn find_cycle<'f>(file: &'f File, name: &'f str) -> Option<Vec<&'f str>> {
+    let mut paths = vec![vec![name]];
+    let mut seen = BTreeSet::new();
+    while let Some(path) = paths.pop() {
+        let dependencies =
+            path.last().and_then(|last| file.services.get(*last)).into_iter().flat_map(|service| &service.after);
+        for next in dependencies {
+            if next == name {
+                let is_first = path.iter().all(|other| name <= *other);
+                return is_first.then(|| path.iter().copied().chain([name]).collect());
+            }
+            if seen.insert(next.as_str()) {
+                paths.push(path.iter().copied().chain([next.as_str()]).collect());
+            }
+        }
+    }
+    None
+}
+
+/// Validates `[audit]`.
+pub fn validate_audit(file: &File, report: &mut Report<'_>) {
+    let Some(audit) = &file.audit else { return };
+    let at = Path::from_keys(&["audit"]);
+    if audit.checkpoint_every < MIN_CHECKPOINT_INTERVAL {
+        let message = format!("an anchor every {}", audit.checkpoint_every);
+        report.error(
+            "too_often",
+            &at.key("checkpoint_every"),
+            message,
+            format!("write {MIN_CHECKPOINT_INTERVAL} or more"),
+        );
+    }
+    if audit.routes.is_empty() {
+        report.error("empty", &at.key("routes"), "nobody would keep the anchors", "name routes of [notify]");
+    }
+    let receivers = file.notify.keys().cloned().collect();
+    for (index, name) in audit.routes.iter().enumerate() {
+        let at = at.key("routes").index(index);
+        let broken = report.broken_names(&Path::from_keys(&["notify"])).iter().any(|broken| broken == name);
+        match file.notify.get(name) {
+            None if broken => {}
+            None => report_unknown_name(report, &at, "route", name, &receivers),
+            Some(route) if route.audience() != Audience::Internal => report.error(
+                "not_internal",
+                &at,
+                format!("`{name}` is for {}: an anchor is for whoever audits", route.audience().name()),
+                "name a route without `audience`",
+            ),
+            Some(_) => {}
+        }
+    }
+}

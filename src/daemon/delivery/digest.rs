@@ -1,0 +1,292 @@
+//! Selects the next notice for a receiver: pages before informational notices, and a storm as one digest.
+//!
+//! A receiver that keeps up gets notices in the order they were decided. With a backlog (the receiver was down, or
+//! notices arrive faster than its rate limit), many notices of one incident become one digest. An incident's opening,
+//! acknowledgement and closing are never folded into such a digest, because providers track them.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use kernel::model::time_format::format_deadline;
+use kernel::model::{Importance, Notice, NoticeKind, RegionName, WallTime};
+use providers::notify::dedicated_alert;
+use providers::sdk::traits::OutboxItem;
+
+/// This many pending notices count as a backlog.
+const BACKLOG_THRESHOLD: usize = 6;
+/// Minimum number of notices of one incident that are merged into a digest.
+const MIN_DIGEST_SIZE: usize = 4;
+/// A notice with this many failed attempts is sent alone, because the receiver may be rejecting it specifically.
+const MAX_GROUPED_ATTEMPTS: u32 = 3;
+/// Maximum number of notices listed in a digest.
+const MAX_LISTED_NOTICES: usize = 50;
+/// Maximum number of scenarios named in the subject of a regional event.
+const MAX_SUBJECT_SCENARIOS: usize = 5;
+
+/// One delivery, covering one or more outbox items.
+#[derive(Debug, PartialEq)]
+pub(crate) struct DeliveryBatch<'a> {
+    /// The outbox items covered; never empty.
+    pub(crate) items: Vec<&'a OutboxItem>,
+    /// The notice to send.
+    pub(crate) notice: Notice,
+}
+
+/// Time that a notice waits for those of other services that fail with it.
+const GROUP_WAIT: Duration = Duration::from_secs(2);
+
+/// Returns how much longer the first notice waits for others of its regional event.
+pub(crate) fn remaining_group_wait(pending: &[OutboxItem], now: WallTime) -> Option<Duration> {
+    let first = &pending.first()?.notice;
+    group_key(first)?;
+    // A clock step must not extend the wait.
+    let waited = now.since(first.at).max(first.at.since(now));
+    GROUP_WAIT.checked_sub(waited).filter(|remaining| !remaining.is_zero())
+}
+
+/// Returns the key by which notices are grouped: region, kind and importance. Applies only to regions with several
+/// monitored services.
+fn group_key(notice: &Notice) -> Option<(&RegionName, NoticeKind, Importance)> {
+    let region = notice.situation.as_ref()?.region.as_ref()?;
+    let is_groupable = matches!(
+        notice.kind,
+        NoticeKind::IncidentOpened
+            | NoticeKind::IncidentClosed
+            | NoticeKind::ApprovalAsked
+            | NoticeKind::Holding
+            | NoticeKind::WouldAct
+            | NoticeKind::RunStarted
+            | NoticeKind::RunRecovered
+            | NoticeKind::RunEnded
+    );
+    // An approval request from a run's step is answered individually.
+    let is_step_approval = notice.kind == NoticeKind::ApprovalAsked && notice.approval.is_none();
+    (is_groupable && !is_step_approval).then_some((region, notice.kind, notice.importance))
+}
+
+/// Retains only the notices that may be sent with the first, so that a notice with its own alert is not lost in a
+/// digest.
+pub(crate) fn isolate_own_alerts(pending: &mut Vec<OutboxItem>) {
+    let Some(index) =
+        pending.iter().position(|item| dedicated_alert(&item.notice).is_some() && item.attempts < MAX_GROUPED_ATTEMPTS)
+    else {
+        return;
+    };
+    if pending[..index].iter().any(|item| item.notice.importance == Importance::Page) {
+        return pending.retain(|item| dedicated_alert(&item.notice).is_none());
+    }
+    let first = pending[index].clone();
+    let key = group_key(&first.notice);
+    pending.retain(|item| {
+        item.id == first.id
+            || (key.is_some()
+                && group_key(&item.notice) == key
+                && dedicated_alert(&item.notice) == dedicated_alert(&first.notice))
+    });
+}
+
+/// Selects the next delivery from a receiver's pending notices, given in outbox order. A public audience gets only the
+/// newest of a storm.
+pub(crate) fn next_batch(pending: &[OutboxItem], is_public: bool) -> Option<DeliveryBatch<'_>> {
+    let single = |item| DeliveryBatch { items: vec![item], notice: OutboxItem::clone(item).notice };
+    let first = pending.first()?;
+    if let Some(key) = group_key(&first.notice).filter(|_| first.attempts < MAX_GROUPED_ATTEMPTS) {
+        let matches = |item: &&OutboxItem| group_key(&item.notice) == Some(key) && item.attempts < MAX_GROUPED_ATTEMPTS;
+        let items: Vec<&OutboxItem> = pending.iter().filter(matches).collect();
+        if items.len() > 1 {
+            let notice = if is_public { first.notice.clone() } else { regional_digest(&items, key) };
+            return Some(DeliveryBatch { items, notice });
+        }
+    }
+    if pending.len() < BACKLOG_THRESHOLD {
+        return Some(single(first));
+    }
+    let first_page =
+        pending.iter().find(|item| item.notice.importance == Importance::Page && item.attempts < MAX_GROUPED_ATTEMPTS);
+    let chosen = first_page.unwrap_or(first);
+    if !is_digestible(chosen) {
+        return Some(single(chosen));
+    }
+    let matches = |item: &&OutboxItem| {
+        let (notice, other) = (&item.notice, &chosen.notice);
+        is_digestible(item) && notice.incident == other.incident && notice.importance == other.importance
+    };
+    let mut items: Vec<&OutboxItem> = pending.iter().filter(matches).collect();
+    if items.len() < MIN_DIGEST_SIZE {
+        return Some(single(chosen));
+    }
+    items.sort_by_key(|item| item.id);
+    let newest = &items[items.len() - 1].notice;
+    let notice = if is_public { newest.clone() } else { incident_digest(&items, newest) };
+    Some(DeliveryBatch { items, notice })
+}
+
+fn is_digestible(item: &OutboxItem) -> bool {
+    let is_lifecycle = matches!(
+        item.notice.kind,
+        NoticeKind::IncidentOpened | NoticeKind::IncidentAcknowledged | NoticeKind::IncidentClosed
+    );
+    // An anchor would be hard to find inside a digest.
+    !is_lifecycle && item.notice.kind != NoticeKind::Anchor && item.attempts < MAX_GROUPED_ATTEMPTS
+}
+
+fn incident_digest(items: &[&OutboxItem], newest: &Notice) -> Notice {
+    let incident_suffix = newest.incident.as_ref().map(|incident| format!(" of {incident}")).unwrap_or_default();
+    let mut body = String::new();
+    for item in items.iter().rev().take(MAX_LISTED_NOTICES) {
+        let _infallible = writeln!(body, "{} {}", item.notice.at, item.notice.subject);
+    }
+    if items.len() > MAX_LISTED_NOTICES {
+        let _infallible = writeln!(body, "and {} before these", items.len() - MAX_LISTED_NOTICES);
+    }
+    Notice {
+        kind: NoticeKind::Digest,
+        subject: format!("{} notices{incident_suffix}, the newest: {}", items.len(), newest.subject),
+        body,
+        ..newest.clone()
+    }
+}
+
+/// Merges the notices of several services in a region, which are expected most severe first. The subject gives their
+/// number and the body lists each.
+fn regional_digest(items: &[&OutboxItem], (region, kind, _): (&RegionName, NoticeKind, Importance)) -> Notice {
+    let first = &items[0].notice;
+    let mut scenarios: Vec<&str> =
+        items.iter().filter_map(|item| item.notice.scenario.as_ref()).map(|name| name.as_str()).collect();
+    scenarios.dedup();
+    let severity = first.severity.as_ref();
+    let most_severe = items.iter().filter(|item| item.notice.severity.as_ref() == severity).count();
+    let severity_suffix =
+        severity.filter(|_| most_severe < items.len()).map(|severity| format!(", {most_severe} of them {severity}"));
+    let (count, severity_suffix) = (items.len(), severity_suffix.unwrap_or_default());
+    let deadline_text = first
+        .approval
+        .as_ref()
+        .map(|request| format!(" Answer by {}.", format_deadline(first.at, request.until)))
+        .unwrap_or_default();
+    let headline = match kind {
+        NoticeKind::IncidentOpened => format!("{region} is DOWN for {count} scenarios{severity_suffix}"),
+        NoticeKind::IncidentClosed => format!("{region}: over for {count} scenarios{severity_suffix}"),
+        NoticeKind::ApprovalAsked => {
+            format!(
+                "Fail over {count} scenarios of {region}{severity_suffix}?{deadline_text} `failoverd approve --region {region}`"
+            )
+        }
+        NoticeKind::RunStarted => format!("{region}: {count} failovers have begun{severity_suffix}"),
+        NoticeKind::RunRecovered => format!("{region}: {count} services are back{severity_suffix}"),
+        NoticeKind::RunEnded => format!("{region}: {count} runs have ended{severity_suffix}"),
+        _ => format!("{region}: {count} scenarios wait{severity_suffix}"),
+    };
+    let names = scenarios.iter().take(MAX_SUBJECT_SCENARIOS).copied().collect::<Vec<_>>().join(", ");
+    let overflow = scenarios.len().saturating_sub(MAX_SUBJECT_SCENARIOS);
+    let overflow = if overflow == 0 { String::new() } else { format!(" and {overflow} more") };
+    let mut body = String::new();
+    for item in items.iter().take(MAX_LISTED_NOTICES) {
+        let _infallible = writeln!(body, "{}", item.notice.subject);
+    }
+    if items.len() > MAX_LISTED_NOTICES {
+        let _infallible = writeln!(body, "and {} more", items.len() - MAX_LISTED_NOTICES);
+    }
+    let prefix = severity.map(|severity| format!("{severity} ")).unwrap_or_default();
+    // The first notice's link leads to a page that also shows the other approval requests.
+    Notice { subject: format!("{prefix}{headline}: {names}{overflow}"), body, ..first.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use providers::notify::sample;
+
+    fn item(id: i64, kind: NoticeKind, importance: Importance) -> OutboxItem {
+        let mut notice = sample::page(kind, "P0");
+        notice.importance = importance;
+        notice.subject = format!("number {id}");
+        OutboxItem { id, route: "chat".into(), notice, attempts: 0 }
+    }
+
+    fn info_item(id: i64) -> OutboxItem {
+        item(id, NoticeKind::StatusUpdate, Importance::Info)
+    }
+
+    fn next_ids(pending: &[OutboxItem]) -> Vec<i64> {
+        next_batch(pending, false).unwrap().items.iter().map(|item| item.id).collect()
+    }
+
+    #[test]
+    fn short_queue_is_delivered_in_order() {
+        let pending = [info_item(1), item(2, NoticeKind::RunParked, Importance::Page)];
+        assert_eq!(next_ids(&pending), [1]);
+        assert_eq!(next_batch(&[], false), None);
+    }
+
+    #[test]
+    fn page_precedes_backlog_which_becomes_a_digest() {
+        let mut pending: Vec<OutboxItem> = (1..=8).map(info_item).collect();
+        pending.push(item(9, NoticeKind::RunParked, Importance::Page));
+        assert_eq!(next_ids(&pending), [9]);
+        pending.pop();
+        let batch = next_batch(&pending, false).unwrap();
+        assert_eq!(batch.items.len(), 8);
+        assert_eq!(batch.notice.subject, "8 notices of INC-1, the newest: number 8");
+        assert!(batch.notice.body.starts_with("2026-07-30T") && batch.notice.body.contains("number 1\n"));
+        assert_eq!(next_batch(&pending, true).unwrap().notice, pending[7].notice, "the public reads the newest");
+    }
+
+    fn regional_item(id: i64, severity: &str, scenario: &str) -> OutboxItem {
+        let mut item = item(id, NoticeKind::IncidentOpened, Importance::Page);
+        item.notice.severity = Some(kernel::model::Severity(severity.into()));
+        (item.notice.scenario, item.notice.incident) =
+            (Some(scenario.into()), Some(format!("INC-{id}").as_str().into()));
+        item.notice.situation = Some(Box::new(kernel::model::Situation {
+            stage: kernel::model::Stage::Investigating,
+            outage_start: item.notice.at,
+            opened: item.notice.at,
+            answered_by: None,
+            known: String::new(),
+            doing: String::new(),
+            next_update: None,
+            outage: None,
+            region: Some("us-east-1".into()),
+            event: None,
+            event_goes_on: false,
+            is_internal: false,
+            is_for_public: false,
+            back: None,
+        }));
+        item
+    }
+
+    #[test]
+    fn regional_event_is_one_page() {
+        let pending = [
+            regional_item(1, "P0", "auth"),
+            regional_item(2, "P0", "pay"),
+            info_item(3),
+            regional_item(4, "P1", "shop"),
+        ];
+        let batch = next_batch(&pending, false).unwrap();
+        assert_eq!(batch.items.iter().map(|item| item.id).collect::<Vec<_>>(), [1, 2, 4]);
+        let expected = "P0 us-east-1 is DOWN for 3 scenarios, 2 of them P0: auth, pay, shop";
+        assert_eq!((batch.notice.subject.as_str(), batch.notice.body.lines().count()), (expected, 3));
+        let at = pending[0].notice.at;
+        assert_eq!(remaining_group_wait(&pending, at), Some(GROUP_WAIT));
+        assert_eq!(remaining_group_wait(&pending, at + GROUP_WAIT), None);
+        assert_eq!(remaining_group_wait(&pending, at.minus(Duration::from_secs(3600))), None, "the clock was set");
+        assert_eq!(remaining_group_wait(&[info_item(1)], at), None, "of no region that several share");
+        assert_eq!(next_batch(&pending[..1], false).unwrap().notice, pending[0].notice, "one is told as it is");
+    }
+
+    #[test]
+    fn lifecycle_and_failing_notices_are_not_merged() {
+        let mut pending: Vec<OutboxItem> = (2..=9).map(info_item).collect();
+        pending.insert(0, item(1, NoticeKind::IncidentClosed, Importance::Info));
+        assert_eq!(next_ids(&pending), [1]);
+        pending.remove(0);
+        pending[3].attempts = MAX_GROUPED_ATTEMPTS;
+        assert!(!next_ids(&pending).contains(&pending[3].id));
+        let mut other = info_item(20);
+        other.notice.incident = Some("INC-2".into());
+        pending.push(other);
+        assert!(!next_ids(&pending).contains(&20), "of another incident");
+    }
+}

@@ -1,0 +1,98 @@
+//! The final page of a daemon that cannot write its state. It goes directly to the receivers, because the outbox is on
+//! the same disk.
+//!
+//! A supervisor restarts the daemon every few seconds, and each process would page again for the same reason. Sent
+//! alerts are therefore recorded next to the socket, on a memory file system that survives the process but not a
+//! reboot. An alert is repeated only after an interval, or if its subject differs.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::notices::Route;
+use kernel::model::{Importance, Notice, NoticeKind, RunId, WallTime};
+
+/// Interval after which the same alert is sent again.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(15 * 60);
+/// Timeout for delivery to one receiver.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Sends fatal alerts and suppresses repeats across restarts.
+pub(crate) struct FatalAlert {
+    sent_log: PathBuf,
+}
+
+impl FatalAlert {
+    /// Creates an alerter that records sent alerts next to `socket`.
+    pub(crate) fn for_socket(socket: &Path) -> Self {
+        Self { sent_log: socket.with_extension("last-words") }
+    }
+
+    /// Builds a page that states what the daemon stopped doing, and why.
+    pub(crate) fn notice(
+        daemon: &str,
+        action: &str,
+        reason: &dyn std::fmt::Display,
+        at: WallTime,
+        run: Option<RunId>,
+    ) -> Notice {
+        Notice {
+            kind: NoticeKind::Daemon,
+            importance: Importance::Page,
+            at,
+            scenario: None,
+            severity: None,
+            incident: None,
+            run,
+            subject: format!("{daemon} {action}: {reason}"),
+            body: "Nothing is watched and nothing is carried out until it is started again.".into(),
+            approval: None,
+            routes: None,
+            situation: None,
+        }
+    }
+
+    /// Sends the alert once to all receivers concurrently. A failure is only logged, because the process is about to
+    /// exit.
+    pub(crate) async fn send(&self, routes: &[Route], notice: &Notice) {
+        if self.was_sent_recently(&notice.subject) {
+            let minutes = REPEAT_INTERVAL.as_secs() / 60;
+            tracing::error!("{} (people were told within the last {minutes} min)", notice.subject);
+            return;
+        }
+        // Public audiences are not notified about the daemon itself.
+        let deliveries = routes.iter().filter(|route| !route.audience.is_public()).map(|route| async {
+            let delivery = tokio::time::timeout(DELIVERY_TIMEOUT, route.notifier.deliver(notice)).await;
+            let delivered = matches!(delivery, Ok(Ok(())));
+            if !delivered {
+                tracing::error!(route = %route.name, "the last words could not be delivered");
+            }
+            delivered
+        });
+        // If no receiver accepted the alert, the next process sends it again.
+        if futures::future::join_all(deliveries).await.contains(&true)
+            && let Err(error) = self.record_sent(&notice.subject)
+        {
+            tracing::warn!(%error, path = %self.sent_log.display(), "cannot note the last words; the next life may say them again");
+        }
+    }
+
+    /// Returns true if this subject is among those sent recently. Several are remembered, because a failing store does
+    /// not produce the same message each time.
+    fn was_sent_recently(&self, subject: &str) -> bool {
+        let modified = std::fs::metadata(&self.sent_log).and_then(|metadata| metadata.modified());
+        modified.is_ok_and(|modified| modified.elapsed().is_ok_and(|age| age < REPEAT_INTERVAL))
+            && std::fs::read_to_string(&self.sent_log)
+                .is_ok_and(|sent| sent.lines().any(|line| line == one_line(subject)))
+    }
+
+    fn record_sent(&self, subject: &str) -> std::io::Result<()> {
+        let modified = std::fs::metadata(&self.sent_log).and_then(|metadata| metadata.modified());
+        let stale = modified.is_ok_and(|modified| modified.elapsed().is_ok_and(|age| age >= REPEAT_INTERVAL));
+        let sent = if stale { String::new() } else { std::fs::read_to_string(&self.sent_log).unwrap_or_default() };
+        std::fs::write(&self.sent_log, format!("{sent}{}\n", one_line(subject)))
+    }
+}
+
+fn one_line(subject: &str) -> String {
+    subject.replace('\n', " ")
+}

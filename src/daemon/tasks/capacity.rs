@@ -1,0 +1,52 @@
+//! Periodically measures the capacity of the regions that steps refer to with `like`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, StreamExt};
+use tokio_util::task::AbortOnDropHandle;
+
+use kernel::model::{ActionSpec, EffectKind, Settings, UNRESOLVED};
+use providers::registry::{build, possible_actions};
+use providers::sdk::clients::Clients;
+
+const INTERVAL: Duration = Duration::from_secs(300);
+const MAX_CONCURRENCY: usize = 4;
+
+/// Starts measuring for these plans. Measuring stops when the handle is dropped.
+pub(crate) fn spawn_measurements(settings: &Settings, clients: &Arc<Clients>) -> AbortOnDropHandle<()> {
+    let mut actions = Vec::new();
+    for plan in settings.plans.iter().chain(settings.drills.all.iter().map(|drill| &drill.plan)) {
+        for spec in
+            plan.steps.iter().filter_map(|step| step.work.action()).filter(|spec| spec.effect == EffectKind::Scale)
+        {
+            let candidates = possible_actions(spec, &plan.parameters).unwrap_or_default();
+            let resolved = candidates
+                .iter()
+                .filter_map(|action| action.to_spec().ok())
+                .filter(|resolved| !resolved.target.contains(UNRESOLVED));
+            let built = resolved
+                .filter_map(|resolved| build(&ActionSpec { role: spec.role.clone(), ..resolved }, clients).ok());
+            actions.extend(built.map(|action| (action, false)));
+        }
+    }
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        loop {
+            let mut measurements = Vec::new();
+            for (action, has_failed) in &mut actions {
+                measurements.push(
+                    async move {
+                        let reason = action.measure().await.err();
+                        // Log only the first failure. Readiness reports a stale measurement.
+                        if let (false, Some(reason)) = (std::mem::replace(has_failed, reason.is_some()), reason) {
+                            tracing::warn!("{reason}");
+                        }
+                    }
+                    .boxed(),
+                );
+            }
+            futures::stream::iter(measurements).buffer_unordered(MAX_CONCURRENCY).count().await;
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }))
+}

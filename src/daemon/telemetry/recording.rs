@@ -1,0 +1,234 @@
+//! Records the engine's inputs and effects for `failoverd replay`. A dedicated thread writes them, so the event loop
+//! never waits. Data that the thread cannot take in time is dropped, counted and reported by the replay.
+
+use std::path::PathBuf;
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::time::{Duration, Instant};
+
+use crate::api::metrics::registry::Metrics;
+use crate::config::raw as shape;
+use crate::store::{InputsError, InputsWriter};
+use kernel::engine::recording::codec::Writer;
+use kernel::model::Now;
+use kernel::{Checkpoint, Effect, Engine, Event};
+
+/// Maximum duration of a segment, which bounds how much must be replayed to reach a decision.
+const MAX_SEGMENT_DURATION: Duration = Duration::from_secs(300);
+/// Number of bytes buffered before a block is sent to the writer.
+const BLOCK_BYTES: usize = 64 << 10;
+/// Maximum number of blocks queued for the writer.
+const MAX_QUEUED_BLOCKS: usize = 64;
+/// Time that shutdown waits for the last block.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+enum Job {
+    StartSegment(Box<Checkpoint>),
+    Block { bytes: Vec<u8>, has_incident: bool },
+}
+
+/// The input encoder and the channel to its writer thread.
+pub(crate) struct InputRecorder {
+    /// `None` if recording is disabled or has stopped.
+    jobs: Option<SyncSender<Job>>,
+    done: Receiver<()>,
+    encoder: Option<Writer>,
+    segment_started: Instant,
+    /// Number of inputs since the last block was sent.
+    buffered_inputs: u64,
+    /// Number of inputs lost since the last recorded one.
+    lost_inputs: u64,
+    /// True if the segment is already marked for retention.
+    is_marked: bool,
+    /// True if a decision was made, to be flushed once it is executed.
+    needs_flush: bool,
+    is_reloaded: bool,
+    metrics: Metrics,
+}
+
+impl InputRecorder {
+    /// Starts recording to `dir`, unless the configuration disables it.
+    pub(crate) fn start(settings: &shape::Recording, dir: PathBuf, metrics: &Metrics) -> Self {
+        let (jobs, receiver) = sync_channel::<Job>(MAX_QUEUED_BLOCKS);
+        let (done_tx, done) = sync_channel(1);
+        let (retention, max_bytes) = (settings.keep.get(), u64::from(settings.max_size_mib) << 20);
+        let mut jobs = Some(jobs).filter(|_| !retention.is_zero());
+        if jobs.is_some() {
+            let metrics = metrics.clone();
+            let work = move || {
+                if let Err(error) = write_loop(&dir, retention, max_bytes, &receiver, &metrics) {
+                    metrics.set_recording(false);
+                    tracing::warn!("{error}; what the brain is told is not recorded until the next start");
+                }
+                let _disconnected = done_tx.send(());
+            };
+            if let Err(error) = std::thread::Builder::new().name("recording".into()).spawn(work) {
+                tracing::warn!(%error, "what the brain is told is not recorded: no thread for it");
+                jobs = None;
+            }
+        }
+        let metrics = metrics.clone();
+        Self {
+            jobs,
+            done,
+            encoder: None,
+            segment_started: Instant::now(),
+            buffered_inputs: 0,
+            lost_inputs: 0,
+            is_marked: false,
+            needs_flush: false,
+            is_reloaded: false,
+            metrics,
+        }
+    }
+
+    /// Starts the first segment. Call before the engine starts.
+    pub(crate) fn begin(&mut self, now: Now, engine: &Engine) {
+        if self.jobs.is_some() {
+            self.start_segment(engine.initial_checkpoint(now, env!("CARGO_PKG_VERSION")));
+        }
+    }
+
+    /// Records an input. Call before the engine handles it.
+    pub(crate) fn record_input(&mut self, now: Now, event: &Event, engine: &Engine) {
+        if self.jobs.is_none() {
+            return;
+        }
+        match &mut self.encoder {
+            Some(encoder) => {
+                self.buffered_inputs += 1;
+                self.is_reloaded |= matches!(event, Event::Reload(_));
+                encoder.input(now, event, |probe| engine.probe_index(probe));
+            }
+            None => self.count_lost(1),
+        }
+    }
+
+    /// Records an input that the engine queues for the next evaluation. Call before queueing it.
+    pub(crate) fn record_queued(&mut self, now: Now, event: &Event, engine: &Engine) {
+        match &mut self.encoder {
+            _ if self.jobs.is_none() => {}
+            Some(encoder) => {
+                self.buffered_inputs += 1;
+                encoder.ingested_input(now, event, |probe| engine.probe_index(probe));
+            }
+            None => self.count_lost(1),
+        }
+    }
+
+    /// Records the effects of an evaluation.
+    pub(crate) fn record_effects(&mut self, effects: &[Effect]) {
+        let Some(encoder) = &mut self.encoder else { return };
+        encoder.output(effects);
+        self.needs_flush |= effects.iter().any(|effect| !matches!(effect, Effect::Pace { .. } | Effect::ProbeNow(_)));
+    }
+
+    /// Flushes if due. Call after the effects are executed, so that the recording never contains what the journal
+    /// lacks.
+    pub(crate) fn commit(&mut self, now: Now, engine: &Engine) {
+        if self.needs_flush || self.encoder.as_ref().is_some_and(|encoder| encoder.buffered_len() >= BLOCK_BYTES) {
+            self.flush(engine);
+        }
+        if std::mem::take(&mut self.is_reloaded) && self.jobs.is_some() {
+            // A reload changes the probe indexes, so start a new segment.
+            self.start_segment(engine.checkpoint(now, env!("CARGO_PKG_VERSION")));
+        }
+    }
+
+    /// Starts a new segment after the engine was reset and its last decision discarded.
+    pub(crate) fn restart_segment(&mut self, now: Now, engine: &Engine) {
+        if self.jobs.is_some() {
+            self.needs_flush = false;
+            self.buffered_inputs = 0;
+            self.start_segment(engine.checkpoint(now, env!("CARGO_PKG_VERSION")));
+        }
+    }
+
+    /// Flushes and rotates segments. Called periodically, between two inputs.
+    pub(crate) fn tick(&mut self, now: Now, engine: &Engine) {
+        if self.jobs.is_none() {
+            return;
+        }
+        self.flush(engine);
+        if self.encoder.is_none() || self.segment_started.elapsed() >= MAX_SEGMENT_DURATION {
+            self.start_segment(engine.checkpoint(now, env!("CARGO_PKG_VERSION")));
+        }
+    }
+
+    /// Flushes the remaining data if its effects were executed, and waits briefly for the writer.
+    pub(crate) fn finish(&mut self, engine: &Engine, effects_executed: bool) {
+        if effects_executed {
+            self.flush(engine);
+        }
+        if self.jobs.take().is_some() {
+            let _in_time = self.done.recv_timeout(SHUTDOWN_TIMEOUT);
+        }
+    }
+
+    fn start_segment(&mut self, mut checkpoint: Checkpoint) {
+        let now = checkpoint.now;
+        checkpoint.lost = self.lost_inputs;
+        if self.send(Job::StartSegment(Box::new(checkpoint))) {
+            self.encoder = Some(Writer::new(now));
+            (self.segment_started, self.lost_inputs, self.is_marked) = (Instant::now(), 0, false);
+        }
+    }
+
+    fn flush(&mut self, engine: &Engine) {
+        self.needs_flush = false;
+        let Some(encoder) = &mut self.encoder else { return };
+        if encoder.buffered_len() == 0 {
+            return;
+        }
+        let bytes = encoder.take();
+        let has_incident = !self.is_marked && engine.is_busy();
+        if self.send(Job::Block { bytes, has_incident }) {
+            self.is_marked |= has_incident;
+        } else {
+            // Later inputs would not continue what is on disk, so a new segment is needed.
+            self.encoder = None;
+            self.count_lost(self.buffered_inputs);
+        }
+        self.buffered_inputs = 0;
+    }
+
+    fn count_lost(&mut self, count: u64) {
+        self.lost_inputs += count;
+        self.metrics.recording_lost(count);
+    }
+
+    fn send(&mut self, job: Job) -> bool {
+        match self.jobs.as_ref().map(|jobs| jobs.try_send(job)) {
+            Some(Ok(())) => true,
+            Some(Err(TrySendError::Full(_))) => false,
+            Some(Err(TrySendError::Disconnected(_))) | None => {
+                (self.jobs, self.encoder) = (None, None);
+                false
+            }
+        }
+    }
+}
+
+fn write_loop(
+    dir: &std::path::Path,
+    keep: Duration,
+    max_bytes: u64,
+    jobs: &Receiver<Job>,
+    metrics: &Metrics,
+) -> Result<(), InputsError> {
+    let mut writer = InputsWriter::open(dir, keep, max_bytes)?;
+    metrics.set_recording(true);
+    while let Ok(job) = jobs.recv() {
+        match job {
+            Job::StartSegment(checkpoint) => {
+                writer.start_segment(&serde_json::to_vec(&checkpoint).unwrap_or_default())?
+            }
+            Job::Block { bytes, has_incident: keep } => {
+                writer.write(&bytes)?;
+                if keep {
+                    writer.mark_incident()?;
+                }
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,5 @@
+//! Vote exchange with other vantages: publishing our votes, polling witnesses and renewing certificates.
+
+pub(super) mod cert_renewal;
+pub(super) mod vote_publisher;
+pub(super) mod witness_poller;

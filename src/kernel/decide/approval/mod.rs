@@ -1,0 +1,5 @@
+//! Approval requests, their content, and the authorization that approvals add up to.
+
+pub(crate) mod authorization;
+pub(crate) mod prompt;
+pub(super) mod request;

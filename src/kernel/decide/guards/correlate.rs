@@ -1,0 +1,195 @@
+//! Correlation: chooses which scenario may act when the conditions of several are met.
+//!
+//! A scenario *explains* those probes that its condition requires to be down and that are down. Scenarios of one
+//! service that explain the same outage must not act on it one after the other:
+//!
+//! - The scenario that explains more ranks first. Ties go to the more specific one (it requires fewer
+//!   probes down), then the more severe, then the first. So the most specific scenario that explains
+//!   everything is chosen or, if there is none, the one that explains the most.
+//! - Two scenarios explain the same outage if their explained probes overlap, or if a whole region or
+//!   zone is down and both cover part of it; in that case only explaining more ranks higher. Unrelated
+//!   failures are separate, and neither suppresses the other.
+//! - An alert-only scenario does not suppress one that may act, and one whose `unless` is met suppresses
+//!   none. Any other does, even if it is blocked or has already run: it pages with the reason or has done
+//!   its job, and running a lesser plan instead is up to an operator (`failoverd failover`).
+//! - While a probe of a broader scenario is in doubt, the narrower scenario waits: at most that probe's
+//!   fall time, and after its own confirmation at most the fall time of the slowest such probe.
+
+use std::cmp::Reverse;
+
+use crate::decide::decider::Decider;
+use crate::decide::guards::policy::Guard;
+use crate::detect::monitor::Monitor;
+use crate::journal::state::incident::Incident;
+use crate::journal::writer::Journal;
+use crate::model::{
+    Choice, Health, HoldReason, MonoTime, Now, Preference, ProbeName, Reach, ScenarioSettings, Truth, Verdict,
+};
+use crate::plan::fall_budget;
+
+impl Decider {
+    /// Returns the correlation and lower-layer guards, in evaluation order.
+    pub(crate) fn correlation_guards(
+        &self,
+        now: Now,
+        index: usize,
+        scenario: &ScenarioSettings,
+        incident: Option<&Incident>,
+    ) -> Vec<Guard> {
+        let grace = incident.and_then(|incident| self.journal.lower_layers_deadline(now, scenario, incident));
+        let layer = scenario.local_failover_first.as_ref();
+        let lower = Guard::timed("lower_layers_first", now.mono, grace, || HoldReason::LowerLayersFirst {
+            layer: layer.map(|lower| lower.layer.clone()).unwrap_or_default(),
+            until: grace.map_or(now.wall, |at| now.wall_of(at)),
+        });
+        let better = incident.and_then(|incident| self.better_scenario(now, index, incident));
+        let explained = better.map(|(other, reason)| HoldReason::ExplainedBy {
+            scenario: self.monitor.settings.scenarios[other].name.clone(),
+            why: reason,
+            down: self.monitor.probe_names(self.explained_probes(other, now.mono)),
+        });
+        let pending = incident.and_then(|_| self.pending_probe(now, index, scenario, grace));
+        let until = pending.as_ref().map(|(until, _)| *until);
+        let correlating = Guard::timed("correlating", now.mono, until, || HoldReason::Correlating {
+            probe: pending.map_or_else(|| "".into(), |(_, probe)| probe),
+            until: until.map_or(now.wall, |at| now.wall_of(at)),
+        });
+        vec![lower, Guard::new("explained_by", explained), correlating]
+    }
+
+    /// Returns the probes that the scenario requires to be down and that are down.
+    fn explained_probes(&self, index: usize, now: MonoTime) -> Vec<usize> {
+        let wanted = self.related[index].down_probes.iter().copied();
+        wanted.filter(|probe| self.monitor.is_down(*probe, now)).collect()
+    }
+
+    /// Returns the scenario's rivals whose conditions are met, with the probes that they explain.
+    fn active_rivals(&self, now: Now, index: usize) -> Vec<(usize, Vec<usize>)> {
+        let rivals = self.related[index].rivals.iter().copied();
+        let active = rivals.filter(|rival| {
+            let other = &self.monitor.settings.scenarios[*rival];
+            self.monitor.truth(&other.when, now.mono) == Truth::True && !self.monitor.is_ruled_out(other, now.mono)
+        });
+        active.map(|rival| (rival, self.explained_probes(rival, now.mono))).collect()
+    }
+
+    /// Returns a scenario's sort key. The smaller key ranks first.
+    fn rank(&self, index: usize, explained: &[usize]) -> (Reverse<usize>, usize, usize) {
+        (Reverse(explained.len()), self.related[index].down_probes.len(), index)
+    }
+
+    /// Returns the reason that `other` ranks before `candidate`, if it does.
+    fn preference(&self, candidate: (usize, &[usize]), other: (usize, &[usize]), reach: &Reach) -> Option<Preference> {
+        let explains_more = other.1.len() > candidate.1.len();
+        let overlap = other.1.iter().any(|probe| candidate.1.contains(probe));
+        let related = overlap
+            || (explains_more
+                && self.monitor.any_in_reach(candidate.1, reach)
+                && self.monitor.any_in_reach(other.1, reach));
+        let (candidate_rank, other_rank) = (self.rank(candidate.0, candidate.1), self.rank(other.0, other.1));
+        (related && other_rank < candidate_rank).then_some(match () {
+            () if explains_more => Preference::ExplainsMore,
+            () if other_rank.1 < candidate_rank.1 => Preference::MoreSpecific,
+            () => Preference::ComesFirst,
+        })
+    }
+
+    /// Returns the scenario that explains the outage better, and the reason.
+    pub(crate) fn better_scenario(&self, now: Now, index: usize, incident: &Incident) -> Option<(usize, Preference)> {
+        if self.related[index].rivals.is_empty() {
+            return None;
+        }
+        let explained = self.explained_probes(index, now.mono);
+        let reach = incident.extent.as_ref().map_or(&Reach::Services, |extent| &extent.reach);
+        let rivals = self.active_rivals(now, index);
+        let better = rivals.iter().filter_map(|(rival, rival_explained)| {
+            let reason = self.preference((index, &explained), (*rival, rival_explained), reach)?;
+            Some((self.rank(*rival, rival_explained), *rival, reason))
+        });
+        better.min_by_key(|(rank, ..)| *rank).map(|(_, rival, reason)| (rival, reason))
+    }
+
+    /// Returns the reason that this scenario may act, or `None` if it had no competitor.
+    pub(crate) fn choice(&self, now: Now, index: usize, incident: &Incident) -> Option<Choice> {
+        let explained = self.explained_probes(index, now.mono);
+        let reach = incident.extent.as_ref().map_or(&Reach::Services, |extent| &extent.reach);
+        let rivals = self.active_rivals(now, index);
+        let over = rivals.iter().filter_map(|(rival, rival_explained)| {
+            let reason = self.preference((*rival, rival_explained), (index, &explained), reach)?;
+            Some((self.monitor.settings.scenarios[*rival].name.clone(), reason))
+        });
+        let over: Vec<_> = over.collect();
+        let explains_all =
+            rivals.iter().flat_map(|(_, rival_explained)| rival_explained).all(|probe| explained.contains(probe));
+        (!over.is_empty()).then(|| Choice { explains: self.monitor.probe_names(explained), all: explains_all, over })
+    }
+
+    /// Returns the in-doubt probe of a broader scenario, and the time until which to wait for it.
+    fn pending_probe(
+        &self,
+        now: Now,
+        index: usize,
+        scenario: &ScenarioSettings,
+        grace: Option<MonoTime>,
+    ) -> Option<(MonoTime, ProbeName)> {
+        let related = &self.related[index];
+        let met_since = self.scenarios[index].met_since.filter(|_| !related.broader.is_empty())?;
+        let start = self.monitor.outage_start(&scenario.when, now.mono)?;
+        let confirmed = (met_since + scenario.confirm_for.get()).max(grace.unwrap_or(MonoTime::ZERO));
+        let possible = related.broader.iter().filter(|other| {
+            let other = &self.monitor.settings.scenarios[**other];
+            !self.monitor.is_ruled_out(other, now.mono)
+        });
+        let probes = possible
+            .flat_map(|other| &self.related[*other].down_probes)
+            .filter(|probe| !related.down_probes.contains(probe));
+        let pending = probes.filter_map(|probe| {
+            let fall_time = fall_budget(&self.monitor.detectors[*probe].settings);
+            let since = self.monitor.in_doubt_since(*probe, start, now.mono)?;
+            Some(((since + fall_time).min(confirmed + fall_time), *probe))
+        });
+        let (until, probe) = pending.max()?;
+        Some((until, self.monitor.detectors[probe].settings.name.clone()))
+    }
+}
+
+impl Journal {
+    /// Returns the end of the lower layers' grace period, measured on the monotonic clock from the first failed
+    /// observation.
+    fn lower_layers_deadline(&self, now: Now, scenario: &ScenarioSettings, incident: &Incident) -> Option<MonoTime> {
+        let lower = scenario.local_failover_first.as_ref()?;
+        let elapsed = self.times.since_outage(&incident.id, now.mono).unwrap_or_default();
+        Some(now.mono + lower.grace.get().saturating_sub(elapsed))
+    }
+}
+
+impl Monitor {
+    /// True if an `unless` condition of the scenario is met. An unknown condition does not rule it out.
+    fn is_ruled_out(&self, scenario: &ScenarioSettings, now: MonoTime) -> bool {
+        scenario.unless.iter().any(|veto| self.truth(veto, now) == Truth::True)
+    }
+
+    fn any_in_reach(&self, probes: &[usize], reach: &Reach) -> bool {
+        probes.iter().map(|index| &self.settings.probes[*index]).any(|probe| match reach {
+            Reach::Services => false,
+            Reach::Zone { zone, region } => probe.zone.as_ref() == Some(zone) && probe.region == *region,
+            Reach::Region { region } => probe.region.as_ref() == Some(region),
+        })
+    }
+
+    /// Returns the time since which it is in doubt whether a probe is part of an outage that started at `start`. That
+    /// is the latest vantage's first failed observation, while the verdict is not yet Down; or `start`, if the probe
+    /// has not been observed healthy since.
+    pub(crate) fn in_doubt_since(&self, index: usize, start: MonoTime, now: MonoTime) -> Option<MonoTime> {
+        let verdict = self.verdict(index, now);
+        if let Verdict::Down { .. } = verdict {
+            return None;
+        }
+        let local = &self.detectors[index];
+        let peers = self.peers[index].iter().filter(|peer| peer.is_fresh(now, local.settings.max_age));
+        let first_failure = peers.clone().filter_map(|peer| peer.first_bad).chain(local.first_bad()).max();
+        let last_healthy = peers.filter(|peer| peer.health == Health::Up).map(|peer| peer.seen).chain(local.last_up);
+        let last_healthy = last_healthy.max().filter(|_| verdict == Verdict::Up);
+        first_failure.or_else(|| (last_healthy < Some(start)).then_some(start))
+    }
+}

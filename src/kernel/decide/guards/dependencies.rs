@@ -1,0 +1,104 @@
+//! Recovery order: a service fails over after the services that it depends on (`[services.NAME] after`).
+
+use crate::decide::decider::Decider;
+use crate::decide::guards::policy::Guard;
+use crate::detect::monitor::Monitor;
+use crate::journal::state::run::StepState;
+use crate::model::{Decision, HoldReason, MonoTime, Now, RunResult, ScenarioSettings, ServiceName, Truth};
+use crate::plan::fall_budget;
+
+/// The recovery state of a service that others depend on.
+enum DependencyState {
+    /// The service is up, or has been failed over.
+    Recovered,
+    /// The service will recover without an operator. The string describes its progress.
+    Recovering(String),
+    /// The service needs an operator.
+    Stuck(String),
+}
+
+impl Decider {
+    /// Returns the guard that makes a service wait for its dependencies, and reports one that cannot be recovered.
+    pub(crate) fn dependency_guard(&self, scenario: &ScenarioSettings, now: Now) -> Guard {
+        let service = self.monitor.settings.services.iter().find(|service| service.name == scenario.service);
+        let dependencies = service.map(|service| service.after.as_slice()).unwrap_or_default();
+        let hold_reason = dependencies.iter().find_map(|service| match self.dependency_state(service, now) {
+            DependencyState::Recovered => None,
+            DependencyState::Recovering(detail) => {
+                Some(HoldReason::AfterService { service: service.clone(), what: detail })
+            }
+            DependencyState::Stuck(detail) => Some(HoldReason::ServiceStuck { service: service.clone(), what: detail }),
+        });
+        Guard::new("after", hold_reason)
+    }
+
+    fn dependency_state(&self, service: &ServiceName, now: Now) -> DependencyState {
+        let scenarios = self.monitor.settings.scenarios.iter().filter(|scenario| scenario.service == *service);
+        let mut worst = DependencyState::Recovered;
+        for scenario in scenarios {
+            let state = self.scenario_recovery_state(scenario, now);
+            match state {
+                DependencyState::Stuck(_) => return state,
+                DependencyState::Recovering(_) => worst = state,
+                DependencyState::Recovered => {}
+            }
+        }
+        worst
+    }
+
+    fn scenario_recovery_state(&self, scenario: &ScenarioSettings, now: Now) -> DependencyState {
+        let Some(incident) = self.journal.ledger.open_incident(&scenario.name) else {
+            // Scenarios are evaluated in turn, so one that has just failed may have no incident yet.
+            if self.evaluate_condition(now, scenario).truth == Truth::True {
+                return DependencyState::Recovering("it is down".to_owned());
+            }
+            // A dependency that is about to be declared down may have caused this service's outage.
+            let doubt = self.monitor.in_doubt_probe(scenario, now.mono);
+            return doubt.map_or(DependencyState::Recovered, |probe| {
+                DependencyState::Recovering(format!("{probe} is in doubt"))
+            });
+        };
+        if let Some(run) = incident.run.as_ref().and_then(|run| self.journal.ledger.runs.get(run)) {
+            let id = &run.id;
+            match run.ended {
+                Some((RunResult::Done, _)) => return DependencyState::Recovered,
+                Some((RunResult::Aborted, _)) if run.counts() => {
+                    return DependencyState::Stuck(format!("run {id} was aborted"));
+                }
+                Some((RunResult::Aborted, _)) => {}
+                // Post-recovery steps do not block dependents.
+                None if run.is_recovered() => return DependencyState::Recovered,
+                None if run.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. })) => {
+                    return DependencyState::Stuck(format!("run {id} waits for a person"));
+                }
+                None => return DependencyState::Recovering(format!("run {id} is under way")),
+            }
+        }
+        match &incident.decision {
+            // Another scenario of the service acts, or pages with the reason that it does not.
+            Some(Decision::Hold(HoldReason::ExplainedBy { .. })) => DependencyState::Recovered,
+            Some(Decision::Hold(reason)) if reason.pages() || *reason == HoldReason::NoPlan => {
+                DependencyState::Stuck(reason.to_string())
+            }
+            Some(Decision::Alert) => DependencyState::Stuck("nothing is done for it by itself (alert-only)".to_owned()),
+            Some(decision) => DependencyState::Recovering(decision.to_string()),
+            None => DependencyState::Recovering("it is down".to_owned()),
+        }
+    }
+}
+
+impl Monitor {
+    /// Returns a probe of the scenario that has started to fail. A quorum gets the probe's fall time to form, so that a
+    /// probe that is down for only one vantage does not block dependents forever.
+    fn in_doubt_probe(&self, scenario: &ScenarioSettings, now: MonoTime) -> Option<&crate::model::ProbeName> {
+        let is_failing = |index: &usize| {
+            let detector = &self.detectors[*index];
+            let since = self.in_doubt_since(*index, MonoTime::ZERO, now);
+            (detector.in_doubt() && detector.first_bad().is_some())
+                || since.is_some_and(|since| now < since + fall_budget(&detector.settings))
+        };
+        let subjects = scenario.when.subjects();
+        let failing = subjects.iter().filter_map(|subject| self.index.get(&subject.probe).copied()).find(is_failing);
+        failing.map(|index| &self.detectors[index].settings.name)
+    }
+}

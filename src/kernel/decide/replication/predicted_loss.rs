@@ -1,0 +1,208 @@
+//! Predicts the acknowledged writes that promoting a standby would lose (S5).
+//!
+//! The prediction compares the log positions of both servers whenever both report them, which works for any chain of
+//! replicas. Only if the primary's position is unknown is the standby's self-reported lag used, plus the time since
+//! that report. Synchronous commit counts only for the standby that it waits for, and only while the log positions do
+//! not contradict it.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use crate::decide::replication::lineage::check_lineage;
+use crate::detect::detector::Detector;
+use crate::detect::monitor::Monitor;
+use crate::model::{
+    ExpectedState, Health, HoldReason, HumanDuration, Lag, MonoTime, ProbeName, ReplicationPair, ScenarioSettings,
+};
+
+/// The time bounds of a primary's last writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LastWrites {
+    /// The time up to which a standby's self-reported lag can be trusted. `None` if the primary was never observed.
+    pub(crate) trusted_until: Option<MonoTime>,
+    /// The time at which writes ended. `None` if the primary is not known to be down and may still accept writes.
+    pub(crate) ended_at: Option<MonoTime>,
+}
+
+/// The reason that the data loss cannot be predicted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum UnknownLoss {
+    /// The standby's lag was never measured, or not since the daemon started.
+    NotMeasured(ProbeName),
+    /// The logs have diverged, so positions are not comparable.
+    OtherHistory { standby: ProbeName, why: String },
+    /// The standby has lost all its data.
+    Emptied { standby: ProbeName },
+    /// The servers belong to different clusters.
+    OtherCluster { standby: ProbeName, primary: ProbeName },
+}
+
+impl From<UnknownLoss> for HoldReason {
+    fn from(unknown: UnknownLoss) -> Self {
+        match unknown {
+            UnknownLoss::NotMeasured(probe) => Self::LagUnknown { probe, why: String::new() },
+            UnknownLoss::OtherHistory { standby, why: reason } => Self::LagUnknown { probe: standby, why: reason },
+            UnknownLoss::Emptied { standby } => Self::LagUnknown {
+                probe: standby,
+                why: "it is empty: its primary had come back without its data, and it followed".into(),
+            },
+            UnknownLoss::OtherCluster { standby, primary } => Self::OtherCluster { standby, primary },
+        }
+    }
+}
+
+impl Monitor {
+    /// Returns the time bounds of the last writes of a pair's primary.
+    ///
+    /// Writes ended at the first failed observation of the primary, by the last vantage that reached it. The incident
+    /// may have started much earlier, with whatever failed first. A standby is trusted only up to the primary's last
+    /// successful observation: if it is cut off afterwards, it reports no lag. Any vantage that reports the primary up
+    /// therefore increases the loss, but extending the trust in the standby takes a local observation or a quorum of
+    /// other vantages.
+    pub(crate) fn last_writes(&self, scenario: &ScenarioSettings, pair: &ReplicationPair, now: MonoTime) -> LastWrites {
+        if let Some(index) = pair.primary.as_ref().and_then(|primary| self.index.get(primary)) {
+            return self.last_writes_of(*index, now);
+        }
+        // Assume that the condition's probe that went down last held the data.
+        let writes = self.required_down(scenario).map(|index| self.last_writes_of(index, now));
+        let last = writes.max_by_key(|writes| (writes.ended_at, std::cmp::Reverse(writes.trusted_until)));
+        last.unwrap_or(LastWrites { trusted_until: Some(now), ended_at: None })
+    }
+
+    pub(crate) fn last_writes_of(&self, index: usize, now: MonoTime) -> LastWrites {
+        let local = &self.detectors[index];
+        let mut elsewhere = Cow::Borrowed(&local.peer_last_up);
+        let mut first_failure =
+            local.failing_since().filter(|_| local.health() == Some(Health::Down) && local.is_fresh(now));
+        for peer in self.peers[index].iter().filter(|peer| peer.is_fresh(now, local.settings.max_age)) {
+            if let (Health::Down, Some(first)) = (peer.health, peer.first_bad) {
+                first_failure = first_failure.max(Some(first));
+                // The peer saw it up at the previous attempt.
+                elsewhere.to_mut().record(&peer.domain, first.minus(local.settings.interval.get()));
+            }
+        }
+        let is_down = self.down_since(index, now).is_some();
+        // One successful response does not make it Up, but a server that responds may accept writes.
+        let ended = first_failure.filter(|_| is_down).map(|first_failure| {
+            local.last_up.max(elsewhere.latest()).map_or(first_failure, |up| up.max(first_failure))
+        });
+        LastWrites {
+            trusted_until: local.last_up.max(elsewhere.latest_confirmed_by(self.settings.quorum)),
+            ended_at: ended,
+        }
+    }
+
+    /// Returns the indexes of the probes that the condition requires to be down.
+    fn required_down(&self, scenario: &ScenarioSettings) -> impl Iterator<Item = usize> {
+        let subjects = scenario.when.subjects();
+        let down = subjects.iter().filter(|subject| subject.is == ExpectedState::Down);
+        down.filter_map(|subject| self.index.get(&subject.probe).copied()).collect::<Vec<_>>().into_iter()
+    }
+
+    /// Returns the primary of a pair: the configured one, or else the condition's only probe that reported a log
+    /// position.
+    pub(crate) fn primary_of(&self, scenario: &ScenarioSettings, pair: &ReplicationPair) -> Option<&Detector> {
+        if let Some(primary) = &pair.primary {
+            return self.index.get(primary).map(|index| &self.detectors[*index]);
+        }
+        let standby = self.detectors.get(*self.index.get(&pair.standby)?)?;
+        let down = self.required_down(scenario).map(|index| &self.detectors[index]);
+        let mut primaries = down.filter(|primary| !primary.log_history.is_empty() && same_cluster(primary, standby));
+        primaries.next().filter(|_| primaries.next().is_none())
+    }
+
+    /// True if every commit on the primary waited for this standby, for as long as it accepted writes.
+    pub(crate) fn is_synchronous(
+        &self,
+        scenario: &ScenarioSettings,
+        pair: &ReplicationPair,
+        writes: LastWrites,
+        now: MonoTime,
+    ) -> bool {
+        let standby = self.index.get(&pair.standby).map(|index| &self.detectors[*index]);
+        let (Some(primary), Some(standby)) = (self.primary_of(scenario, pair), standby) else { return false };
+        // An observation older than a vote's maximum age may be out of date.
+        let from = writes.ended_at.unwrap_or(now).minus(primary.settings.max_age.get());
+        // A client can opt out of waiting (`synchronous_commit`), and the log then runs ahead. Overlapping observations
+        // of the two servers are no evidence of that.
+        let ran_ahead = standby.received.as_ref().is_some_and(|received| {
+            primary.log_history.acknowledged_beyond(received.offset, received.at.minus(primary.settings.timeout.get()))
+        });
+        same_cluster(primary, standby) && primary.waited_for(standby, from) && !ran_ahead
+    }
+
+    /// Returns the standby's lag and the time at which it was measured. Writes acknowledged since then would also be
+    /// lost.
+    pub(crate) fn measured_lag(
+        &self,
+        scenario: &ScenarioSettings,
+        pair: &ReplicationPair,
+        writes: LastWrites,
+    ) -> Result<(MonoTime, Lag), UnknownLoss> {
+        let unmeasured = || UnknownLoss::NotMeasured(pair.standby.clone());
+        let standby = self.index.get(&pair.standby).map(|index| &self.detectors[*index]).ok_or_else(unmeasured)?;
+        if standby.emptied_at.is_some() {
+            return Err(UnknownLoss::Emptied { standby: pair.standby.clone() });
+        }
+        let Some(primary) = self.primary_of(scenario, pair) else {
+            return writes.trusted_until.and_then(|trusted_until| standby.lag_at(trusted_until)).ok_or_else(unmeasured);
+        };
+        check_lineage(primary, standby)?;
+        let (Some(received), Some((at, end))) = (&standby.received, primary.log_history.newest()) else {
+            // Count the standby's last reported lag and everything since. An old measurement is not rejected; it
+            // predicts a large loss.
+            return writes.trusted_until.and_then(|trusted_until| standby.lag_at(trusted_until)).ok_or_else(unmeasured);
+        };
+        let until = primary.log_history.complete_until(received.proven()).ok_or_else(unmeasured)?;
+        Ok((at, Lag { time: at.since(until), bytes: Some(end.saturating_sub(received.proven())) }))
+    }
+
+    /// Returns the acknowledged writes that would be lost if the service moved to the pair's standby now. It applies to
+    /// every move, in either direction.
+    pub(crate) fn pair_loss(
+        &self,
+        scenario: &ScenarioSettings,
+        pair: &ReplicationPair,
+        now: MonoTime,
+    ) -> Result<Duration, UnknownLoss> {
+        let writes = self.last_writes(scenario, pair, now);
+        if let Some(loss) = self.detached_loss(scenario, pair, writes, now) {
+            return loss;
+        }
+        if self.is_synchronous(scenario, pair, writes, now) {
+            return Ok(Duration::ZERO);
+        }
+        let (at, lag) = self.measured_lag(scenario, pair, writes)?;
+        // The loss does not grow while the primary refuses writes.
+        let fenced = self.primary_of(scenario, pair).filter(|primary| primary.is_fenced());
+        Ok(match fenced.and_then(|primary| primary.log_history.last_write()) {
+            Some(last_write) => lag.time.saturating_sub(at.since(last_write)),
+            None => lag.time + writes.ended_at.unwrap_or(now).since(at),
+        })
+    }
+
+    /// Returns the largest predicted loss, and the standby probe that it applies to.
+    pub(crate) fn predicted_loss(
+        &self,
+        scenario: &ScenarioSettings,
+        now: MonoTime,
+    ) -> Result<Option<(HumanDuration, ProbeName)>, UnknownLoss> {
+        let mut worst: Option<(HumanDuration, ProbeName)> = None;
+        for pair in &scenario.replication {
+            let loss = self.pair_loss(scenario, pair, now)?;
+            if worst.as_ref().is_none_or(|(worst_loss, _)| worst_loss.get() < loss) {
+                worst = Some((HumanDuration(loss), pair.standby.clone()));
+            }
+        }
+        Ok(worst)
+    }
+}
+
+/// True unless both servers report a cluster identity and the two differ.
+pub(crate) fn same_cluster(first: &Detector, second: &Detector) -> bool {
+    let cluster = |detector: &Detector| detector.cluster.clone();
+    match (cluster(first), cluster(second)) {
+        (Some(first), Some(second)) => first == second,
+        _ => true,
+    }
+}

@@ -1,0 +1,94 @@
+//! Detects split brain: two servers of one database both accept writes and increasingly diverge.
+
+use crate::decide::decider::Decider;
+use crate::decide::replication::predicted_loss::same_cluster;
+use crate::detect::detector::Detector;
+use crate::detect::monitor::Monitor;
+use crate::model::{EffectKind, Importance, MonoTime, NoticeKind, Now, ProbeName, Role, ScenarioSettings};
+
+/// The pairs in which both servers accept writes, or `None` if that is unknown.
+type SplitPairs = Option<Vec<(ProbeName, ProbeName)>>;
+
+impl Monitor {
+    /// Returns the pairs in which both servers accepted writes when last observed. Observations from before `since` are
+    /// inconclusive.
+    fn two_primaries(&self, scenario: &ScenarioSettings, since: MonoTime, now: MonoTime) -> SplitPairs {
+        let observed_at = |detector: &Detector| detector.latest.as_ref().map(|latest| latest.started);
+        let accepts_writes = |detector: &Detector| {
+            // Do not use the vote's age, because the vote may expire while a returning server is rising.
+            let facts = detector.facts.as_deref().filter(|_| detector.has_current_facts(now));
+            facts.is_some_and(|facts| facts.role == Some(Role::Primary) && facts.read_only != Some(true))
+        };
+        let (mut is_conclusive, mut pairs) = (true, Vec::new());
+        for pair in &scenario.replication {
+            let standby = self.index.get(&pair.standby).map(|index| &self.detectors[*index]);
+            let (Some(standby), Some(primary)) = (standby, self.primary_of(scenario, pair)) else { continue };
+            if observed_at(standby).min(observed_at(primary)) < Some(since) {
+                is_conclusive = false;
+            } else if accepts_writes(standby) && accepts_writes(primary) && same_cluster(primary, standby) {
+                pairs.push((primary.settings.name.clone(), pair.standby.clone()));
+            }
+        }
+        (is_conclusive || !pairs.is_empty()).then_some(pairs)
+    }
+}
+
+impl Decider {
+    /// Returns the pairs with two primaries. Observations from before a fence, or before the end of a run, are ignored.
+    pub(crate) fn split_pairs(&self, now: Now, scenario: &ScenarioSettings) -> SplitPairs {
+        if scenario.replication.is_empty() || scenario.watches_after.is_some() {
+            return Some(Vec::new());
+        }
+        if let Some(run) = self.journal.ledger.active_run_of(&scenario.service) {
+            let fences = || run.steps_with(EffectKind::Fence).map(|index| &run.steps[index]);
+            // A manual run that is about to fence one of them is the remedy.
+            if run.trigger.is_manual() && fences().any(|fence| !fence.is_finished()) {
+                return None;
+            }
+            let since = fences().filter_map(|fence| fence.changed).fold(run.started, Ord::max);
+            return self.monitor.two_primaries(scenario, now.mono_of(since), now.mono);
+        }
+        // Fast path: there is almost always one primary, and the end time of the last run is then not needed.
+        if self.monitor.two_primaries(scenario, MonoTime::ZERO, now.mono).is_some_and(|pairs| pairs.is_empty()) {
+            return Some(Vec::new());
+        }
+        let ended = self.journal.times.since_run(&scenario.service, now.mono);
+        let since = ended.map_or(MonoTime::ZERO, |ago| now.mono.minus(ago));
+        self.monitor.two_primaries(scenario, since, now.mono)
+    }
+
+    /// Pages once per pair for each occurrence of two primaries. Returns the old primary until its fence has been
+    /// started.
+    pub(crate) fn notify_two_primaries(
+        &mut self,
+        now: Now,
+        index: usize,
+        scenario: &ScenarioSettings,
+    ) -> Option<ProbeName> {
+        let pairs = self.split_pairs(now, scenario)?;
+        let notices = &mut self.journal.notices[index];
+        let unreported = pairs.iter().find(|(old, _)| !notices.second_primaries.contains(old)).cloned();
+        if unreported.is_none() && pairs.is_empty() != notices.has_two_primaries {
+            return pairs.into_iter().next().filter(|_| !notices.is_fence_started).map(|(old, _)| old);
+        }
+        notices.is_fence_started &= !pairs.is_empty();
+        notices.has_two_primaries = !pairs.is_empty();
+        notices.second_primaries.retain(|_| !pairs.is_empty());
+        notices.second_primaries.extend(unreported.iter().map(|(old, _)| old.clone()));
+        let (reported, is_fence_started) = (unreported, notices.is_fence_started);
+        let (importance, message) = match &reported {
+            Some((old, new)) => (
+                Importance::Page,
+                format!(
+                    "two primaries: {old} and {new} both take writes, and what goes to one is missing on the other; \
+                     fence one of them now"
+                ),
+            ),
+            None => (Importance::Info, "one primary again".to_owned()),
+        };
+        let about = Some((scenario.name.clone(), scenario.severity.clone()));
+        let subject = format!("{} {}: {message}", scenario.severity, scenario.name);
+        self.journal.notify_of_scenario(now, NoticeKind::TwoPrimaries, importance, about, subject);
+        reported.filter(|_| !is_fence_started).map(|(old, _)| old)
+    }
+}

@@ -1,0 +1,179 @@
+//! Replays a recording of the engine: the same inputs must produce the same decisions, byte for byte.
+
+use serde::Serialize;
+
+use crate::engine::Engine;
+use crate::engine::recording::checkpoint::Checkpoint;
+use crate::engine::recording::codec::Frame;
+use crate::event::Effect;
+use crate::journal::state::ledger::IllegalRecord;
+use crate::model::{Entry, Record, WallTime};
+use crate::run::parameters::ActionFacts;
+
+/// The result of a replay.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct ReplayReport {
+    /// The number of inputs replayed.
+    pub inputs: u64,
+    /// The number of inputs that produced effects.
+    pub outputs: u64,
+    /// The number of records that matched the journal.
+    pub records: u64,
+    /// The number of decisions among those records.
+    pub decisions: u64,
+    /// The sequence number of the last matching record.
+    pub last: Option<u64>,
+    /// The first difference. The replay stops there.
+    pub difference: Option<Difference>,
+}
+
+/// A difference between the replay and the recording.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Difference {
+    /// The number of the input that produced it, starting at 1.
+    pub input: u64,
+    /// The time of that input.
+    pub at: WallTime,
+    /// The journal record that differs, or `None` if the difference is not in a record.
+    pub record: Option<u64>,
+    /// The recorded value.
+    pub expected: String,
+    /// The replayed value.
+    pub got: String,
+}
+
+/// Replays frames from a checkpoint. `journal` is the whole journal.
+///
+/// # Errors
+/// Returns [`IllegalRecord`] if the journal up to the checkpoint does not replay.
+pub fn play(
+    checkpoint: Checkpoint,
+    frames: &[Frame],
+    journal: &[Record],
+    facts: ActionFacts,
+) -> Result<ReplayReport, IllegalRecord> {
+    let applied = journal.iter().take_while(|record| record.seq <= checkpoint.seq).count();
+    let (is_initial, now, version) = (checkpoint.is_initial(), checkpoint.now, checkpoint.version.clone());
+    let mut engine = Engine::restore(checkpoint, &journal[..applied])?;
+    engine.set_action_facts(facts);
+    let mut report = ReplayReport::default();
+    let mut frames = frames.iter().peekable();
+    let recorded = |frames: &mut std::iter::Peekable<std::slice::Iter<'_, Frame>>| match frames.peek() {
+        Some(Frame::Output(json)) => {
+            frames.next();
+            json.clone()
+        }
+        _ => Vec::new(),
+    };
+    if is_initial && frames.peek().is_some() {
+        let effects = engine.begin(now, &version);
+        report.compare(now.wall, &recorded(&mut frames), &effects, journal);
+    }
+    while let (None, Some(frame)) = (&report.difference, frames.next()) {
+        match frame {
+            Frame::Input(now, event) => {
+                report.inputs += 1;
+                let effects = engine.handle(*now, event.clone());
+                report.compare(now.wall, &recorded(&mut frames), &effects, journal);
+            }
+            Frame::TakenIn(now, event) => {
+                report.inputs += 1;
+                engine.ingest(*now, event.clone());
+            }
+            Frame::Output(json) => {
+                let expected = String::from_utf8_lossy(json).into_owned();
+                report.record_difference(
+                    now.wall,
+                    None,
+                    expected,
+                    "an input; the recording has an output twice".into(),
+                );
+            }
+        }
+    }
+    Ok(report)
+}
+
+impl ReplayReport {
+    fn record_difference(&mut self, at: WallTime, record: Option<u64>, expected: String, got: String) {
+        self.difference.get_or_insert(Difference { input: self.inputs, at, record, expected, got });
+    }
+
+    fn compare(&mut self, at: WallTime, recorded: &[u8], effects: &[Effect], journal: &[Record]) {
+        let got = if effects.is_empty() { Vec::new() } else { serde_json::to_vec(effects).unwrap_or_default() };
+        if got != recorded {
+            let expected: Vec<Effect> = serde_json::from_slice(recorded).unwrap_or_default();
+            self.locate_difference(at, &expected, effects);
+            // Equal effects with different bytes come from a version that serialized them differently.
+            let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+            self.record_difference(at, None, text(recorded), text(&got));
+            return;
+        }
+        self.outputs += u64::from(!effects.is_empty());
+        for record in records(effects) {
+            let index = usize::try_from(record.seq).ok().and_then(|seq| seq.checked_sub(1));
+            match index.and_then(|index| journal.get(index)) {
+                Some(stored) if stored == record => {
+                    self.records += 1;
+                    self.decisions += u64::from(matches!(record.entry, Entry::Decided { .. }));
+                    self.last = Some(record.seq);
+                }
+                Some(stored) => {
+                    self.record_difference(
+                        at,
+                        Some(record.seq),
+                        format!("in the journal: {}", json(stored)),
+                        json(record),
+                    );
+                }
+                None => {
+                    let expected = "nothing: the journal ends before it".to_owned();
+                    self.record_difference(at, Some(record.seq), expected, json(record));
+                }
+            }
+        }
+    }
+
+    /// Records the first differing record, or else the first differing effect.
+    fn locate_difference(&mut self, at: WallTime, expected: &[Effect], got: &[Effect]) {
+        let nothing = || "nothing".to_owned();
+        let (mut recorded, mut replayed) = (records(expected), records(got));
+        loop {
+            match (recorded.next(), replayed.next()) {
+                (None, None) => break,
+                (recorded, replayed) if recorded == replayed => {}
+                (recorded, replayed) => {
+                    let seq = recorded.or(replayed).map(|record| record.seq);
+                    return self.record_difference(
+                        at,
+                        seq,
+                        recorded.map_or_else(nothing, json),
+                        replayed.map_or_else(nothing, json),
+                    );
+                }
+            }
+        }
+        for index in 0..expected.len().max(got.len()) {
+            let (recorded, replayed) = (expected.get(index), got.get(index));
+            if recorded != replayed {
+                return self.record_difference(
+                    at,
+                    None,
+                    recorded.map_or_else(nothing, json),
+                    replayed.map_or_else(nothing, json),
+                );
+            }
+        }
+    }
+}
+
+fn records(effects: &[Effect]) -> impl Iterator<Item = &Record> {
+    effects.iter().flat_map(|effect| match effect {
+        Effect::Journal(records) => records.as_slice(),
+        _ => &[],
+    })
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).unwrap_or_default()
+}

@@ -1,0 +1,4 @@
+//! Notification state of incidents, and the schedule of reminders.
+
+pub(crate) mod schedule;
+pub mod state;

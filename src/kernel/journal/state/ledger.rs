@@ -1,0 +1,504 @@
+//! The durable state that the journal replays to (S12).
+//!
+//! The engine changes it only by applying the records that it writes to the journal, and a restart applies the same
+//! records again, so there is only one way to reach a state. A record that is invalid in the current state is reported
+//! as an error.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::journal::failover_window::GROUPING_WINDOW;
+use crate::journal::state::compacted::CompactedMap;
+use crate::journal::state::incident::Incident;
+use crate::journal::state::index;
+use crate::journal::state::index::Index;
+use crate::journal::state::run::RunLedger;
+use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::token::{Token, TokenChange};
+use crate::model::{
+    ActionKind, DrillTarget, Entry, Epoch, IncidentId, Mode, PlanName, Record, RunId, ScenarioName, ServiceName,
+    StepEnd, StepName, Term, Trigger, VantageId, WallTime,
+};
+
+/// Maximum number of measured durations retained per step.
+const MAX_STEP_SAMPLES: usize = 100;
+
+/// Number of newest incidents, and of newest runs, that stay uncompressed. It is small in the simulator.
+const UNPACKED_COUNT: usize = if cfg!(feature = "sabotage") { 1 } else { 256 };
+/// Number of records between compactions.
+const COMPACTION_INTERVAL: u64 = if cfg!(feature = "sabotage") { 16 } else { 1_024 };
+
+/// A record that is invalid in the current state.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("record {seq} ({entry}) does not follow: {reason}")]
+pub struct IllegalRecord {
+    /// The record's sequence number.
+    pub seq: u64,
+    /// The name of the entry's variant.
+    pub entry: String,
+    /// The reason that it is invalid.
+    pub reason: String,
+}
+
+/// The durable state.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Ledger {
+    /// The sequence number of the last record.
+    pub seq: u64,
+    /// The highest epoch granted.
+    pub epoch: Epoch,
+    /// The cluster's leader and its term.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<(VantageId, Term)>,
+    /// The mode set at run time, and the operator who set it.
+    pub mode: Option<(Mode, String)>,
+    /// True if the mode was set by an operator who may only make it more conservative.
+    #[serde(default)]
+    pub mode_is_bound: bool,
+    /// The operator who paused the daemon.
+    pub paused: Option<String>,
+    /// All incidents, the oldest first.
+    pub incidents: CompactedMap<Incident>,
+    /// All runs, the oldest first.
+    pub runs: CompactedMap<RunLedger>,
+    /// The durations of each step in runs that really executed it, newest last.
+    #[serde(with = "pairs")]
+    pub step_times: BTreeMap<(PlanName, StepName, ActionKind), Vec<Duration>>,
+    /// The durations of each step in drills, newest last.
+    #[serde(default, with = "pairs")]
+    pub drill_times: BTreeMap<(PlanName, StepName, ActionKind), Vec<Duration>>,
+    /// The newest missed drill of each plan and target: its due time and the reason that it did not start.
+    #[serde(default, with = "pairs")]
+    pub missed_drills: BTreeMap<(PlanName, DrillTarget), (WallTime, String)>,
+    /// The scenarios whose plan no longer fits their RTO.
+    #[serde(default)]
+    pub out_of_reach: BTreeSet<ScenarioName>,
+    /// The API tokens that have not been revoked, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tokens: BTreeMap<String, Token>,
+    /// The unfinished runs, including preempted drills.
+    #[serde(rename = "under_way")]
+    unfinished: BTreeSet<RunId>,
+    /// The active run of each service.
+    #[serde(rename = "moving")]
+    active_by_service: BTreeMap<ServiceName, RunId>,
+    /// The open incident of each scenario.
+    #[serde(rename = "open")]
+    open_by_scenario: BTreeMap<ScenarioName, IncidentId>,
+    /// The highest epoch granted to a run of each service.
+    fences: BTreeMap<ServiceName, Epoch>,
+    /// Indexes for frequent queries over the history.
+    pub(crate) index: Index,
+}
+
+impl Ledger {
+    /// Returns the state after applying all records.
+    ///
+    /// # Errors
+    /// Returns [`IllegalRecord`] for the first invalid record.
+    pub fn replay<'a>(records: impl IntoIterator<Item = &'a Record>) -> Result<Self, IllegalRecord> {
+        let mut ledger = Self::default();
+        for record in records {
+            ledger.apply(record)?;
+        }
+        Ok(ledger)
+    }
+
+    /// Applies one record.
+    ///
+    /// # Errors
+    /// Returns [`IllegalRecord`] if the record is invalid in the current state, which is then unchanged.
+    pub fn apply(&mut self, record: &Record) -> Result<(), IllegalRecord> {
+        let illegal = |reason: String| IllegalRecord {
+            seq: record.seq,
+            entry: format!("{:?}", record.entry).chars().take_while(|c| c.is_alphanumeric()).collect(),
+            reason,
+        };
+        if record.seq != self.seq + 1 {
+            return Err(illegal(format!("it comes after record {}", self.seq)));
+        }
+        self.apply_entry(record.at, &record.entry).map_err(illegal)?;
+        self.seq = record.seq;
+        if self.seq.is_multiple_of(COMPACTION_INTERVAL) {
+            self.compact();
+        }
+        Ok(())
+    }
+
+    /// Packs the finished incidents and runs that are no longer needed.
+    fn compact(&mut self) {
+        let Self { incidents, runs, index, open_by_scenario: open, .. } = self;
+        let has_open_incident =
+            |run: &RunLedger| run.incident.is_some() && open.get(&run.scenario) == run.incident.as_ref();
+        runs.pack(UNPACKED_COUNT, |run| run.ended.is_none() || has_open_incident(run) || index.needs_run(run));
+        incidents.pack(UNPACKED_COUNT, |incident| incident.closed.is_none() || index.needs_incident(incident));
+    }
+
+    /// Returns the unfinished runs that are not preempted, oldest first. There is at most one per service, and a drill
+    /// only runs alone.
+    pub fn active_runs(&self) -> impl Iterator<Item = &RunLedger> {
+        self.unfinished.iter().map(|id| &self.runs[id]).filter(|run| run.set_aside.is_none())
+    }
+
+    /// True if the run is unfinished and not preempted.
+    pub fn is_active(&self, run: &RunId) -> bool {
+        self.unfinished.contains(run) && self.runs[run].set_aside.is_none()
+    }
+
+    /// Returns the active run of a service.
+    pub fn active_run_of(&self, service: &ServiceName) -> Option<&RunLedger> {
+        self.active_by_service.get(service).map(|run| &self.runs[run])
+    }
+
+    /// Returns the drill that is running and not preempted.
+    pub fn active_drill(&self) -> Option<&RunLedger> {
+        // A drill runs alone, so only the first run can be one.
+        self.active_runs().next().filter(|run| run.is_drill())
+    }
+
+    /// Returns the preempted drill that has yet to clean up.
+    pub fn waiting_drill(&self) -> Option<&RunLedger> {
+        self.unfinished.iter().rev().map(|id| &self.runs[id]).find(|run| run.set_aside.is_some())
+    }
+
+    /// The open incident of a scenario.
+    pub fn open_incident(&self, scenario: &ScenarioName) -> Option<&Incident> {
+        self.open_by_scenario.get(scenario).map(|id| &self.incidents[id])
+    }
+
+    /// All open incidents.
+    pub fn open_incidents(&self) -> impl Iterator<Item = &Incident> {
+        self.open_by_scenario.values().map(|id| &self.incidents[id])
+    }
+
+    /// True if no run of the service has started since `epoch` was the next to be granted.
+    pub fn is_epoch_current(&self, service: &ServiceName, epoch: Epoch) -> bool {
+        epoch <= self.epoch.next() && self.fences.get(service).copied().unwrap_or_default() < epoch
+    }
+
+    /// Returns the runs of an incident, newest first.
+    pub(crate) fn runs_of(&self, incident: &IncidentId) -> impl Iterator<Item = &RunLedger> {
+        let incident = self.incidents.get(incident);
+        incident.into_iter().flat_map(Incident::runs).map(|run| &self.runs[run])
+    }
+
+    /// Returns the 95th percentile of a step's measured durations, once there are three samples: from runs, or from
+    /// drills if there are too few runs.
+    pub fn measured_p95(&self, plan: &PlanName, step: &StepName, kind: &ActionKind) -> Option<Duration> {
+        let (_, times) = crate::journal::evidence::samples(self, plan, step, kind)?;
+        crate::journal::evidence::Quantiles::from_samples(times).map(|quantiles| quantiles.p95.get())
+    }
+
+    /// Returns the next incident id for the day of `at`.
+    pub fn next_incident(&self, at: WallTime) -> IncidentId {
+        IncidentId::new(self.index.numbers.next(&format!("INC-{}-", at.date())))
+    }
+
+    /// Returns the next run id for the day of `at`.
+    pub fn next_run(&self, at: WallTime) -> RunId {
+        RunId::new(self.index.numbers.next(&format!("RUN-{}-", at.date())))
+    }
+
+    fn apply_entry(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
+        let seq = self.seq + 1;
+        match entry {
+            Entry::DaemonStarted { version } => {
+                self.index.record_daemon_start(seq, version);
+                Ok(())
+            }
+            Entry::Command { command, result, .. } => {
+                match TokenChange::from_command(command, result) {
+                    Some(TokenChange::Created(token)) => {
+                        self.tokens.retain(|_, existing| at < existing.expires);
+                        self.tokens.insert(token.name.clone(), token);
+                    }
+                    Some(TokenChange::Revoked(name)) => drop(self.tokens.remove(&name)),
+                    None => {}
+                }
+                Ok(())
+            }
+            Entry::LeaderChanged { member, term, epoch, more: extra_epochs } => {
+                self.change_leader(member, *term, (*epoch, *extra_epochs))
+            }
+            Entry::ModeSet { mode, by, bound } => {
+                self.mode_is_bound = *bound;
+                self.mode = mode.map(|mode| (mode, by.clone()));
+                Ok(())
+            }
+            Entry::Paused { by } => {
+                self.paused = Some(by.clone());
+                Ok(())
+            }
+            Entry::Resumed { .. } => {
+                self.paused = None;
+                Ok(())
+            }
+            Entry::IncidentOpened { incident, scenario, .. } => {
+                if self.open_incident(scenario).is_some() {
+                    return Err(format!("scenario {scenario} has an open incident"));
+                }
+                if self.incidents.contains_key(incident) {
+                    return Err(format!("incident {incident} exists"));
+                }
+                let opened = Incident { records: (seq, seq), ..Incident::open(at, entry)? };
+                let (outage_of, left_by) = (self.first_incident_of_outage(&opened), self.unreverted_failover(&opened));
+                self.incidents.insert(Incident { outage_of, left_by, ..opened });
+                self.index.numbers.record(incident.as_str());
+                self.open_by_scenario.insert(scenario.clone(), incident.clone());
+                Ok(())
+            }
+            Entry::IncidentAcknowledged { incident, .. }
+            | Entry::Decided { incident, .. }
+            | Entry::ExtentSeen { incident, .. }
+            | Entry::ApprovalAsked { incident, .. }
+            | Entry::ApprovalAnswered { incident, .. }
+            | Entry::ReplicationSeen { incident, .. }
+            | Entry::Escalated { incident, .. }
+            | Entry::Unanswered { incident, .. }
+            | Entry::StatusUpdated { incident, .. }
+            | Entry::DutiesTaken { incident, .. }
+            | Entry::DutyReminded { incident, .. }
+            | Entry::DutyDone { incident, .. }
+            | Entry::IncidentGraded { incident, .. }
+            | Entry::IncidentClosed { incident, .. } => {
+                let target = self.incidents.get_mut(incident).ok_or(format!("there is no incident {incident}"))?;
+                let before = index::grade_key(target);
+                target.apply(at, entry)?;
+                target.records.1 = seq;
+                let run = target.run.as_ref().and_then(|run| self.runs.get(run));
+                self.index.update_incident(target, run, before);
+                if target.closed.is_some() && self.open_by_scenario.get(&target.scenario) == Some(incident) {
+                    self.open_by_scenario.remove(&target.scenario);
+                }
+                self.end_covered_downtime(entry);
+                Ok(())
+            }
+            Entry::RunStarted { .. } => self.start_run(at, entry),
+            Entry::RunAborting { run, .. }
+            | Entry::StepIntent { run, .. }
+            | Entry::StepApplied { run, .. }
+            | Entry::StepParked { run, .. }
+            | Entry::StepUnparked { run, .. }
+            | Entry::StepEnded { run, .. }
+            | Entry::CompensationIntent { run, .. }
+            | Entry::CompensationEnded { run, .. }
+            | Entry::LossMeasured { run, .. }
+            | Entry::DrillJudged { run, .. }
+            | Entry::RunSetAside { run, .. }
+            | Entry::RunPaused { run, .. }
+            | Entry::RunResumed { run, .. }
+            | Entry::RunEnded { run, .. } => self.apply_to_run(at, run, entry),
+            Entry::RunTakenUp { run, epoch } => self.resume_drill(run, *epoch),
+            Entry::DrillMissed { plan, target, due, why: reason } => {
+                self.missed_drills.insert((plan.clone(), target.clone()), (*due, reason.clone()));
+                Ok(())
+            }
+            Entry::BudgetChanged { scenario, fits, .. } => {
+                if *fits {
+                    self.out_of_reach.remove(scenario);
+                } else {
+                    self.out_of_reach.insert(scenario.clone());
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns the first incident of the outage that a new incident belongs to: one of the same service, or of the same
+    /// region at about the same time.
+    fn first_incident_of_outage(&self, incident: &Incident) -> Option<IncidentId> {
+        let objectives = incident.objectives.as_ref()?;
+        let is_same = |other: &&Incident| {
+            let other_objectives = other.objectives.as_ref();
+            other.left_by.is_none()
+                && other_objectives.is_some_and(|other_objectives| {
+                    let same_region = objectives.region.is_some() && objectives.region == other_objectives.region;
+                    objectives.service == other_objectives.service
+                        || (same_region && incident.opened.since(other.opened) <= GROUPING_WINDOW)
+                })
+        };
+        self.open_incidents().filter(is_same).map(Incident::outage_id).min().cloned()
+    }
+
+    /// Returns the run that moved the service away from the incident's subject, if it has not been failed back. That is
+    /// a run of the same scenario, or one that routed traffic out of the same region.
+    fn unreverted_failover(&self, incident: &Incident) -> Option<RunId> {
+        let is_failover = |run: &RunId| !matches!(self.runs[run].trigger, Trigger::Failback { .. });
+        if let Some(newest) = self.index.last_move(&incident.scenario) {
+            return is_failover(newest).then(|| newest.clone());
+        }
+        let objectives = incident.objectives.as_ref().filter(|objectives| objectives.region.is_some())?;
+        let left_same_region = |run: &RunLedger| {
+            let run_objectives = run.incident.as_ref().and_then(|id| self.incidents.get(id)?.objectives.as_ref());
+            run.service == objectives.service
+                && run.reroutes()
+                && run_objectives.is_some_and(|run_objectives| run_objectives.region == objectives.region)
+        };
+        self.index.last_moves().filter(|run| is_failover(run) && left_same_region(&self.runs[*run])).max().cloned()
+    }
+
+    /// Applies a change of leader. The active runs continue under new consecutive epochs, in their order; the record
+    /// holds the first. Targets that store the epoch then reject the former leader's in-flight calls.
+    fn change_leader(
+        &mut self,
+        member: &VantageId,
+        term: Term,
+        (epoch, extra_epochs): (Option<Epoch>, u64),
+    ) -> Result<(), String> {
+        if let Some((leader, current_term)) = self.leader.as_ref().filter(|(_, current_term)| term <= *current_term) {
+            return Err(format!("term {term} does not follow term {current_term} of {leader}"));
+        }
+        let mut active: Vec<(Epoch, RunId)> = self.active_runs().map(|run| (run.epoch, run.id.clone())).collect();
+        active.sort_unstable();
+        if extra_epochs != active.len().saturating_sub(1) as u64 {
+            return Err(format!(
+                "{} runs are active, and {extra_epochs} epochs more than one are granted",
+                active.len()
+            ));
+        }
+        match (active.first().map(|(_, run)| run), epoch) {
+            (None, None) => {}
+            (Some(_), None) if is_broken(Sabotage::OldEpochAtTakeOver) => {}
+            (Some(_), Some(epoch)) if epoch == self.epoch.next() => {
+                active.iter().for_each(|(_, run)| self.grant_epoch(run));
+            }
+            (Some(run), epoch) => {
+                let granted = epoch.map_or("none".to_owned(), |epoch| epoch.to_string());
+                return Err(format!("run {run} is active under epoch {}, and is granted {granted}", self.epoch));
+            }
+            (None, Some(epoch)) => return Err(format!("it grants epoch {epoch}, and no run is active")),
+        }
+        self.leader = Some((member.clone(), term));
+        Ok(())
+    }
+
+    /// Grants a run the next epoch.
+    fn grant_epoch(&mut self, run: &RunId) {
+        self.epoch = self.epoch.next();
+        if let Some(run) = self.runs.get_mut(run) {
+            run.epoch = self.epoch;
+            self.fences.insert(run.service.clone(), self.epoch);
+        }
+    }
+
+    /// Resumes a preempted drill under the next epoch.
+    fn resume_drill(&mut self, id: &RunId, epoch: Epoch) -> Result<(), String> {
+        if let Some(active) = self.active_runs().next() {
+            return Err(format!("run {} is active", active.id));
+        }
+        if epoch != self.epoch.next() {
+            return Err(format!("epoch {epoch} does not follow epoch {}", self.epoch));
+        }
+        let run = self.runs.get_mut(id).ok_or(format!("there is no run {id}"))?;
+        if run.ended.is_some() || run.set_aside.take().is_none() {
+            return Err(format!("run {id} was not set aside"));
+        }
+        self.grant_epoch(id);
+        Ok(())
+    }
+
+    /// Enforces S1: at most one run per service at a time. A drill runs alone and is preempted before another run
+    /// starts.
+    fn start_run(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
+        let Entry::RunStarted { run, incident, epoch, .. } = entry else { return Err("not a start".into()) };
+        let mut ledger = RunLedger::start(at, entry)?;
+        let conflicting = match ledger.is_drill() {
+            true => self.active_runs().next(),
+            false => self.active_run_of(&ledger.service).or_else(|| self.active_drill()),
+        };
+        if let Some(active) = conflicting {
+            return Err(format!("run {} is active", active.id));
+        }
+        if *epoch != self.epoch.next() {
+            return Err(format!("epoch {epoch} does not follow epoch {}", self.epoch));
+        }
+        if self.runs.contains_key(run) {
+            return Err(format!("run {run} exists"));
+        }
+        if let Some(incident) = incident {
+            let incident = self.incidents.get_mut(incident).ok_or(format!("there is no incident {incident}"))?;
+            incident.apply(at, entry)?;
+            incident.records.1 = self.seq + 1;
+            ledger.opened = Some(incident.opened);
+        }
+        let probes: Vec<_> = ledger.votes.iter().map(|vote| &vote.probe).collect();
+        ledger.finishes_move = self.finishes_move((&ledger.service, &ledger.scenario), &ledger.plan, &probes);
+        if !ledger.is_drill() {
+            self.active_by_service.insert(ledger.service.clone(), run.clone());
+        }
+        self.index.record_run_start(&ledger);
+        self.runs.insert(ledger);
+        self.unfinished.insert(run.clone());
+        self.grant_epoch(run);
+        Ok(())
+    }
+
+    fn apply_to_run(&mut self, at: WallTime, id: &RunId, entry: &Entry) -> Result<(), String> {
+        let reverted = self.also_reverted(id, entry);
+        let was_recovered = self.runs.get(id).is_some_and(RunLedger::is_recovered);
+        self.update_run(at, id, entry)?;
+        reverted.iter().for_each(|scenario| self.index.forget_move(scenario));
+        if !was_recovered {
+            self.end_downtime_after_run(id);
+        }
+        Ok(())
+    }
+
+    fn update_run(&mut self, at: WallTime, id: &RunId, entry: &Entry) -> Result<(), String> {
+        let run = self.runs.get_mut(id).ok_or(format!("there is no run {id}"))?;
+        run.apply(at, entry)?;
+        let mut incident = run.incident.as_ref().and_then(|id| self.incidents.get_mut(id));
+        if let Some(incident) = &mut incident {
+            incident.log_run_entry(at, entry);
+            incident.records.1 = self.seq + 1;
+        }
+        if run.ended.is_some() {
+            self.unfinished.remove(id);
+            if self.active_by_service.get(&run.service) == Some(id) {
+                self.active_by_service.remove(&run.service);
+            }
+            self.index.record_run_end(run, incident);
+        }
+        self.index.outcomes.record(run);
+        if let Entry::StepEnded { step, end: StepEnd::Done { already: false, .. }, took, .. } = entry
+            && let Some(definition) = run.plan.step(step)
+        {
+            let key = (run.plan.name.clone(), step.clone(), definition.work.kind());
+            if !definition.terms.drill.is_rehearsed() {
+                return Ok(());
+            }
+            let times = if run.is_drill() { &mut self.drill_times } else { &mut self.step_times };
+            let times = times.entry(key).or_default();
+            times.push(*took);
+            if times.len() > MAX_STEP_SAMPLES {
+                times.remove(0);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Serializes a map as a list of pairs, because JSON has no maps with compound keys.
+pub(crate) mod pairs {
+    use std::collections::BTreeMap;
+
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub fn serialize<K: Serialize, V: Serialize, S: Serializer>(
+        map: &BTreeMap<K, V>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(map)
+    }
+
+    pub fn deserialize<'de, K, V, D>(deserializer: D) -> Result<BTreeMap<K, V>, D::Error>
+    where
+        K: Deserialize<'de> + Ord,
+        V: Deserialize<'de>,
+        D: Deserializer<'de>,
+    {
+        Vec::<(K, V)>::deserialize(deserializer).map(|pairs| pairs.into_iter().collect())
+    }
+}

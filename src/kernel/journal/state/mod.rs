@@ -1,0 +1,12 @@
+//! The state that journal records replay to: the ledger, its incidents and runs, and their indexes.
+
+pub mod compacted;
+pub mod grades;
+pub mod grants;
+pub(crate) mod id_counters;
+pub mod incident;
+pub mod index;
+pub mod ledger;
+pub(crate) mod moves;
+pub mod outcome;
+pub mod run;

@@ -1,0 +1,131 @@
+//! Derives where a service runs from the runs in the ledger.
+
+use crate::journal::state::incident::Incident;
+use crate::journal::state::ledger::Ledger;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::{
+    Applied, Decision, EffectKind, Entry, HoldReason, IncidentId, Plan, ProbeName, RunId, RunResult, ScenarioName,
+    ServiceName, StepEnd, Trigger, WallTime,
+};
+use crate::plan::moves::{effect, includes_moves, is_move, moves};
+
+impl RunLedger {
+    pub(crate) fn is_failback(&self) -> bool {
+        matches!(self.trigger, Trigger::Failback { .. })
+    }
+
+    /// True for a move away from an outage. Only these start the cool-down and count toward the limit (S10).
+    pub(crate) fn is_failover(&self) -> bool {
+        let is_move_away = self.incident.is_some() && !self.is_failback() && moves(&self.plan).next().is_some();
+        self.counts() && (is_move_away || is_broken(Sabotage::EveryRunCounts))
+    }
+
+    /// True if the step's change is or may be in effect.
+    pub(crate) fn may_have_changed(&self, index: usize) -> bool {
+        match &self.steps[index].state {
+            StepState::Intended
+            | StepState::Applied(Applied::Accepted { .. } | Applied::Unknown { .. })
+            | StepState::Ended(StepEnd::Done { .. }) => true,
+            StepState::Pending | StepState::Parked { .. } => self.steps[index].attempts > 0,
+            StepState::Applied(Applied::Refused { .. })
+            | StepState::Ended(_)
+            | StepState::Undoing
+            | StepState::Undone(_) => false,
+        }
+    }
+
+    /// Returns the indexes of the steps with this effect.
+    pub(crate) fn steps_with(&self, kind: EffectKind) -> impl Iterator<Item = usize> {
+        (0..self.steps.len()).filter(move |index| effect(&self.plan.steps[*index]) == Some(kind))
+    }
+
+    /// Returns the indexes of the steps that promote a server at another address.
+    pub(crate) fn promotions(&self) -> impl Iterator<Item = usize> {
+        self.steps_with(EffectKind::Promote).filter(|index| self.plan.steps[*index].work.action().is_some_and(is_move))
+    }
+
+    pub(crate) fn may_have_promoted(&self) -> bool {
+        self.promotions().any(|index| self.may_have_changed(index))
+    }
+
+    pub(crate) fn is_done(&self, index: usize) -> bool {
+        matches!(self.steps[index].state, StepState::Ended(StepEnd::Done { .. }))
+    }
+}
+
+impl Ledger {
+    /// Returns the newest failover of this scenario, unless the service has failed back since.
+    pub(crate) fn last_failover(&self, scenario: &ScenarioName) -> Option<&RunLedger> {
+        Some(&self.runs[self.index.last_move(scenario)?]).filter(|newest| !newest.is_failback())
+    }
+
+    /// True if a run of this scenario would finish a move that a narrower scenario of the service started: it watches
+    /// more probes, or its plan makes more moves. `probes` are the probes of its condition.
+    pub(crate) fn finishes_move(
+        &self,
+        (service, scenario): (&ServiceName, &ScenarioName),
+        plan: &Plan,
+        probes: &[&ProbeName],
+    ) -> bool {
+        let Some(first) = self.index.newest_failover(service).map(|run| &self.runs[run]) else { return false };
+        let in_effect = self.last_failover(&first.scenario).is_some_and(|newest| newest.id == first.id);
+        if !in_effect || self.last_failover(scenario).is_some() {
+            return false;
+        }
+        let was_watched = |probe: &&ProbeName| first.votes.iter().any(|vote| vote.probe == **probe);
+        let watches_more =
+            first.votes.iter().all(|vote| probes.contains(&&vote.probe)) && !probes.iter().all(was_watched);
+        watches_more || (includes_moves(plan, &first.plan) && !includes_moves(&first.plan, plan))
+    }
+
+    /// Returns the other scenarios whose failovers this failback also reverts.
+    pub(crate) fn also_reverted(&self, run: &RunId, entry: &Entry) -> Vec<ScenarioName> {
+        let is_success = matches!(entry, Entry::RunEnded { result: RunResult::Done, .. });
+        let failback = self.runs.get(run).filter(|run| is_success && run.is_failback());
+        let Some(failover) = failback.and_then(|run| self.last_failover(&run.scenario)) else { return Vec::new() };
+        let others = self.index.last_moves().map(|run| &self.runs[run]);
+        let others =
+            others.filter(|other| other.id != failover.id && other.service == failover.service && !other.is_failback());
+        others.filter(|other| includes_moves(&failover.plan, &other.plan)).map(|other| other.scenario.clone()).collect()
+    }
+
+    /// Ends the downtime of the service's other incidents in a region once a run has routed traffic out of that region.
+    pub(crate) fn end_downtime_after_run(&mut self, run: &RunId) {
+        let run = &self.runs[run];
+        let objectives = run.incident.as_ref().and_then(|id| self.incidents.get(id)?.objectives.as_ref());
+        let (Some(recovered_at), Some(objectives), true) = (run.service_restored_at(), objectives, run.reroutes())
+        else {
+            return;
+        };
+        let is_evacuated = |other: &&Incident| {
+            let same_location = |other_objectives: &crate::model::Objectives| {
+                other_objectives.service == objectives.service && other_objectives.region == objectives.region
+            };
+            other.run.is_none()
+                && other.outage_start <= run.started
+                && other.objectives.as_ref().is_some_and(same_location)
+        };
+        let evacuated: Vec<IncidentId> =
+            self.open_incidents().filter(is_evacuated).map(|other| other.id.clone()).collect();
+        evacuated.iter().for_each(|incident| self.end_downtime(incident, recovered_at));
+    }
+
+    /// Ends the downtime of an incident that is covered by a recovered scenario.
+    pub(crate) fn end_covered_downtime(&mut self, entry: &Entry) {
+        let Entry::Decided { incident, decision: Decision::Hold(HoldReason::ExplainedBy { scenario, .. }), .. } = entry
+        else {
+            return;
+        };
+        let run = self.open_incident(scenario).and_then(|covering| self.runs.get(covering.run.as_ref()?));
+        if let Some(recovered_at) = run.and_then(RunLedger::service_restored_at) {
+            self.end_downtime(incident, recovered_at);
+        }
+    }
+
+    fn end_downtime(&mut self, incident: &IncidentId, at: WallTime) {
+        if let Some(incident) = self.incidents.get_mut(incident) {
+            incident.recovered_by_other.get_or_insert(at.max(incident.outage_start));
+        }
+    }
+}

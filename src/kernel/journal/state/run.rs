@@ -1,0 +1,551 @@
+//! The state machine of one run in the ledger. Any pair of state and record that is not listed is an error.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::journal::state::compacted::Keyed;
+use crate::model::{
+    ActionSpec, Applied, Divergence, DrillPart, DrillTerms, DrillVerdict, EffectKind, Entry, Epoch, GuardStop,
+    HumanDuration, IncidentId, Outputs, Plan, PlanHash, ReplicationEvidence, RunId, RunKind, RunResult, ScenarioName,
+    ServiceName, StepEnd, StepName, StopReason, Trigger, VoteEvidence, WallTime, Writes,
+};
+
+/// The durable state of a run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RunLedger {
+    /// Its id.
+    pub id: RunId,
+    /// Its incident.
+    pub incident: Option<IncidentId>,
+    /// The time at which its incident opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opened: Option<WallTime>,
+    /// Its scenario.
+    pub scenario: ScenarioName,
+    /// The service that it moves.
+    pub service: ServiceName,
+    /// Its epoch.
+    pub epoch: Epoch,
+    /// The trigger that started it.
+    pub trigger: Trigger,
+    /// The votes at its start.
+    pub votes: Vec<VoteEvidence>,
+    /// The time of the first failed observation.
+    pub outage_start: WallTime,
+    /// The recovery-time objective.
+    pub rto: HumanDuration,
+    /// The data loss predicted at its start.
+    pub predicted_loss: Option<HumanDuration>,
+    /// The amount of writes in the predicted loss.
+    #[serde(default)]
+    pub predicted_writes: Writes,
+    /// The replication state that the prediction is based on.
+    #[serde(default)]
+    pub replication: Vec<ReplicationEvidence>,
+    /// The actual data loss, measured on the old primaries once they were reachable again.
+    #[serde(default)]
+    pub measured: Vec<Divergence>,
+    /// The hash of its plan.
+    pub plan_hash: PlanHash,
+    /// Its plan, pinned (S9).
+    pub plan: Plan,
+    /// The kind of run.
+    pub kind: RunKind,
+    /// The start time.
+    pub started: WallTime,
+    /// Its steps, in the order of the plan.
+    pub steps: Vec<StepLedger>,
+    /// The indexes of the steps with a recorded intent, in that order. Compensation goes in reverse.
+    pub intended: Vec<usize>,
+    /// The actor or cause of the abort, and whether completed steps are compensated.
+    pub aborting: Option<(String, bool)>,
+    /// The result and the end time.
+    pub ended: Option<(RunResult, WallTime)>,
+    /// The operator who paused this run alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<String>,
+    /// The drill's result, once its rehearsed part has finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub judged: Option<DrillResult>,
+    /// The run that preempted this drill.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<String>,
+    /// True if it finishes a move that a narrower scenario started. Both count as one failover.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) finishes_move: bool,
+    /// The steps that a guard has stopped, by index.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) stops: Vec<(usize, GuardStop)>,
+    /// The stopped steps that timed out, each with the phase to repeat.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) rechecks: Vec<(usize, crate::model::Phase)>,
+    /// True once a guard has found writes that only the old primary has.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_stranded: bool,
+    /// The guard stops that an operator has overruled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) accepted: Vec<GuardStop>,
+}
+
+/// The result of a drill.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DrillResult {
+    /// The verdict.
+    pub verdict: DrillVerdict,
+    /// The time of the verdict.
+    pub at: WallTime,
+    /// The time from the drill's start to the end of its recovery steps.
+    pub took: Option<HumanDuration>,
+}
+
+/// A step of a run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StepLedger {
+    /// The step's state.
+    pub state: StepState,
+    /// The number of recorded intents.
+    pub attempts: u32,
+    /// The number of those attempts that preceded an operator's newest `retry`.
+    pub forgiven: u32,
+    /// The target's state before the first apply.
+    pub before: Value,
+    /// The time of the step's newest record.
+    pub changed: Option<WallTime>,
+    /// The step's duration.
+    pub took: Option<Duration>,
+}
+
+/// The durable state of a step.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StepState {
+    /// Nothing has been done.
+    Pending,
+    /// The intent is recorded, so the external system may have changed.
+    Intended,
+    /// The apply returned this outcome.
+    Applied(Applied),
+    /// The step is stopped and waits for an operator.
+    Parked {
+        /// The reason that it stopped.
+        reason: String,
+    },
+    /// The step has finished.
+    Ended(StepEnd),
+    /// The step is being compensated.
+    Undoing,
+    /// The compensation returned this outcome.
+    Undone(Applied),
+}
+
+impl StepLedger {
+    /// True if the step has finished, so that its successors may start.
+    pub fn is_finished(&self) -> bool {
+        matches!(self.state, StepState::Ended(_))
+    }
+}
+
+impl Keyed for RunLedger {
+    type Key = RunId;
+
+    fn key(&self) -> &RunId {
+        &self.id
+    }
+}
+
+impl RunLedger {
+    /// Creates a run from its start record.
+    pub(crate) fn start(at: WallTime, entry: &Entry) -> Result<Self, String> {
+        let Entry::RunStarted {
+            run,
+            incident,
+            scenario,
+            service,
+            epoch,
+            trigger,
+            votes,
+            outage_start,
+            rto,
+            predicted_loss,
+            predicted_writes,
+            replication,
+            plan_hash,
+            plan,
+            run_kind,
+        } = entry
+        else {
+            return Err("not a start".into());
+        };
+        if plan.hash() != *plan_hash {
+            return Err(format!("the plan's hash is not {plan_hash}"));
+        }
+        let pending = StepLedger {
+            state: StepState::Pending,
+            attempts: 0,
+            forgiven: 0,
+            before: Value::Null,
+            changed: None,
+            took: None,
+        };
+        Ok(Self {
+            id: run.clone(),
+            incident: incident.clone(),
+            opened: None,
+            scenario: scenario.clone(),
+            service: service.clone(),
+            epoch: *epoch,
+            trigger: trigger.clone(),
+            votes: votes.clone(),
+            outage_start: *outage_start,
+            rto: *rto,
+            predicted_loss: *predicted_loss,
+            predicted_writes: *predicted_writes,
+            replication: replication.clone(),
+            measured: Vec::new(),
+            plan_hash: plan_hash.clone(),
+            steps: vec![pending; plan.steps.len()],
+            plan: (**plan).clone(),
+            kind: *run_kind,
+            started: at,
+            intended: Vec::new(),
+            aborting: None,
+            ended: None,
+            paused: None,
+            judged: None,
+            set_aside: None,
+            finishes_move: false,
+            stops: Vec::new(),
+            rechecks: Vec::new(),
+            was_stranded: false,
+            accepted: Vec::new(),
+        })
+    }
+
+    /// Returns the index of a step in the plan.
+    pub fn index(&self, step: &StepName) -> Option<usize> {
+        self.plan.steps.iter().position(|candidate| candidate.name == *step)
+    }
+
+    /// True if an intent was recorded for any step other than a notification or verification.
+    pub fn has_changes(&self) -> bool {
+        self.intended.iter().any(|index| {
+            let effect = self.plan.steps[*index].work.action().map(|spec| spec.effect);
+            !matches!(effect, Some(EffectKind::Notify | EffectKind::Verify))
+        })
+    }
+
+    /// True if this run counts as the one run of its incident. Drills, runs that fence an old primary, and runs that a
+    /// precheck ended before any change do not count. A run that an operator aborted counts, so that it does not
+    /// restart automatically.
+    pub fn counts(&self) -> bool {
+        let ended_by_precheck = self.aborting.as_ref().is_some_and(|(_, compensate)| !*compensate);
+        let fences = matches!(self.trigger, Trigger::TwoPrimaries { .. });
+        !self.is_drill() && !fences && (self.has_changes() || !ended_by_precheck)
+    }
+
+    /// True if the service runs elsewhere after this run. A restart, or a restore behind the same address, moves
+    /// nothing: the next failure there is an ordinary outage.
+    pub(crate) fn moves(&self) -> bool {
+        self.done_actions().any(crate::plan::moves::is_move)
+    }
+
+    /// True if the run rerouted traffic.
+    pub(crate) fn reroutes(&self) -> bool {
+        self.done_actions().any(|spec| spec.effect == EffectKind::Route)
+    }
+
+    fn done_actions(&self) -> impl Iterator<Item = &ActionSpec> {
+        let done = self.steps.iter().zip(&self.plan.steps);
+        let done = done.filter(|(step, _)| matches!(step.state, StepState::Ended(StepEnd::Done { .. })));
+        done.filter_map(|(_, step)| step.work.action())
+    }
+
+    /// Returns the drill's terms, if the run is a drill.
+    pub fn drill(&self) -> Option<&DrillTerms> {
+        match &self.trigger {
+            Trigger::Drill { terms, .. } => Some(terms),
+            Trigger::Automatic
+            | Trigger::Approved { .. }
+            | Trigger::NoAnswer
+            | Trigger::Manual { .. }
+            | Trigger::Failback { .. }
+            | Trigger::TwoPrimaries { .. } => None,
+        }
+    }
+
+    /// True if the run is a drill.
+    pub fn is_drill(&self) -> bool {
+        self.drill().is_some()
+    }
+
+    /// True if the step cleans up after a drill.
+    pub(crate) fn is_cleanup(&self, index: usize) -> bool {
+        self.plan.steps[index].terms.drill == DrillPart::Cleanup
+    }
+
+    /// True if no new call may start for this step. The outcomes of in-flight calls are still recorded.
+    pub(crate) fn is_stopped(&self, index: usize) -> bool {
+        self.aborting.is_some() || (self.judged.is_some() && !self.is_cleanup(index))
+    }
+
+    /// Returns the actor that is recorded for an abort caused by a failed step.
+    pub(crate) fn failure_actor(&self, index: usize, reason: &str) -> String {
+        format!("step {} failed: {reason}", self.plan.steps[index].name)
+    }
+
+    /// True if a failed step, not an operator, caused the abort.
+    pub(crate) fn is_aborted_by_failure(&self) -> bool {
+        let is_failure_actor =
+            |by: &str| (0..self.plan.steps.len()).any(|index| by.starts_with(&self.failure_actor(index, "")));
+        self.aborting.as_ref().is_some_and(|(by, _)| is_failure_actor(by))
+    }
+
+    /// True if the point of no return has a recorded intent or was found already done (for example after a manual
+    /// promotion).
+    pub fn past_no_return(&self) -> bool {
+        self.plan.point_of_no_return.as_ref().and_then(|step| self.index(step)).is_some_and(|index| {
+            self.intended.contains(&index) || matches!(self.steps[index].state, StepState::Ended(StepEnd::Done { .. }))
+        })
+    }
+
+    /// Returns the guard stop of this step, if any.
+    pub(crate) fn guard_stop(&self, index: usize) -> Option<GuardStop> {
+        self.stops.iter().find(|(step, _)| *step == index).map(|(_, stop)| *stop)
+    }
+
+    /// Returns the phase to repeat for a stopped step that may resume automatically.
+    pub(crate) fn recheck_phase(&self, index: usize) -> Option<crate::model::Phase> {
+        self.rechecks.iter().find(|(step, _)| *step == index).map(|(_, phase)| *phase)
+    }
+
+    /// True if all predecessors of this step have finished. A post-recovery step also waits for all recovery steps.
+    pub fn is_ready(&self, index: usize) -> bool {
+        let step = &self.plan.steps[index];
+        if self.judged.is_some() || self.is_cleanup(index) {
+            // A drill runs its cleanup steps in their own order, whatever happened to the rehearsed steps.
+            let is_blocking =
+                |predecessor: usize| self.is_cleanup(predecessor) && !self.steps[predecessor].is_finished();
+            return self.judged.is_some()
+                && self.is_cleanup(index)
+                && !step.after.iter().filter_map(|predecessor| self.index(predecessor)).any(is_blocking);
+        }
+        step.after
+            .iter()
+            .all(|predecessor| self.index(predecessor).is_some_and(|predecessor| self.steps[predecessor].is_finished()))
+            && (!step.terms.post_recovery || self.is_recovered())
+    }
+
+    /// True if all recovery steps have finished.
+    pub fn is_recovered(&self) -> bool {
+        self.plan.steps.iter().zip(&self.steps).all(|(step, ledger)| step.terms.post_recovery || ledger.is_finished())
+    }
+
+    /// Succeeds if at least `minimum` of these steps are done; skipped steps do not count against it. Their outputs are
+    /// merged, and the last value wins for a duplicate name.
+    pub(crate) fn gather(&self, members: &[StepName], minimum: usize) -> Result<StepEnd, String> {
+        let (mut done, mut outputs, mut failed) = (0, Outputs::new(), Vec::new());
+        for name in members {
+            match self.index(name).map(|index| &self.steps[index].state) {
+                Some(StepState::Ended(StepEnd::Done { outputs: step_outputs, .. })) => {
+                    done += 1;
+                    outputs.extend(step_outputs.clone());
+                }
+                Some(StepState::Ended(StepEnd::Skipped { .. })) => {}
+                _ => failed.push(name.as_str()),
+            }
+        }
+        let evidence = if members.is_empty() { "it holds".into() } else { format!("{done} of {} done", members.len()) };
+        if done >= minimum.min(done + failed.len()) {
+            return Ok(StepEnd::Done { evidence, already: false, outputs });
+        }
+        Err(format!("{evidence}, and {minimum} are needed; not done: {}", failed.join(", ")))
+    }
+
+    /// Returns the time at which the last recovery step finished.
+    pub fn recovered_at(&self) -> Option<WallTime> {
+        let recovery_steps = self.plan.steps.iter().zip(&self.steps).filter(|(step, _)| !step.terms.post_recovery);
+        recovery_steps.map(|(_, ledger)| ledger.changed).max().flatten().filter(|_| self.is_recovered())
+    }
+
+    /// Returns the time at which the run restored the service, unless it was aborted. Post-recovery steps do not affect
+    /// it.
+    pub fn service_restored_at(&self) -> Option<WallTime> {
+        let is_aborted = self.aborting.is_some() || matches!(self.ended, Some((RunResult::Aborted, _)));
+        self.recovered_at().filter(|_| !is_aborted)
+    }
+
+    /// Applies a record of this run.
+    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
+        let is_task = |step: &StepName| self.index(step).is_some_and(|index| self.is_follow_up_task(index));
+        match (&self.ended, entry) {
+            (None, _) => {}
+            (Some((RunResult::Done, _)), Entry::StepEnded { step, .. }) if is_task(step) => {}
+            (Some((RunResult::Done, _)), Entry::LossMeasured { .. }) => {}
+            (Some(_), _) => return Err(format!("run {} has ended", self.id)),
+        }
+        if let Some(by) = &self.set_aside {
+            return Err(format!("run {} was set aside: {by}", self.id));
+        }
+        match entry {
+            Entry::DrillJudged { .. } | Entry::RunSetAside { .. } => self.apply_to_drill(at, entry),
+            Entry::RunPaused { by, .. } => {
+                self.paused = Some(by.clone());
+                Ok(())
+            }
+            Entry::RunResumed { .. } => {
+                self.paused = None;
+                Ok(())
+            }
+            Entry::RunAborting { by, compensate, .. } => {
+                if self.aborting.is_some() {
+                    return Err("it is aborting already".into());
+                }
+                // A drill passes the point of no return only on a substitute. A run that a guard stopped can be
+                // abandoned without compensation.
+                let is_abandoned = !self.stops.is_empty() && !*compensate;
+                if self.past_no_return() && !self.is_drill() && !is_abandoned {
+                    return Err("it is past its point of no return".into());
+                }
+                self.aborting = Some((by.clone(), *compensate));
+                Ok(())
+            }
+            Entry::RunEnded { result, .. } => {
+                match (result, &self.aborting) {
+                    _ if self.is_drill() && self.drill_result() == Some(*result) => {}
+                    (RunResult::Done, None) if self.is_complete() => {}
+                    (RunResult::Aborted, Some(_)) => {}
+                    _ => return Err(format!("it cannot end as {result} now")),
+                }
+                self.ended = Some((*result, at));
+                Ok(())
+            }
+            Entry::LossMeasured { divergence, .. } => {
+                if self.ended.is_none() {
+                    return Err("it has not ended".into());
+                }
+                // The newest measurement of a pair wins: an old primary that still accepts writes diverges further.
+                self.measured.retain(|existing| (&existing.old, &existing.new) != (&divergence.old, &divergence.new));
+                self.measured.push(divergence.clone());
+                Ok(())
+            }
+            Entry::StepIntent { step, attempt, epoch, promotes, before, .. } => {
+                self.apply_intent(at, step, *attempt, *epoch, promotes.as_ref(), before)
+            }
+            Entry::StepApplied { step, .. }
+            | Entry::StepParked { step, .. }
+            | Entry::StepUnparked { step, .. }
+            | Entry::StepEnded { step, .. }
+            | Entry::CompensationIntent { step, .. }
+            | Entry::CompensationEnded { step, .. } => self.apply_to_step(at, step, entry),
+            _ => Err("not a record of a run".into()),
+        }
+    }
+
+    fn apply_intent(
+        &mut self,
+        at: WallTime,
+        name: &StepName,
+        attempt: u32,
+        epoch: Epoch,
+        promotes: Option<&ServiceName>,
+        before: &Value,
+    ) -> Result<(), String> {
+        let index = self.index(name).ok_or(format!("there is no step {name}"))?;
+        if self.aborting.is_some() {
+            return Err("the run is aborting".into());
+        }
+        if epoch != self.epoch {
+            return Err(format!("its epoch is {}, not {epoch}", self.epoch));
+        }
+        if !self.is_ready(index) {
+            return Err(format!("a step before {name} has not ended"));
+        }
+        if let Some(service) = promotes
+            && let Some(other) = self.intended.iter().find(|other| {
+                **other != index
+                    && self.plan.steps[**other].work.action().is_some_and(|spec| spec.service.as_ref() == Some(service))
+            })
+        {
+            return Err(format!(
+                "step {} has promoted a replica of {service} in epoch {epoch} (S1)",
+                self.plan.steps[*other].name
+            ));
+        }
+        let step = &mut self.steps[index];
+        if attempt != step.attempts + 1 {
+            return Err(format!("attempt {attempt} does not follow attempt {}", step.attempts));
+        }
+        match &step.state {
+            StepState::Pending | StepState::Applied(_) => {}
+            other => return Err(format!("an intent in state {other:?}")),
+        }
+        if step.before.is_null() {
+            step.before = before.clone();
+        }
+        step.attempts = attempt;
+        step.state = StepState::Intended;
+        step.changed = Some(at);
+        if !self.intended.contains(&index) {
+            self.intended.push(index);
+        }
+        Ok(())
+    }
+
+    fn apply_to_step(&mut self, at: WallTime, name: &StepName, entry: &Entry) -> Result<(), String> {
+        let index = self.index(name).ok_or(format!("there is no step {name}"))?;
+        let undoing = self.aborting.as_ref().is_some_and(|(_, compensate)| *compensate);
+        let aborting = self.aborting.is_some();
+        let is_drill = self.is_drill();
+        let step = &mut self.steps[index];
+        let next = match (&step.state, entry) {
+            (StepState::Intended, Entry::StepApplied { attempt, outcome, .. }) if *attempt == step.attempts => {
+                StepState::Applied(outcome.clone())
+            }
+            (StepState::Pending | StepState::Applied(_), Entry::StepParked { reason, .. }) if !aborting => {
+                StepState::Parked { reason: reason.clone() }
+            }
+            (
+                StepState::Undone(Applied::Refused { .. } | Applied::Unknown { .. }),
+                Entry::StepParked { reason, .. },
+            ) if is_drill => StepState::Parked { reason: reason.clone() },
+            (StepState::Parked { .. }, Entry::StepUnparked { .. }) => {
+                step.forgiven = step.attempts;
+                StepState::Pending
+            }
+            (
+                StepState::Pending | StepState::Applied(_) | StepState::Parked { .. },
+                Entry::StepEnded { end, took, .. },
+            ) => {
+                step.took = Some(*took);
+                StepState::Ended(end.clone())
+            }
+            (
+                StepState::Pending
+                | StepState::Ended(_)
+                | StepState::Applied(_)
+                | StepState::Parked { .. }
+                | StepState::Undone(_),
+                Entry::CompensationIntent { epoch, .. },
+            ) if undoing && *epoch == self.epoch && step.attempts > 0 => StepState::Undoing,
+            (StepState::Undoing, Entry::CompensationEnded { outcome, .. }) => StepState::Undone(outcome.clone()),
+            (state, _) => return Err(format!("step {name} is {state:?}")),
+        };
+        step.state = next;
+        step.changed = Some(at);
+        if let Entry::StepUnparked { accepted: true, .. } = entry {
+            self.accepted.extend(self.guard_stop(index));
+        }
+        self.stops.retain(|(step, _)| *step != index);
+        self.rechecks.retain(|(step, _)| *step != index);
+        if let Entry::StepParked { recheck: Some(phase), .. } = entry {
+            self.rechecks.push((index, *phase));
+        }
+        if let Entry::StepParked { guard: Some(stop), .. } = entry {
+            self.stops.push((index, *stop));
+            self.was_stranded |= stop.reason == StopReason::StrandedWrites;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,171 @@
+//! State that a target reports about itself.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::model::time::WallTime;
+
+/// The replication role of a target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// Accepts writes.
+    Primary,
+    /// Replicates from a primary.
+    Replica,
+}
+
+/// State that a target reports about itself.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Facts {
+    /// Primary or replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// Replica only: the lag behind its primary. `None` while it is not streaming, because it cannot measure data that
+    /// it has not received.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag: Option<Lag>,
+    /// For a replica, true if it streams from its primary. For a primary, true if any replica streams from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub streaming: Option<bool>,
+    /// Streaming replica only: an upper bound on the time since the last message from its primary, by the replica's
+    /// clock. This shows that the primary is alive, unlike `streaming`, which stays true for a while after the primary
+    /// goes silent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_message: Option<Duration>,
+    /// Replica only: the data that it has not received from its source and would lose. The rest of `lag` is received
+    /// but not yet replayed, which delays a promotion but loses nothing. `None` if the two cannot be distinguished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<Lag>,
+    /// Replica only: the data received but not yet replayed, deliberately or not. A promotion must replay it first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_replay: Option<Lag>,
+    /// Primary only: true if each commit waits for a standby (`sync_state` of `sync` or `quorum`, and
+    /// `synchronous_commit` at least `on`); `waits_for` names the standby. `None` while commits would wait but no
+    /// standby is connected: they hang, and nothing is acknowledged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub synchronous: Option<bool>,
+    /// Primary only: the replicas without which it acknowledges no commit. Excludes replicas that can substitute for
+    /// each other.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waits_for: Vec<Follower>,
+    /// Replica only: the identity under which it replicates from its source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follower: Option<Follower>,
+    /// Replica only: the address of its source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// Primary only: the time that the oldest commit has waited for a synchronous standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commits_hang: Option<Duration>,
+    /// Primary only: true if it rejects writes because it was fenced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_only: Option<bool>,
+    /// The replication position in bytes (PostgreSQL LSN, Redis offset).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<u64>,
+    /// The next transaction ID (PostgreSQL's snapshot `xmax`): the point that a replica has replayed to, or that a
+    /// primary has assigned up to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<u64>,
+    /// Primary only: the number of completed transactions. While this is constant, nothing written to the log has been
+    /// acknowledged to a client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completed: Option<u64>,
+    /// The history that the log belongs to (PostgreSQL's timeline, Redis' replication id). Positions in different
+    /// histories are not comparable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<String>,
+    /// For a primary promoted since its server started: the position up to which it had received its former primary's
+    /// log, in the unit of `offset`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promoted_at: Option<u64>,
+    /// A promoted primary that could not replay all it had received: the position at which its replay ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_ended_at: Option<u64>,
+    /// The start of its timeline, if the server allows reading it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fork: Option<Fork>,
+    /// Commit time of the newest transaction, by the clock of the primary that committed it. For a promoted primary,
+    /// that of the newest inherited transaction. `None` if commit times are not tracked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_commit: Option<WallTime>,
+    /// The cluster identifier (PostgreSQL's system identifier, Redis' replication id).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+    /// The number of keys (Redis).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<u64>,
+    /// Settings that must be at least as large on a standby as on its primary, or the standby stops (PostgreSQL).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub limits: BTreeMap<String, u64>,
+    /// Reported measurements (a plugin's performance data); finite values only.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub figures: Vec<Measurement>,
+}
+
+impl Facts {
+    /// Returns the permanent identifier of the cluster. Redis has none: its replication id identifies a history, and
+    /// each new master starts a new one.
+    pub fn identity(&self) -> Option<&str> {
+        self.cluster.as_deref().filter(|cluster| self.history.as_deref() != Some(cluster))
+    }
+}
+
+/// The start of a timeline. Two servers that were promoted separately have timelines of the same number.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Fork {
+    /// The timeline, as in `history`.
+    pub history: String,
+    /// The position at which it forked from its parent.
+    pub offset: u64,
+}
+
+/// The identity of a replica as seen by its primary.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Follower {
+    /// The replica's `application_name`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The replication slot that it reads from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slot: Option<String>,
+}
+
+impl Follower {
+    /// Returns true if both identify the same replica. A slot has only one reader. Names need not be unique, so they
+    /// are compared only if neither has a slot.
+    pub fn is_same_replica(&self, other: &Self) -> bool {
+        match (&self.slot, &other.slot) {
+            (Some(slot), Some(other)) => slot == other,
+            (None, None) => self.name.is_some() && self.name == other.name,
+            _ => false,
+        }
+    }
+}
+
+/// A measurement reported by a target.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename = "Figure")]
+pub struct Measurement {
+    /// The name, as reported by the target.
+    pub name: String,
+    /// The measured value.
+    pub value: f64,
+    /// The unit, as reported by the target; empty if there is none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub unit: String,
+}
+
+/// Replication lag.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Lag {
+    /// Age of the replica's newest transaction while the primary has newer ones; zero if the replica is caught up.
+    pub time: Duration,
+    /// Bytes that the replica has not applied, where known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+}

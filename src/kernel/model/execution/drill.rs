@@ -1,0 +1,126 @@
+//! Drills: rehearsals of a plan against substitutes, using the same code and guards as a real run.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::plan::Plan;
+use super::schedule::{BlackoutWindow, Schedule};
+use super::terms::RunKind;
+use crate::model::detection::condition::Condition;
+use crate::model::ids::{DrillTarget, PlanName, StepName};
+use crate::model::time::HumanDuration;
+
+/// The terms of a drill, fixed in its start record (S9).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DrillTerms {
+    /// The target that the drill runs against.
+    pub target: DrillTarget,
+    /// The drill starts only if all of these are known to be false, and stops as soon as one is met.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stop_when: Vec<Condition>,
+    /// All of these must be met at the end for the drill to pass.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outcome: Vec<Condition>,
+}
+
+/// The role of a step in a drill.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DrillPart {
+    /// The step is rehearsed. Outside a drill, it is executed normally.
+    #[default]
+    Rehearsed,
+    /// The drill skips the step.
+    LeftOut,
+    /// The step cleans up after the drill.
+    Cleanup,
+}
+
+impl DrillPart {
+    /// Returns true if the step is rehearsed.
+    pub fn is_rehearsed(&self) -> bool {
+        *self == Self::Rehearsed
+    }
+}
+
+/// The settings of one drill.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DrillSettings {
+    /// The plan under its original name, with substitutes applied and cleanup steps appended.
+    pub plan: Plan,
+    /// The terms that bind each run of the drill.
+    pub terms: DrillTerms,
+    /// The kind of run.
+    pub kind: RunKind,
+    /// Steps that are safe to run unmodified. A step that expands into several covers all of them.
+    pub as_is: Vec<StepName>,
+    /// The schedule on which the drill starts automatically.
+    pub schedule: Option<Schedule>,
+    /// Periods during which the drill never starts.
+    pub blocked: Vec<BlackoutWindow>,
+    /// Advance notice for operators; zero disables the announcement.
+    pub announce: HumanDuration,
+}
+
+/// The drills of all plans.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Drills {
+    /// All drills, ordered by plan and target.
+    pub all: Vec<DrillSettings>,
+    /// The interval at which each plan requires a passed drill.
+    pub every: BTreeMap<PlanName, HumanDuration>,
+}
+
+impl Drills {
+    /// Returns the drill of `plan` on `target`.
+    pub fn find(&self, plan: &PlanName, target: &DrillTarget) -> Option<&DrillSettings> {
+        self.for_plan(plan).find(|drill| drill.terms.target == *target)
+    }
+
+    /// Returns the drills of `plan`.
+    pub fn for_plan<'a, 'b>(&'a self, plan: &'b PlanName) -> impl Iterator<Item = &'a DrillSettings> + use<'a, 'b> {
+        self.all.iter().filter(move |drill| drill.plan.name == *plan)
+    }
+}
+
+/// The result of a drill.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DrillVerdict {
+    /// All steps completed in time, and the outcome conditions are met.
+    Passed,
+    /// A step failed, the drill took too long, or an outcome condition is not met.
+    Failed {
+        /// The reason for the failure.
+        reason: String,
+    },
+    /// An operator, an alarm or a real incident stopped the drill. This says nothing about the plan.
+    Aborted {
+        /// The operator or event that stopped the drill.
+        reason: String,
+    },
+}
+
+impl DrillVerdict {
+    /// Returns the metric label: `passed`, `failed` or `aborted`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Passed => "passed",
+            Self::Failed { .. } => "failed",
+            Self::Aborted { .. } => "aborted",
+        }
+    }
+}
+
+impl fmt::Display for DrillVerdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Passed => f.write_str("passed"),
+            Self::Failed { reason } => write!(f, "failed: {reason}"),
+            Self::Aborted { reason } => write!(f, "aborted: {reason}"),
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Types that describe plans, steps, runs and drills.
+
+pub mod drill;
+pub mod guard;
+pub mod plan;
+pub mod readiness;
+pub mod reference;
+pub mod schedule;
+pub mod step;
+pub mod terms;
+pub mod touch;

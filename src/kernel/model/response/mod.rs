@@ -1,0 +1,10 @@
+//! Types that describe the response to an incident: policy, objectives, data loss and notices.
+
+pub mod declaration;
+pub mod grade;
+pub mod loss;
+pub mod notice;
+pub mod objectives;
+pub mod policy;
+pub mod severity;
+pub mod slo;

@@ -1,0 +1,105 @@
+//! Summarizes an incident for notices: the known facts and the current response.
+
+use crate::journal::state::incident::Incident;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::Journal;
+use crate::model::time_format::format_clock;
+use crate::model::time_format::format_dated;
+use crate::model::{Decision, Now, RegionName, RunResult, Situation, Stage};
+
+impl Journal {
+    /// Returns the current summary of an incident.
+    pub(crate) fn situation(&self, now: Now, incident: &Incident) -> Situation {
+        let run = incident.run.as_ref().and_then(|run| self.ledger.runs.get(run));
+        let age = self.incident_age(now, incident);
+        let due = self.next_update(incident).filter(|_| incident.closed.is_none());
+        Situation {
+            stage: stage(incident, run),
+            outage_start: incident.outage_start,
+            opened: incident.opened,
+            answered_by: incident.told.answered.as_ref().map(|(_, by)| by.clone()),
+            known: self.describe_outage(now, incident),
+            doing: describe_response(now, incident, run),
+            next_update: due.map(|due| now.wall + due.saturating_sub(age)),
+            outage: incident.outage_of.clone(),
+            region: self.shared_region(incident),
+            event: incident.objectives.as_ref().and_then(|objectives| objectives.event.clone()),
+            event_goes_on: self.is_event_ongoing(incident),
+            is_internal: false,
+            is_for_public: false,
+            back: None,
+        }
+    }
+
+    /// Returns the incident's region if more than one service is monitored there.
+    fn shared_region(&self, incident: &Incident) -> Option<RegionName> {
+        let region = incident.objectives.as_ref()?.region.as_ref()?;
+        self.shared_regions.contains(region).then(|| region.clone())
+    }
+
+    fn is_event_ongoing(&self, incident: &Incident) -> bool {
+        // Only regions have events. This avoids a scan per message when thousands of services have no region.
+        if incident.objectives.as_ref().is_none_or(|objectives| objectives.region.is_none()) {
+            return false;
+        }
+        let mut open = self.ledger.open_incidents().filter(|other| other.id != incident.id);
+        open.any(|other| other.event_id() == incident.event_id())
+    }
+
+    fn describe_outage(&self, now: Now, incident: &Incident) -> String {
+        let condition = self.settings.scenario(&incident.scenario).map(|scenario| scenario.when.to_string());
+        let declared = incident.declared.as_ref().map(|declared| declared.what.clone());
+        let description = declared.or(condition).unwrap_or_else(|| incident.scenario.to_string());
+        let extent = incident.extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
+        match incident.closed {
+            Some(at) => format!("over since {}: {description}{extent}", format_clock(now.wall, at)),
+            None => format!("since {}: {description}{extent}", format_clock(now.wall, incident.outage_start)),
+        }
+    }
+}
+
+/// Returns the incident's status-page stage.
+pub(super) fn stage(incident: &Incident, run: Option<&RunLedger>) -> Stage {
+    match run {
+        _ if incident.closed.is_some() => Stage::Resolved,
+        Some(run) if run.ended.is_some_and(|(result, _)| result == RunResult::Aborted) => Stage::Investigating,
+        Some(run) if run.ended.is_some() || run.is_recovered() => Stage::Monitoring,
+        Some(_) => Stage::Identified,
+        None => Stage::Investigating,
+    }
+}
+
+fn describe_response(now: Now, incident: &Incident, run: Option<&RunLedger>) -> String {
+    if let Some(run) = run {
+        let plan = &run.plan.name;
+        let stopped = run.steps.iter().zip(&run.plan.steps).find_map(|(step, definition)| match &step.state {
+            StepState::Parked { reason } => Some(format!("step {} waits for a person: {reason}", definition.name)),
+            _ => None,
+        });
+        return match (run.ended, stopped) {
+            (Some((result, at)), _) => {
+                format!("plan {plan} ({}) was {result} at {}", run.id, format_clock(now.wall, at))
+            }
+            (None, Some(stopped)) => format!("plan {plan} ({}) stands still: {stopped}", run.id),
+            (None, None) => {
+                let finished = run.steps.iter().filter(|step| step.is_finished()).count();
+                format!(
+                    "plan {plan} ({}) is being carried out, {finished} of {} steps are over",
+                    run.id,
+                    run.steps.len()
+                )
+            }
+        };
+    }
+    match &incident.decision {
+        _ if incident.closed.is_some() => "nothing more".to_owned(),
+        Some(Decision::Hold(reason)) => format!("nothing yet: {reason}"),
+        Some(Decision::Alert) => "nothing by itself (alert-only)".to_owned(),
+        Some(Decision::AskApproval { until }) => {
+            format!("a person is asked until {until}", until = format_dated(*until))
+        }
+        Some(Decision::Act) => "it acts".to_owned(),
+        None if incident.declared.is_some() => "people work on it".to_owned(),
+        None => "it is looked at".to_owned(),
+    }
+}

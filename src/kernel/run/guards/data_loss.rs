@@ -1,0 +1,338 @@
+//! The data-loss guard during a run, in either direction (S5, S17).
+
+use std::time::Duration;
+
+use crate::decide::replication::loss::Comparison;
+use crate::decide::replication::predicted_loss::{UnknownLoss, same_cluster};
+use crate::detect::detector::Detector;
+use crate::journal::state::run::RunLedger;
+use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::time_format::format_span;
+use crate::model::{
+    Condition, EffectKind, Gate, HoldReason, MonoTime, ReplicationEvidence, ReplicationPair, Role, RunKind, StopReason,
+};
+use crate::plan::moves::is_same_move;
+use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
+
+/// Maximum time that a planned move waits for a lagging target before it stops.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A replication pair in the direction of the run.
+#[derive(Clone, Copy)]
+struct DirectedPair<'a> {
+    pair: &'a ReplicationPair,
+    source: Option<&'a Detector>,
+    target: &'a Detector,
+    /// The evidence recorded when the run started.
+    stored: Option<&'a ReplicationEvidence>,
+}
+
+impl DirectedPair<'_> {
+    /// True if the target has less data than it had received earlier.
+    fn has_regressed(&self) -> bool {
+        let current = match self.target.role() {
+            Some(Role::Primary) => self.target.positions.promoted().map(|(offset, _)| offset),
+            _ => self.target.received.as_ref().map(|received| received.offset),
+        };
+        let earlier = self.stored.and_then(|stored| stored.received).map(|(_, offset)| offset);
+        let is_behind = current.zip(earlier).is_some_and(|(current, earlier)| current < earlier)
+            && !is_broken(Sabotage::ShortfallIgnored);
+        is_behind
+            || self.target.has_shortfall()
+            || self.target.emptied_at.is_some()
+            || self.source.is_some_and(|source| !same_cluster(source, self.target))
+    }
+
+    fn source_name(&self) -> &str {
+        self.source.map_or("the old primary", |source| source.settings.name.as_str())
+    }
+}
+
+impl RunGuards<'_> {
+    fn directed_pairs(&self) -> impl Iterator<Item = DirectedPair<'_>> {
+        self.scenario.replication.iter().filter_map(|pair| {
+            Some(DirectedPair {
+                pair,
+                source: self.decider.monitor.primary_of(&self.scenario, pair),
+                target: self.detector(&pair.standby)?,
+                stored: self.run.replication.iter().find(|stored| stored.standby == pair.standby),
+            })
+        })
+    }
+
+    pub(crate) fn data_loss(&self, context: CheckContext) -> Option<Objection> {
+        if self.run.is_failback() && is_broken(Sabotage::FailbackUnguarded) {
+            return None;
+        }
+        if self.scenario.replication.is_empty() {
+            return self.unmeasured_return();
+        }
+        // This includes a promotion that was sent and then skipped by an operator.
+        let was_sent = |step: usize| self.run.steps[step].is_finished() && self.run.steps[step].attempts > 0;
+        let has_promoted = self.gate == Gate::AfterPromotion
+            || self.run.promotions().any(|step| self.run.is_done(step) || was_sent(step));
+        let objections = self.directed_pairs().filter_map(|sides| match sides.target.role() {
+            Some(Role::Primary) if has_promoted => self.after_promotion(sides),
+            _ => self.before_promotion(sides, context),
+        });
+        objections.into_iter().find(|objection| !self.is_overruled(objection.stop.reason))
+    }
+
+    /// Returns the largest loss that an operator has accepted for this run.
+    fn accepted_loss(&self) -> Option<Duration> {
+        let overruled = self.run.accepted.iter().filter_map(|stop| stop.loss).map(|loss| loss.get());
+        overruled.chain(self.run.trigger.allowed_loss()).max()
+    }
+
+    /// Returns the largest loss that is within the RPO or was accepted. The RPO is for disasters: it does not justify
+    /// leaving a working primary for the server that it replaced.
+    fn loss_limit(&self, sides: DirectedPair<'_>) -> Duration {
+        let is_avoidable =
+            |source: &Detector| source.has_current_facts(self.now.mono) && source.has_replaced(sides.target);
+        let rpo = self.scenario.rpo.filter(|_| !sides.source.is_some_and(is_avoidable));
+        rpo.map(|rpo| rpo.get()).max(self.accepted_loss()).unwrap_or_default()
+    }
+
+    /// True if an operator started the run and accepted an unknown loss.
+    fn accepts_unknown(&self) -> bool {
+        self.run.trigger.allowed_loss().is_some() && self.run.predicted_loss.is_none()
+    }
+
+    fn loss(&self, sides: DirectedPair<'_>) -> Result<Duration, UnknownLoss> {
+        self.decider.monitor.pair_loss(&self.scenario, sides.pair, self.now.mono)
+    }
+
+    fn was_down_at_start(sides: DirectedPair<'_>) -> bool {
+        sides.stored.is_some_and(|stored| stored.down_since.is_some())
+    }
+
+    /// True if the source has been down since before the run, so the prediction made at its start is still valid.
+    fn is_source_silent(&self, sides: DirectedPair<'_>) -> bool {
+        let (monitor, now) = (&self.decider.monitor, self.now.mono);
+        let started = now.minus(self.decider.journal.times.since_start(&self.run.id, now).unwrap_or_default());
+        let answered = monitor.last_writes(&self.scenario, sides.pair, now).trusted_until;
+        let answered = answered.max(sides.source.and_then(|source| source.facts_at));
+        // An earlier process's observations of the source are in the journal.
+        let incident = self.run.incident.as_ref().and_then(|id| self.decider.journal.ledger.incidents.get(id));
+        let was_back =
+            self.run.was_stranded || incident.and_then(|incident| incident.replication_seen) > Some(self.run.started);
+        let is_silent = answered <= Some(started) && !was_back;
+        Self::was_down_at_start(sides) && (is_silent || is_broken(Sabotage::GuardsEndAtFirstChange))
+    }
+
+    fn before_promotion(&self, sides: DirectedPair<'_>, context: CheckContext) -> Option<Objection> {
+        let is_replica = sides.target.role() != Some(Role::Primary);
+        let is_early = self.gate == Gate::BeforeFence
+            && (!self.run.trigger.is_manual()
+                || is_broken(Sabotage::FenceUnchecked)
+                || (!is_replica && self.may_prepare_target(&[EffectKind::Call])));
+        if context == CheckContext::Between || is_early || (self.is_source_silent(sides) && !sides.has_regressed()) {
+            return None;
+        }
+        let loss = self.loss(sides);
+        let is_unbounded = self.accepts_unknown() || (is_replica && self.scenario.rpo.is_none());
+        let is_within = match &loss {
+            Err(UnknownLoss::OtherCluster { .. }) => false,
+            _ if is_unbounded || is_broken(Sabotage::RpoGuard) => true,
+            loss => loss.as_ref().is_ok_and(|loss| *loss <= self.loss_limit(sides)),
+        };
+        let mut grace = self.grace();
+        match self.catch_up(sides, context) {
+            Some(CatchUp::Done) => return None,
+            // The source still has the writes that the target lacks, so a planned move loses none without approval.
+            Some(CatchUp::Behind { waited }) if self.run.kind == RunKind::Graceful || self.run.is_failback() => {
+                let is_accepted =
+                    self.accepts_unknown() || loss.as_ref().is_ok_and(|loss| Some(*loss) <= self.accepted_loss());
+                if is_accepted && waited >= grace {
+                    return None;
+                }
+                grace = if is_accepted { grace } else { grace.max(self.loss_limit(sides).min(CATCH_UP_TIMEOUT)) };
+            }
+            Some(CatchUp::Behind { waited }) if waited < grace => {}
+            _ if is_within => return None,
+            _ => {}
+        }
+        let (target, source) = (&sides.pair.standby, sides.source_name());
+        let problem = match &loss {
+            Ok(loss) => format!("{target} lacks up to {} of the writes that {source} acknowledged", format_span(*loss)),
+            Err(error) => HoldReason::from(error.clone()).to_string(),
+        };
+        let cost_to_stay = match self.run.steps_with(EffectKind::Fence).any(|step| self.run.may_have_changed(step)) {
+            true => {
+                format!("nothing is lost, but {source} is fenced until {target} has caught up or the run is aborted")
+            }
+            false => "nothing is lost, and the service stays where it is".to_owned(),
+        };
+        let objection = self.new_objection(StopReason::DataLoss, problem, "those writes are lost", &cost_to_stay);
+        Some(Objection { grace, ..objection.with_loss(loss.ok()) })
+    }
+
+    /// Checks whether the target has everything that a live source had when the step reached its gate.
+    fn catch_up(&self, sides: DirectedPair<'_>, context: CheckContext) -> Option<CatchUp> {
+        let now = self.now.mono;
+        let is_alive = |source: &&Detector| {
+            source.role() == Some(Role::Primary) && source.has_current_facts(now) && !source.log_history.is_empty()
+        };
+        let source = sides.source.filter(is_alive).filter(|_| sides.target.role() == Some(Role::Replica))?;
+        let (since, waited) = match (self.gate, context) {
+            (Gate::BeforeFence | Gate::BeforePromotion, CheckContext::AtGate(since)) => (since, now.since(since)),
+            (Gate::BeforeFence | Gate::BeforePromotion, _) => (now.minus(source.settings.max_age.get()), Duration::MAX),
+            _ => return None,
+        };
+        sides.target.received.as_ref()?;
+        let has_all = self.decider.monitor.has_caught_up(source, sides.target, since);
+        Some(if has_all { CatchUp::Done } else { CatchUp::Behind { waited } })
+    }
+
+    fn after_promotion(&self, sides: DirectedPair<'_>) -> Option<Objection> {
+        let (target, source) = (&sides.pair.standby, sides.source_name());
+        let loss = self.loss(sides);
+        let is_within = loss.as_ref().is_ok_and(|loss| *loss <= self.loss_limit(sides));
+        let amount =
+            loss.as_ref().map_or("an unknown amount".to_owned(), |loss| format!("up to {}", format_span(*loss)));
+        let limit = format_span(self.loss_limit(sides));
+        if sides.has_regressed() && !is_within && !self.is_overruled(StopReason::Shortfall) {
+            let problem = format!(
+                "{target} was promoted without all the log that it had received, which may be damaged: {amount} of \
+                 acknowledged writes are missing, where {limit} were accepted"
+            );
+            let cost_to_stay = format!("the service stays down, and {source} or a backup may still have them");
+            let objection = self.new_objection(StopReason::Shortfall, problem, "those writes are lost", &cost_to_stay);
+            return Some(objection.with_loss(loss.ok()).immediate());
+        }
+        let was_fenced = self.run.steps_with(EffectKind::Fence).any(|step| self.run.is_done(step));
+        let stayed_fenced = was_fenced && (loss.is_err() || sides.source.is_some_and(Detector::is_fenced));
+        let was_accepted = self.accepts_unknown() && !Self::was_down_at_start(sides);
+        if is_within || stayed_fenced || was_accepted || self.is_source_silent(sides) {
+            return None;
+        }
+        // The interval may have been downtime. Transactions and commit times show what the source really has.
+        let mut writes_note = String::new();
+        if let Comparison::Diverged(divergence) = self.decider.monitor.compare_primaries(self.now, sides.pair) {
+            let predicted = divergence.writes.transactions.zip(self.run.predicted_writes.transactions);
+            if divergence.is_none()
+                || divergence.time.is_some_and(|time| time.get() <= self.loss_limit(sides))
+                || (Self::was_down_at_start(sides) && predicted.is_some_and(|(lost, predicted)| lost <= predicted))
+            {
+                return None;
+            }
+            writes_note = format!(" ({})", divergence.writes);
+        }
+        let problem = format!(
+            "{source} has acknowledged {amount} of writes{writes_note} that the promoted {target} lacks, where {limit} \
+             were accepted"
+        );
+        let cost_to_stay = format!(
+            "traffic stays with {source} (lift its fence if it has one), and what was written to {target} since its \
+             promotion is lost when it is made to follow again"
+        );
+        Some(
+            self.new_objection(StopReason::StrandedWrites, problem, "those writes are lost", &cost_to_stay)
+                .with_loss(loss.ok()),
+        )
+    }
+
+    /// Objects if, without `replication` to measure it, the old side serves again after the promotion. It then accepts
+    /// writes that the promoted server lacks.
+    fn unmeasured_return(&self) -> Option<Objection> {
+        let has_promoted = self.run.promotions().any(|step| self.run.is_done(step));
+        let is_cut_off = [EffectKind::Fence, EffectKind::Route]
+            .into_iter()
+            .any(|effect| self.run.steps_with(effect).any(|step| self.run.is_done(step)));
+        if self.gate != Gate::BeforeTraffic || self.run.trigger.is_manual() || !has_promoted || is_cut_off {
+            return None;
+        }
+        let required_down = self.scenario.when.down_probes();
+        let is_up =
+            |probe| self.detector(probe).is_some_and(|detector| detector.health() == Some(crate::model::Health::Up));
+        (!required_down.is_empty() && required_down.iter().all(is_up)).then(|| {
+            let problem = "the old side serves again and is not fenced, so it may have writes that the promoted \
+                           server lacks; the scenario names no `replication` to measure them";
+            let cost_to_stay = "traffic stays, and the promoted server has to follow again";
+            self.new_objection(StopReason::StrandedWrites, problem.to_owned(), "those writes are lost", cost_to_stay)
+        })
+    }
+
+    /// Objects to a server that is already a primary, because it may have been detached long ago.
+    pub(crate) fn promoted_earlier(&self) -> Option<Objection> {
+        let was_already_primary = self.run.steps[self.step].attempts == 0 && self.gate == Gate::AfterPromotion;
+        if !was_already_primary || self.accepts_unknown() || is_broken(Sabotage::DetachedCopyTrusted) {
+            return None;
+        }
+        let promotions = 1 + self.run.promotions().filter(|step| self.run.is_done(*step)).count();
+        if self.is_promoted_by_other_run() || self.recent_promotions() >= promotions {
+            return None;
+        }
+        let target = self.run.plan.steps[self.step].work.action().map_or("the server", |spec| spec.target.as_str());
+        let problem = format!(
+            "{target} is a primary already, and nothing shows that it was promoted during this outage: it may have \
+             been detached long ago"
+        );
+        let cost_to_continue = "every write since it was detached is lost";
+        Some(
+            self.new_objection(
+                StopReason::PromotedEarlier,
+                problem,
+                cost_to_continue,
+                "nothing is lost, and nothing moves",
+            )
+            .immediate(),
+        )
+    }
+
+    /// True if another run promoted the same server during this outage, or during one that has not ended.
+    fn is_promoted_by_other_run(&self) -> bool {
+        let ledger = &self.decider.journal.ledger;
+        let Some(action) = self.run.plan.steps[self.step].work.action() else { return false };
+        let has_promoted = |other: &RunLedger| {
+            let is_same =
+                |step: usize| other.plan.steps[step].work.action().is_some_and(|spec| is_same_move(action, spec));
+            let mut applied = other.promotions().filter(|step| other.steps[*step].attempts > 0);
+            !other.is_drill() && applied.any(|step| other.may_have_changed(step) && is_same(step))
+        };
+        let incident_runs = ledger.open_incidents().flat_map(|incident| ledger.runs_of(&incident.id));
+        let mut recent = ledger.runs.newest(None).take_while(|other| other.started >= self.run.outage_start);
+        incident_runs.chain(ledger.active_runs()).any(has_promoted) || recent.any(|other| has_promoted(&other))
+    }
+
+    /// Counts the target side's primaries that were replicas when the outage started, or whose loss is within the
+    /// limit.
+    fn recent_promotions(&self) -> usize {
+        let started_at =
+            self.now.mono_of(if self.run.is_failback() { self.run.started } else { self.run.outage_start });
+        let was_replica =
+            |detector: &Detector| detector.replica_at >= Some(started_at.minus(detector.settings.max_age.get()));
+        let is_current = |detector: &Detector| {
+            let mut sides = self.directed_pairs().filter(|sides| sides.pair.standby == detector.settings.name);
+            was_replica(detector)
+                || sides.any(|sides| self.loss(sides).is_ok_and(|loss| loss <= self.loss_limit(sides)))
+        };
+        let required = self.scenario.requires.iter().flat_map(Condition::subjects).map(|subject| &subject.probe);
+        let mut probes: Vec<_> = self.scenario.replication.iter().map(|pair| &pair.standby).chain(required).collect();
+        probes.sort_unstable();
+        probes.dedup();
+        let databases = probes.into_iter().filter_map(|probe| self.detector(probe));
+        databases.filter(|detector| detector.role() == Some(Role::Primary) && is_current(detector)).count()
+    }
+
+    /// Objects if the promoted server's position has not been read since `since`, because a shortfall would go
+    /// unnoticed.
+    pub(crate) fn unread_target(&self, since: MonoTime) -> Option<Objection> {
+        let is_unread = |sides: &DirectedPair<'_>| {
+            sides.target.received.is_some()
+                && sides.target.role() != Some(Role::Primary)
+                && sides.target.facts_at < Some(since)
+        };
+        let applies = self.gate == Gate::AfterPromotion && !self.is_overruled(StopReason::TargetDown);
+        let target = &self.directed_pairs().filter(|_| applies).find(is_unread)?.pair.standby;
+        let problem = format!("{target} does not answer its probe, so the position that it reached is unknown");
+        let cost_to_stay = "nothing more moves; the run goes on by itself when it answers";
+        Some(self.new_objection(StopReason::TargetDown, problem, "writes may be missing unnoticed", cost_to_stay))
+    }
+}
+
+/// The progress of a target that replicates from a live source.
+enum CatchUp {
+    Done,
+    Behind { waited: Duration },
+}

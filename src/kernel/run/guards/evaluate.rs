@@ -1,0 +1,258 @@
+//! The guards of an active run (S16): objections to continuing, at a gate or between gates.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use crate::decide::decider::Decider;
+use crate::detect::detector::Detector;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::{
+    Condition, EffectKind, ExpectedState, Gate, GuardStop, Health, HumanDuration, Mode, MonoTime, Now, ProbeName, Role,
+    ScenarioSettings, StopReason, Subject, Trigger, Truth,
+};
+use crate::plan::fall_budget;
+use crate::plan::moves::may_prepare_target;
+
+/// Minimum time that an objection must last before it stops the run.
+const MIN_GRACE: Duration = Duration::from_secs(5);
+
+/// The reason that the guards are being evaluated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CheckContext {
+    /// The step reached its gate at this time.
+    AtGate(MonoTime),
+    /// The step has not started yet.
+    Between,
+    /// The step was stopped for this reason, and may resume.
+    Stopped(StopReason),
+}
+
+/// A guard's reason not to continue.
+#[derive(Clone, Debug)]
+pub(crate) struct Objection {
+    pub(crate) stop: GuardStop,
+    pub(crate) problem: String,
+    /// The cost of continuing.
+    pub(crate) cost_to_continue: String,
+    /// The cost of staying.
+    pub(crate) cost_to_stay: String,
+    /// The time that the objection must last before the run stops.
+    pub(crate) grace: Duration,
+}
+
+/// One evaluation of a run's guards, for one step.
+pub(crate) struct RunGuards<'a> {
+    pub(crate) decider: &'a Decider,
+    pub(crate) run: &'a RunLedger,
+    /// The scenario, with its pairs in the direction of the run: `standby` is the target.
+    pub(crate) scenario: Cow<'a, ScenarioSettings>,
+    pub(crate) step: usize,
+    pub(crate) gate: Gate,
+    pub(crate) now: Now,
+}
+
+impl<'a> RunGuards<'a> {
+    /// Returns `None` for a run that no scenario guards: a drill, a fence, or a plan without a scenario.
+    pub(crate) fn new(decider: &'a Decider, now: Now, run: &'a RunLedger, (step, gate): (usize, Gate)) -> Option<Self> {
+        if matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. }) {
+            return None;
+        }
+        let scenario = decider.scenario(&run.scenario)?;
+        let scenario =
+            if run.is_failback() { Cow::Owned(decider.failback_scenario(scenario)) } else { Cow::Borrowed(scenario) };
+        Some(Self { decider, run, scenario, step, gate, now })
+    }
+
+    /// Returns the first objection that no operator has overruled.
+    pub(crate) fn objection(&self, context: CheckContext) -> Option<Objection> {
+        let guards: [&dyn Fn() -> Option<Objection>; 4] =
+            [&|| self.condition_cleared(context), &|| self.data_loss(context), &|| self.promoted_earlier(), &|| {
+                self.target_down(context)
+            }];
+        guards.into_iter().filter_map(|guard| guard()).find(|objection| !self.is_overruled(objection.stop.reason))
+    }
+
+    pub(crate) fn is_overruled(&self, reason: StopReason) -> bool {
+        self.run.accepted.iter().any(|stop| stop.reason == reason)
+    }
+
+    /// Returns the probes that the guards read.
+    pub(crate) fn probes(&self) -> Vec<ProbeName> {
+        let pairs = self.scenario.replication.iter().flat_map(|pair| pair.primary.iter().chain([&pair.standby]));
+        let required = self.scenario.requires.iter().flat_map(Condition::subjects).map(|subject| &subject.probe);
+        let mut probes = self.scenario.when.down_probes();
+        probes.extend(pairs.chain(required).cloned());
+        probes.sort_unstable();
+        probes.dedup();
+        probes
+    }
+
+    /// Returns a grace period long enough for a probe in doubt to fall or recover.
+    pub(crate) fn grace(&self) -> Duration {
+        let probes = self.probes();
+        let budgets =
+            probes.iter().filter_map(|probe| self.detector(probe)).map(|detector| fall_budget(&detector.settings));
+        budgets.fold(MIN_GRACE, Duration::max)
+    }
+
+    pub(crate) fn detector(&self, probe: &ProbeName) -> Option<&'a Detector> {
+        self.decider.monitor.detector(probe)
+    }
+
+    pub(crate) fn new_objection(
+        &self,
+        reason: StopReason,
+        problem: String,
+        cost_to_continue: &str,
+        cost_to_stay: &str,
+    ) -> Objection {
+        let stop = GuardStop { gate: self.gate, reason, loss: None };
+        Objection {
+            stop,
+            problem,
+            cost_to_continue: cost_to_continue.to_owned(),
+            cost_to_stay: cost_to_stay.to_owned(),
+            grace: self.grace(),
+        }
+    }
+
+    /// True if an unfinished step before the move may repair the target.
+    pub(crate) fn may_prepare_target(&self, effects: &[EffectKind]) -> bool {
+        may_prepare_target(&self.run.plan, effects, |index| !self.run.steps[index].is_finished())
+    }
+
+    /// Until the first fence, promotion or traffic change, a service that is healthy again is not moved (S10).
+    fn condition_cleared(&self, context: CheckContext) -> Option<Objection> {
+        let commits = [EffectKind::Fence, EffectKind::Promote, EffectKind::Route];
+        let mut steps = commits.into_iter().flat_map(|effect| self.run.steps_with(effect));
+        // Before the first change, the precheck covers this case and aborts.
+        if self.run.trigger.is_manual()
+            || !self.run.has_changes()
+            || self.gate == Gate::AfterPromotion
+            // The step at the gate was just observed as not done, regardless of its earlier attempts.
+            || steps.any(|index| index != self.step && self.run.may_have_changed(index))
+            || is_broken(Sabotage::GuardsEndAtFirstChange)
+        {
+            return None;
+        }
+        let (monitor, now) = (&self.decider.monitor, self.now.mono);
+        let is_responding =
+            |detector: &Detector| detector.last_up.is_some() && detector.last_up >= detector.attempted_at();
+        let truth = self.scenario.when.evaluate(&mut |subject: &Subject| match self.detector(&subject.probe) {
+            Some(detector) if subject.is == ExpectedState::Down && is_responding(detector) => Truth::False,
+            _ => monitor.evaluate_subject(subject, now),
+        });
+        let mut primaries =
+            self.scenario.replication.iter().filter_map(|pair| monitor.primary_of(&self.scenario, pair));
+        let needs_promotion =
+            primaries.any(|primary| primary.health() == Some(Health::Down) && !is_responding(primary));
+        let veto = self.scenario.unless.iter().find(|veto| monitor.truth(veto, now) == Truth::True);
+        let is_unconfirmed =
+            context == CheckContext::Stopped(StopReason::ConditionCleared) && !self.is_confirmed_again();
+        let problem = match veto {
+            Some(veto) => format!("the failover is vetoed now: {veto}"),
+            None if (truth == Truth::False && !needs_promotion) || is_unconfirmed => {
+                format!("the outage is over, and nothing has moved yet: no longer true that {}", self.scenario.when)
+            }
+            None => return None,
+        };
+        let cost_to_continue =
+            "moves a service that may be healthy; its old primary keeps taking writes unless the plan fences it";
+        Some(self.new_objection(
+            StopReason::ConditionCleared,
+            problem,
+            cost_to_continue,
+            "the service stays where it is",
+        ))
+    }
+
+    /// True if the scenario would start a run automatically again.
+    fn is_confirmed_again(&self) -> bool {
+        let state = self.decider.scenario_index(&self.run.scenario).map(|index| &self.decider.scenarios[index]);
+        let since = state.filter(|state| !state.lacks_quorum).and_then(|state| state.met_since);
+        self.decider.journal.effective_mode(&self.scenario) == Mode::Auto
+            && since.is_some_and(|since| self.now.mono.since(since) >= self.scenario.confirm_for.get())
+    }
+
+    /// Objects to promoting or routing to a side that is down (S6).
+    fn target_down(&self, context: CheckContext) -> Option<Objection> {
+        let is_changing = |state: &StepState| matches!(state, StepState::Intended | StepState::Applied(_));
+        let applies = match self.gate {
+            // A change in progress may restart the target.
+            _ if context == CheckContext::Between => {
+                !self.run.is_failback() && !self.run.steps.iter().any(|step| is_changing(&step.state))
+            }
+            Gate::BeforeFence | Gate::BeforePromotion if self.run.is_failback() => {
+                !self.may_prepare_target(&[EffectKind::Call, EffectKind::Scale])
+            }
+            Gate::BeforeFence | Gate::BeforePromotion | Gate::BeforeTraffic => true,
+            Gate::AfterPromotion | Gate::BeforeCall => false,
+        };
+        if !applies || is_broken(Sabotage::GuardsEndAtFirstChange) {
+            return None;
+        }
+        let needs_proof = context == CheckContext::Stopped(StopReason::TargetDown);
+        let failing = self.target_conditions().into_iter().find(|condition| {
+            let truth = condition.evaluate(&mut |subject: &Subject| self.target_truth(subject));
+            truth == Truth::False || (needs_proof && truth == Truth::Unknown)
+        });
+        let problem = match failing {
+            Some(Condition::Probe(Subject { probe, is: ExpectedState::Up })) => format!("{probe} is down"),
+            Some(condition) => Condition::Not(Box::new(condition)).to_string(),
+            None => self.unpromoted_target().map(|probe| format!("{probe} is a standby and takes no writes"))?,
+        };
+        Some(self.new_objection(
+            StopReason::TargetDown,
+            format!("the target of the move does not serve: {problem}"),
+            "moves the service to a side that does not serve",
+            "nothing more moves; the run goes on by itself when the target is up",
+        ))
+    }
+
+    /// Returns the conditions that the target side must meet. For a failback, the scenario's probes in the home region
+    /// must be up.
+    fn target_conditions(&self) -> Vec<Condition> {
+        if !self.run.is_failback() {
+            return self.scenario.requires.clone();
+        }
+        let mut probes = self.scenario.when.down_probes();
+        // A probe without a region may follow the traffic, and cannot be up until the traffic has moved.
+        probes.retain(|probe| self.detector(probe).is_some_and(|detector| detector.settings.region.is_some()));
+        probes.extend(self.scenario.replication.iter().map(|pair| pair.standby.clone()));
+        probes.into_iter().map(|probe| Condition::Probe(Subject { probe, is: ExpectedState::Up })).collect()
+    }
+
+    fn target_truth(&self, subject: &Subject) -> Truth {
+        let monitor = &self.decider.monitor;
+        let Some(&index) = monitor.index.get(&subject.probe) else { return Truth::Unknown };
+        let detector = &monitor.detectors[index];
+        let has_promoted = self.run.is_failback() || self.run.may_have_promoted();
+        match subject.is {
+            ExpectedState::Up if has_promoted && monitor.may_fail_by_promotion(index) => Truth::True,
+            ExpectedState::Up if detector.failing_since().is_some_and(|since| !monitor.is_isolated_since(since)) => {
+                Truth::False
+            }
+            _ => monitor.evaluate_subject(subject, self.now.mono),
+        }
+    }
+
+    /// Returns the target of a failback that routes to a standby without promoting anything.
+    fn unpromoted_target(&self) -> Option<&ProbeName> {
+        let applies =
+            self.run.is_failback() && self.gate == Gate::BeforeTraffic && self.run.promotions().next().is_none();
+        let targets = self.scenario.replication.iter().map(|pair| &pair.standby).filter(|_| applies);
+        targets.into_iter().find(|probe| self.detector(probe).and_then(Detector::role) == Some(Role::Replica))
+    }
+}
+
+impl Objection {
+    pub(crate) fn with_loss(self, loss: Option<Duration>) -> Self {
+        Self { stop: GuardStop { loss: loss.map(HumanDuration), ..self.stop }, ..self }
+    }
+
+    /// Removes the grace period, for objections that no later observation can change.
+    pub(crate) fn immediate(self) -> Self {
+        Self { grace: Duration::ZERO, ..self }
+    }
+}

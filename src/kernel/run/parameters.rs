@@ -1,0 +1,145 @@
+//! Fills operator-supplied parameters into a plan. Invalid values are reported before the run starts, not by a step in
+//! the middle of it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::model::execution::reference::{Reference, format_value};
+use crate::model::{
+    ActionSpec, Arguments, EffectKind, InvalidValue, Parameter, Plan, ResourceKind, Step, StepGuard, Touch,
+};
+
+type ValidateFn = dyn Fn(&ActionSpec) -> Vec<InvalidValue> + Send + Sync;
+type TouchesFn = dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync;
+
+/// The facts about actions that need no call. The engine does not know any action's parameters, so its creator supplies
+/// these.
+#[derive(Clone)]
+pub struct ActionFacts {
+    validate: Arc<ValidateFn>,
+    touches: Arc<TouchesFn>,
+}
+
+impl ActionFacts {
+    /// Creates the facts from two functions. `validate` checks an action whose values are all known, as `check` does
+    /// for one in the file. `touches` returns the resources that an action changes, using the plan's parameters to
+    /// bound unresolved values.
+    pub fn new(
+        validate: impl Fn(&ActionSpec) -> Vec<InvalidValue> + Send + Sync + 'static,
+        touches: impl Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync + 'static,
+    ) -> Self {
+        Self { validate: Arc::new(validate), touches: Arc::new(touches) }
+    }
+
+    /// Returns the resources that the action changes; none if it only reads.
+    pub fn touches(&self, spec: &ActionSpec, parameters: &[Parameter]) -> BTreeSet<Touch> {
+        (self.touches)(spec, parameters)
+    }
+
+    /// Returns the resources that a plan changes, each with its step's index. Notifications are excluded, because they
+    /// cannot conflict.
+    pub(crate) fn touched_by(&self, plan: &Plan) -> Vec<(usize, Touch)> {
+        let steps = plan.steps.iter().enumerate();
+        let actions = steps.filter_map(|(index, step)| Some((index, step.work.action()?)));
+        let actions = actions.filter(|(_, spec)| spec.effect != EffectKind::Notify);
+        actions
+            .flat_map(|(index, spec)| self.touches(spec, &plan.parameters).into_iter().map(move |touch| (index, touch)))
+            .collect()
+    }
+}
+
+impl Default for ActionFacts {
+    /// Accepts every action, and uses its display target as the name of the resource that it changes.
+    fn default() -> Self {
+        Self::new(|_| Vec::new(), |spec, _| touches_from_target(spec))
+    }
+}
+
+/// Returns the resources that an action changes, judging only by its target, for actions whose parameters are opaque.
+pub fn touches_from_target(spec: &ActionSpec) -> BTreeSet<Touch> {
+    let changes = spec.effect != EffectKind::Verify;
+    changes.then(|| Touch::new(ResourceKind::Other, [spec.target.as_str()])).into_iter().collect()
+}
+
+impl fmt::Debug for ActionFacts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ActionFacts")
+    }
+}
+
+/// Returns the plan with the parameters that an operator supplied.
+///
+/// # Errors
+/// Fails if a parameter is unknown, missing or of the wrong type, or if its value is invalid for a step. In the last
+/// case, the message names both.
+pub fn bind_parameters(plan: &Plan, input: &Arguments, facts: &ActionFacts) -> Result<Plan, String> {
+    let filled = plan.parse_arguments(input).and_then(|values| plan.bind(&values))?;
+    let errors: Vec<String> = plan
+        .steps
+        .iter()
+        .zip(&filled.steps)
+        .flat_map(|(template, step)| validate_step(template, step, &filled.parameters, facts))
+        .collect();
+    if errors.is_empty() { Ok(filled) } else { Err(errors.join("; ")) }
+}
+
+/// Validates a step whose parameters have now been filled in. A step that also needs an earlier step's output is
+/// validated when that is available. Literal values were validated by `check`.
+fn validate_step(template: &Step, step: &Step, parameters: &[Parameter], facts: &ActionFacts) -> Vec<String> {
+    let (Some(unfilled), Some(spec)) = (template.work.action(), step.work.action()) else { return Vec::new() };
+    let references = Reference::find_all(&unfilled.params);
+    if references.is_empty() || !Reference::find_all(&spec.params).is_empty() || is_skipped(step) {
+        return Vec::new();
+    }
+    let describe = |error: InvalidValue| {
+        let overlaps = |pointer: &str| is_within(pointer, &error.pointer) || is_within(&error.pointer, pointer);
+        let mut names: Vec<String> = Vec::new();
+        references
+            .iter()
+            .filter(|(at, _)| overlaps(at))
+            .for_each(|(_, reference)| collect_parameter_names(reference, &mut names));
+        if names.is_empty() {
+            references.iter().for_each(|(_, reference)| collect_parameter_names(reference, &mut names));
+        }
+        names.sort_unstable();
+        names.dedup();
+        let format_parameter = |name: &String| {
+            let parameter = parameters.iter().find(|parameter| parameter.name == *name);
+            let value = parameter.and_then(|parameter| parameter.value.as_ref()).map(format_value).unwrap_or_default();
+            format!("parameter `{name}` = `{value}`")
+        };
+        let assignments: Vec<String> = names.iter().map(format_parameter).collect();
+        format!("step {}, {}: {}", step.name, assignments.join(", "), error.why)
+    };
+    (facts.validate)(spec).into_iter().map(describe).collect()
+}
+
+/// True if the step is already known to be skipped.
+fn is_skipped(step: &Step) -> bool {
+    step.terms.when.iter().any(|guard| match guard {
+        StepGuard::Parameter { value, is, .. } => Reference::from_value(value).is_none() && !is.contains(value),
+        StepGuard::Step { .. } | StepGuard::Holds(_) => false,
+    })
+}
+
+/// True if `pointer` equals `ancestor` or is nested in it.
+fn is_within(pointer: &str, ancestor: &str) -> bool {
+    pointer.strip_prefix(ancestor).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('/'))
+}
+
+/// Appends the parameter names that a reference uses.
+fn collect_parameter_names(reference: &Reference, names: &mut Vec<String>) {
+    match reference {
+        Reference::Parameter(name) => names.push(name.clone()),
+        Reference::Join(parts) => {
+            parts
+                .iter()
+                .filter_map(|part: &Value| Reference::from_value(part))
+                .for_each(|part| collect_parameter_names(&part, names));
+        }
+        Reference::Output { .. } | Reference::Item(_) => {}
+    }
+}

@@ -1,0 +1,203 @@
+//! Data loss predicted from the log positions of the primary and the standby.
+
+use failoverd_kernel::Command;
+use failoverd_kernel::model::*;
+
+use crate::harness::Harness;
+use crate::settings::*;
+
+/// Returns the facts of a primary that writes 1000 bytes and completes one transaction each second.
+fn primary_facts(second: u64) -> Facts {
+    Facts {
+        role: Some(Role::Primary),
+        offset: Some(second * 1000),
+        completed: Some(second),
+        history: Some("1".into()),
+        cluster: Some("7".into()),
+        ..Facts::default()
+    }
+}
+
+/// Returns the facts of a standby that has received the log up to `second` and reports no lag.
+fn standby_facts(second: u64) -> Facts {
+    Facts {
+        role: Some(Role::Replica),
+        streaming: Some(true),
+        lag: Some(Lag::default()),
+        offset: Some(second * 1000),
+        history: Some("1".into()),
+        cluster: Some("7".into()),
+        follower: Some(Follower { name: Some("standby".into()), slot: None }),
+        ..Facts::default()
+    }
+}
+
+/// Feeds the facts of both servers to the engine, once for each of `seconds`.
+fn feed_facts(
+    harness: &mut Harness,
+    seconds: std::ops::Range<u64>,
+    db: impl Fn(u64) -> Facts,
+    standby: impl Fn(u64) -> Facts,
+) {
+    for second in seconds {
+        harness.set_observation("db", up_with(db(second)));
+        harness.set_observation("standby", up_with(standby(second)));
+        harness.run_for(1);
+    }
+}
+
+fn decision_after_outage(mut harness: Harness) -> String {
+    harness.start_outage();
+    harness.run_for(30);
+    harness.decision()
+}
+
+/// The RPO is one minute. Neither server notices a broken link until its timeouts expire.
+#[test]
+fn silent_link_counts_as_loss_from_first_second() {
+    for (silent_secs, decision) in [(55, "hold:already_run"), (65, "hold:lag_above_rpo")] {
+        let mut harness = Harness::settled(settings());
+        feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
+        feed_facts(&mut harness, 10..10 + silent_secs, primary_facts, |_| standby_facts(9));
+        assert_eq!(decision_after_outage(harness), decision, "silent for {silent_secs} s");
+    }
+}
+
+/// Replay that is delayed or blocked by a query makes the promotion slower but loses no data.
+#[test]
+fn received_but_unreplayed_log_is_not_loss() {
+    let mut harness = Harness::settled(settings());
+    let replay_lag = Lag { time: std::time::Duration::from_secs(300), bytes: Some(300_000) };
+    feed_facts(&mut harness, 1..90, primary_facts, |second| Facts { lag: Some(replay_lag), ..standby_facts(second) });
+    assert_eq!(decision_after_outage(harness), "hold:already_run");
+}
+
+/// Synchronous commit protects only the named standby. A standby that another can replace is not protected either, and
+/// appears in no list.
+#[test]
+fn synchronous_commit_protects_only_named_standby() {
+    for (name, decision) in [("standby", "hold:already_run"), ("local", "hold:lag_above_rpo")] {
+        let mut harness = Harness::settled(settings());
+        let synchronous = |second: u64| Facts {
+            synchronous: Some(true),
+            waits_for: vec![Follower { name: Some(name.into()), slot: None }],
+            // If commits wait for this standby, none completes while it receives nothing.
+            completed: Some(if name == "standby" { second.min(9) } else { second }),
+            ..primary_facts(second)
+        };
+        feed_facts(&mut harness, 1..10, synchronous, standby_facts);
+        feed_facts(&mut harness, 10..80, synchronous, |_| standby_facts(9));
+        assert_eq!(decision_after_outage(harness), decision, "{name}");
+    }
+}
+
+/// The synchronous standby is gone for a minute. Commits hang, so none is acknowledged to a client.
+#[test]
+fn hanging_commits_are_not_loss() {
+    let mut harness = Harness::settled(settings());
+    let synchronous = |second: u64| Facts {
+        synchronous: Some(true),
+        streaming: Some(true),
+        waits_for: standby_facts(0).follower.into_iter().collect(),
+        ..primary_facts(second)
+    };
+    let hanging = |_| Facts { synchronous: None, streaming: Some(false), waits_for: Vec::new(), ..synchronous(10) };
+    feed_facts(&mut harness, 1..10, synchronous, standby_facts);
+    feed_facts(&mut harness, 10..80, hanging, |_| standby_facts(9));
+    assert_eq!(decision_after_outage(harness), "hold:already_run");
+}
+
+/// A client can opt out of synchronous commit regardless of the server's setting.
+#[test]
+fn asynchronous_commits_are_detected_from_positions() {
+    let mut harness = Harness::settled(settings());
+    let synchronous = |second: u64| Facts {
+        synchronous: Some(true),
+        waits_for: standby_facts(0).follower.into_iter().collect(),
+        ..primary_facts(second)
+    };
+    feed_facts(&mut harness, 1..10, synchronous, standby_facts);
+    feed_facts(&mut harness, 10..80, synchronous, |_| standby_facts(9));
+    assert_eq!(decision_after_outage(harness), "hold:lag_above_rpo");
+}
+
+/// Such a standby has none of the data, so neither an RPO nor an operator can allow its promotion.
+#[test]
+fn standby_of_another_cluster_is_never_promoted() {
+    for rpo in [Some(HumanDuration::secs(60)), None] {
+        let mut harness = Harness::settled(settings_with(|s| s.scenarios[0].rpo = rpo));
+        feed_facts(&mut harness, 1..10, primary_facts, |second| Facts {
+            cluster: Some("8".into()),
+            ..standby_facts(second)
+        });
+        harness.start_outage();
+        harness.run_for(30);
+        assert_eq!(harness.decision(), "hold:other_cluster");
+        let manual_failover =
+            Command::Failover { scenario: REGIONAL.into(), allow_data_loss: Some(HumanDuration::secs(999)) };
+        let refusal = harness.command(manual_failover).unwrap_err();
+        assert!(refusal.message.contains("standby is not a copy of db"), "{refusal}");
+        assert!(harness.runs().is_empty());
+    }
+}
+
+#[test]
+fn positions_of_different_history_make_lag_unknown() {
+    let mut harness = Harness::settled(settings());
+    feed_facts(&mut harness, 1..10, primary_facts, |second| Facts {
+        history: Some("2".into()),
+        ..standby_facts(second + 9)
+    });
+    harness.start_outage();
+    harness.run_for(30);
+    assert_eq!(harness.decision(), "hold:lag_unknown");
+    let notices = harness.notices_of(NoticeKind::Holding);
+    assert!(notices[0].subject.contains("its log is of history 2, that of db of 1"), "{}", notices[0].subject);
+}
+
+/// The daemon restarts during the outage and never observes the primary's log again.
+#[test]
+fn silent_link_is_remembered_across_restart() {
+    let mut harness = Harness::settled(settings());
+    feed_facts(&mut harness, 1..10, primary_facts, standby_facts);
+    feed_facts(&mut harness, 10..75, primary_facts, |_| standby_facts(9));
+    harness.start_outage();
+    harness.run_for(5);
+    harness.restart(harness.durable.len());
+    harness.run_for(30);
+    assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:lag_above_rpo", 0));
+    let incident = &harness.engine.ledger().incidents[&harness.incident()];
+    let recorded = &incident.replication[0];
+    assert_eq!(
+        (recorded.written.map(|position| position.1), recorded.received.map(|position| position.1)),
+        (Some(74_000), Some(9_000))
+    );
+}
+
+/// A cache that restarts without its data empties its replicas. Their small lag does not mean a small loss.
+#[test]
+fn replica_emptied_by_primary_makes_lag_unknown() {
+    for (keys, decision) in [(0, "hold:lag_unknown"), (5, "hold:already_run")] {
+        let mut harness = Harness::settled(settings());
+        let redis = |facts: Facts, keys, history: &str| Facts {
+            keys: Some(keys),
+            history: Some(history.into()),
+            cluster: Some(history.into()),
+            completed: None,
+            ..facts
+        };
+        feed_facts(
+            &mut harness,
+            1..5,
+            |second| redis(primary_facts(second), 9, "a"),
+            |second| redis(standby_facts(second), 9, "a"),
+        );
+        feed_facts(
+            &mut harness,
+            1..5,
+            |second| redis(primary_facts(second), keys, "b"),
+            |second| redis(standby_facts(second), keys, "b"),
+        );
+        assert_eq!(decision_after_outage(harness), decision, "{keys} keys");
+    }
+}

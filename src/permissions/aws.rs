@@ -1,0 +1,122 @@
+//! Collects the AWS permissions of steps, probes and receivers, each scoped to the resources it is needed for.
+//!
+//! Each action declares its required permissions next to its parameters, in `services`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::Permissions;
+use kernel::model::UNRESOLVED;
+use providers::sdk::action::requirements::KmsPermission;
+use providers::sdk::config::values::arn::{Arn, Partition};
+use providers::{AwsPermission, Requirements};
+
+/// One AWS action on a set of resources.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AwsGrant {
+    /// The ARN of the role that needs the permission. `None` means failoverd's own role.
+    pub role: Option<String>,
+    /// The account of the resources, if it differs from that of failoverd's own credentials.
+    pub account: Option<String>,
+    /// The IAM action, such as `rds:PromoteReadReplica`.
+    pub action: String,
+    /// The ARNs of the resources, sorted.
+    pub on: Vec<String>,
+    /// The condition, in IAM policy syntax.
+    pub condition: Option<Value>,
+    /// The consumers of the permission, such as `plan regional-failover, step promote`.
+    pub needed_by: BTreeSet<String>,
+}
+
+impl AwsGrant {
+    /// Returns the key shared by permissions in one statement: the resources and the condition.
+    pub fn key(&self) -> String {
+        format!("{:?} {}", self.on, self.condition.as_ref().unwrap_or(&Value::Null))
+    }
+}
+
+/// Adds the permissions of a probe, or of every possible variant of a step.
+pub fn collect(permissions: &mut Permissions, required: &[Requirements], requester: &str) {
+    add(permissions, required.iter().flat_map(|required| &required.aws), requester);
+    required
+        .iter()
+        .flat_map(|required| &required.keys)
+        .for_each(|need| add_kms_permissions(permissions, need, requester));
+}
+
+/// Grants access to the specified KMS keys in the region, but only through the calling service, so failoverd cannot
+/// decrypt anything directly.
+/// <https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html#conditions-kms-via-service>
+fn add_kms_permissions(permissions: &mut Permissions, need: &KmsPermission, requester: &str) {
+    let is_in_region =
+        |key: &&Arn| need.region.as_ref().is_none_or(|region| region == key.region() || region.contains(UNRESOLVED));
+    let keys: Vec<Arn> = permissions.keys.iter().filter(is_in_region).cloned().collect();
+    if keys.is_empty() {
+        permissions
+            .aws_notes
+            .insert(format!("{requester}: needs {}; name a key of your own with `--kms-key`", need.told));
+    }
+    for key in keys {
+        // The DNS suffix that China uses here is unverified, so both are allowed.
+        let suffixes = BTreeSet::from(["amazonaws.com", Partition::for_region(key.region()).suffix]);
+        let via: Vec<String> =
+            suffixes.iter().map(|suffix| format!("{}.{}.{suffix}", need.via, key.region())).collect();
+        let condition = Some(json!({ "StringEquals": { "kms:ViaService": via } }));
+        let key_actions = need.actions.iter().map(|action| AwsPermission {
+            condition: condition.clone(),
+            ..self::requirement(action, vec![key.clone()])
+        });
+        add(permissions, &key_actions.collect::<Vec<_>>(), requester);
+    }
+}
+
+/// Adds one permission for each combination of action, condition and account, covering all of its resources.
+pub(super) fn add<'n>(
+    permissions: &mut Permissions,
+    required: impl IntoIterator<Item = &'n AwsPermission>,
+    requester: &str,
+) {
+    let mut grouped: BTreeMap<(Option<String>, &str, String), AwsGrant> = BTreeMap::new();
+    for AwsPermission { action, on, condition, .. } in required {
+        let resources = on.iter().flatten().map(|arn| {
+            let foreign = arn.account().filter(|account| *account != permissions.account);
+            (foreign.map(str::to_owned), arn.to_policy_string(&permissions.account))
+        });
+        let wildcard = on.is_none().then(|| (None, "*".to_owned()));
+        for (account, on) in resources.chain(wildcard) {
+            let condition_key = condition.as_ref().map(Value::to_string).unwrap_or_default();
+            let permission =
+                grouped.entry((account.clone(), action.as_str(), condition_key)).or_insert_with(|| AwsGrant {
+                    role: None,
+                    account,
+                    action: action.clone(),
+                    on: Vec::new(),
+                    condition: condition.clone(),
+                    needed_by: BTreeSet::from([requester.to_owned()]),
+                });
+            permission.on.push(on);
+        }
+    }
+    permissions.aws.extend(grouped.into_values().map(|mut permission| {
+        permission.on.sort();
+        permission.on.dedup();
+        permission
+    }));
+}
+
+pub(super) fn requirement(action: &'static str, on: Vec<Arn>) -> AwsPermission {
+    AwsPermission { action: action.to_owned(), on: Some(on), condition: None, dispensable: false }
+}
+
+/// Adds the permissions that readiness needs to simulate failoverd's own role.
+pub fn add_readiness_permissions(permissions: &mut Permissions, role: Option<&str>, region: &str) {
+    if role.is_none() {
+        let text = "readiness asks IAM about the role that failoverd runs as: `role/failoverd` stands for it; `--role` \
+                    says another one, and `readiness.iam_simulation = false` does without";
+        permissions.aws_notes.insert(text.to_owned());
+    }
+    let own_role = vec![Arn::global("iam", region, "role/", role.unwrap_or("failoverd"))];
+    let required = [requirement("iam:GetRole", own_role.clone()), requirement("iam:SimulatePrincipalPolicy", own_role)];
+    add(permissions, &required, "readiness");
+}

@@ -1,0 +1,191 @@
+//! Turns Kubernetes permissions into RBAC manifests. Each cluster gets a Role and binding for each namespace, and a
+//! ClusterRole and binding for cluster-wide permissions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{KubernetesGrant, Permissions};
+use providers::sdk::config::KubernetesCluster;
+
+/// The RBAC subject that receives the permissions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// A service account, for a failoverd that runs in the cluster.
+    Account {
+        /// The service account's namespace.
+        namespace: String,
+        /// The service account's name.
+        name: String,
+    },
+    /// A group that an external identity is mapped to (EKS access entries, OIDC).
+    Group(String),
+}
+
+impl Subject {
+    fn to_json(&self) -> Value {
+        match self {
+            Self::Account { namespace, name } => {
+                json!({ "kind": "ServiceAccount", "name": name, "namespace": namespace })
+            }
+            Self::Group(name) => json!({ "kind": "Group", "name": name, "apiGroup": API_GROUP }),
+        }
+    }
+}
+
+const API_GROUP: &str = "rbac.authorization.k8s.io";
+
+/// The RBAC manifests for one cluster.
+#[derive(Clone, Debug, Serialize)]
+pub struct ClusterPermissions {
+    /// The kubeconfig, if the configuration names one.
+    pub kubeconfig: Option<String>,
+    /// The context, if the configuration names one.
+    pub context: Option<String>,
+    /// The manifests.
+    pub manifests: Vec<Value>,
+    /// The justification of each rule.
+    pub why: Vec<Reason>,
+}
+
+/// A rule and the consumers that need it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Reason {
+    /// The namespace. `None` means cluster-wide.
+    pub namespace: Option<String>,
+    /// The resource, with its group: `deployments.apps`.
+    pub resource: String,
+    /// The object names. Empty means all objects.
+    pub names: Vec<String>,
+    /// The allowed verbs.
+    pub verbs: Vec<String>,
+    /// The steps and probes that need the rule.
+    pub needed_by: Vec<String>,
+}
+
+/// The API group, resource and object names of a rule.
+type Rule = (String, String, BTreeSet<String>);
+
+/// The verbs and consumers of each rule.
+type Rules = BTreeMap<Rule, (BTreeSet<String>, BTreeSet<String>)>;
+
+/// Returns the manifests for each cluster.
+pub fn clusters(permissions: &Permissions, subject: &Subject) -> Vec<ClusterPermissions> {
+    permissions.clusters().into_iter().map(|cluster| for_cluster(permissions, cluster, subject)).collect()
+}
+
+fn for_cluster(permissions: &Permissions, cluster: KubernetesCluster, subject: &Subject) -> ClusterPermissions {
+    let mut by_namespace: BTreeMap<Option<String>, Rules> = BTreeMap::new();
+    for permission in permissions.kubernetes.iter().filter(|permission| permission.cluster == cluster) {
+        let KubernetesGrant { namespace, group, resource, names, verb, needed_by, .. } = permission.clone();
+        let rules = by_namespace.entry(namespace).or_default();
+        let (verbs, reasons) = rules.entry((group, resource, names)).or_default();
+        verbs.insert(verb);
+        reasons.extend(needed_by);
+    }
+    let (mut manifests, mut reasons) = (Vec::new(), Vec::new());
+    for (namespace, rules) in by_namespace {
+        let rule_values = rules.iter().map(|((group, resource, names), (verbs, _))| {
+            let mut rule = json!({ "apiGroups": [group], "resources": [resource], "verbs": verbs });
+            if !names.is_empty() {
+                rule["resourceNames"] = json!(names);
+            }
+            rule
+        });
+        let rule_values: Vec<Value> = rule_values.collect();
+        let (role, binding) = match &namespace {
+            Some(_) => ("Role", "RoleBinding"),
+            None => ("ClusterRole", "ClusterRoleBinding"),
+        };
+        let mut metadata = json!({ "name": "failoverd" });
+        if let Some(namespace) = &namespace {
+            metadata["namespace"] = json!(namespace);
+        }
+        let version = format!("{API_GROUP}/v1");
+        manifests.push(json!({ "apiVersion": version, "kind": role, "metadata": metadata, "rules": rule_values }));
+        manifests.push(json!({
+            "apiVersion": version, "kind": binding, "metadata": metadata,
+            "roleRef": { "apiGroup": API_GROUP, "kind": role, "name": "failoverd" },
+            "subjects": [subject.to_json()],
+        }));
+        reasons.extend(rules.into_iter().map(|((group, resource, names), (verbs, needed_by))| Reason {
+            namespace: namespace.clone(),
+            resource: if group.is_empty() { resource } else { format!("{resource}.{group}") },
+            names: names.into_iter().collect(),
+            verbs: verbs.into_iter().collect(),
+            needed_by: needed_by.into_iter().collect(),
+        }));
+    }
+    let kubeconfig = cluster.kubeconfig.map(|path| path.display().to_string());
+    ClusterPermissions { kubeconfig, context: cluster.context, manifests, why: reasons }
+}
+
+impl ClusterPermissions {
+    /// Returns the manifests as one YAML stream, for `kubectl apply -f -`.
+    pub fn yaml(&self) -> String {
+        self.documents().iter().map(|document| format!("---\n{document}")).collect()
+    }
+
+    fn documents(&self) -> Vec<String> {
+        let document = |manifest| {
+            let mut text = String::new();
+            write_yaml(&mut text, manifest, 0);
+            text
+        };
+        self.manifests.iter().map(document).collect()
+    }
+}
+
+/// Writes `value` as YAML. Maps and lists of maps use block style, and ambiguous strings are quoted as in JSON.
+fn write_yaml(text: &mut String, value: &Value, depth: usize) {
+    let indent = "  ".repeat(depth);
+    match value {
+        Value::Object(table) => {
+            for (key, value) in table {
+                match value {
+                    Value::Object(_) => {
+                        let _ = writeln!(text, "{indent}{key}:");
+                        write_yaml(text, value, depth + 1);
+                    }
+                    Value::Array(items) if items.iter().any(Value::is_object) => {
+                        let _ = writeln!(text, "{indent}{key}:");
+                        items.iter().for_each(|item| write_item(text, item, depth + 1));
+                    }
+                    other => {
+                        let _ = writeln!(text, "{indent}{key}: {}", flow_style(other));
+                    }
+                }
+            }
+        }
+        other => {
+            let _ = writeln!(text, "{indent}{}", flow_style(other));
+        }
+    }
+}
+
+fn write_item(text: &mut String, item: &Value, depth: usize) {
+    let mut inner = String::new();
+    write_yaml(&mut inner, item, depth + 1);
+    // The dash replaces the end of the first line's indentation.
+    let dash = format!("{}- ", "  ".repeat(depth));
+    text.push_str(&dash);
+    text.push_str(inner.get(dash.len()..).unwrap_or_default());
+}
+
+fn flow_style(value: &Value) -> String {
+    match value {
+        Value::Array(items) => format!("[{}]", items.iter().map(flow_style).collect::<Vec<_>>().join(", ")),
+        Value::String(text) if is_plain_scalar(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// Returns true if `text` can be written in YAML without quotes.
+fn is_plain_scalar(text: &str) -> bool {
+    let has_safe_chars = text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '/' | '-' | '_'));
+    let starts_with_letter = text.starts_with(|c: char| c.is_ascii_alphabetic());
+    let reserved = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
+    starts_with_letter && has_safe_chars && !reserved.iter().any(|reserved| text.eq_ignore_ascii_case(reserved))
+}

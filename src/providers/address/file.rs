@@ -1,0 +1,150 @@
+//! `address.set` and `address.read`.
+
+use std::path::Path;
+use std::time::Instant;
+
+use serde_json::{Value, json};
+
+use super::{AddressRead, AddressSet};
+use crate::aws::secretsmanager::edit::with_host;
+use crate::sdk::action::phases::{
+    READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, refuse_read_only, run_blocking, sanitize_output,
+};
+use crate::sdk::clients::Failure;
+use crate::sdk::config::values::server_name::{HostPort, read_url_file};
+use crate::sdk::host::private_file::replace;
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Outputs, Verified};
+
+/// Replaces the host of a URL in a file. The URL may contain a password, so messages show only its host.
+pub(crate) struct Set {
+    pub(super) params: AddressSet,
+}
+
+/// The current and desired URL, with the host and port of each. Does not implement `Debug` because the URLs are secret.
+struct UrlChange {
+    current_url: String,
+    desired_url: String,
+    from: String,
+    to: String,
+}
+
+impl Set {
+    fn plan_change(path: &Path, host: &str) -> Result<UrlChange, Failure> {
+        let url = read_url_file(path).map_err(Failure::refused)?;
+        let refused = |reason: String| Failure::refused(format!("{} {reason}", path.display()));
+        let desired_url = with_host(&url, host).map_err(refused)?;
+        let address_of = |url: &str| HostPort::from_url(url).map(|server| server.to_string()).map_err(refused);
+        let (from, to) = (address_of(&url)?, address_of(&desired_url)?);
+        Ok(UrlChange { current_url: url, desired_url, from, to })
+    }
+
+    async fn read_change(&self, host: &str, deadline: Instant) -> Result<UrlChange, Failure> {
+        let (path, host) = (self.params.file.clone(), host.to_owned());
+        run_blocking(deadline, move || Self::plan_change(&path, &host)).await?
+    }
+
+    async fn write(&self, context: &ActionContext, host: &str) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let change = match self.read_change(host, deadline).await {
+            Ok(change) => change,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let (path, text) = (self.params.file.clone(), format!("{}\n", change.desired_url));
+        context.permit()?;
+        Ok(match run_blocking(deadline, move || replace(&path, text.as_bytes())).await {
+            Ok(Ok(())) => Applied::Accepted { evidence: self.describe(&change.to) },
+            Ok(Err(error)) => {
+                Failure::refused(format!("cannot write {}: {error}", self.params.file.display())).into_applied()
+            }
+            Err(failure) => failure.into_applied(),
+        })
+    }
+
+    fn describe(&self, address: &str) -> String {
+        format!("{} leads to {address}", self.params.file.display())
+    }
+}
+
+impl Action for Set {
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        match self.read_change(&self.params.host, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(change) if change.current_url == change.desired_url => {
+                Observed::Done { evidence: self.describe(&change.to) }
+            }
+            Ok(change) => {
+                Observed::NotDone { evidence: self.describe(&change.from), before: json!({ "host": change.from }) }
+            }
+            Err(failure) => failure.into_observed(),
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        self.write(context, &self.params.host).await
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.read_change(&self.params.host, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(change) if change.current_url == change.desired_url => Verified::yes(self.describe(&change.to)),
+            Ok(change) => Verified::NotYet { evidence: self.describe(&change.from) },
+            Err(failure) => failure.into_verified(),
+        }
+    }
+
+    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+        match before["host"].as_str() {
+            Some(host) => self.write(context, host).await,
+            None => Ok(Applied::Refused { reason: "the former host is not known".into(), again: false }),
+        }
+    }
+}
+
+/// Outputs the server address from the URL in a file.
+pub(crate) struct Read {
+    pub(super) params: AddressRead,
+}
+
+impl Read {
+    async fn read_server(&self, context: &ActionContext) -> Result<(HostPort, Outputs), Failure> {
+        let params = self.params.clone();
+        run_blocking(call_deadline(context, READ_TIMEOUT), move || read_address(&params))
+            .await?
+            .map_err(Failure::refused)
+    }
+}
+
+fn read_address(AddressRead { file, begins }: &AddressRead) -> Result<(HostPort, Outputs), String> {
+    let server = HostPort::from_url(&read_url_file(file)?).map_err(|reason| format!("{} {reason}", file.display()))?;
+    let name = server.name().map(sanitize_output);
+    let rest = name.as_ref().and_then(|name| name.strip_prefix(begins.as_str())).map(str::to_owned);
+    if rest.is_none() && !begins.is_empty() {
+        return Err(format!("{} leads to {server}, whose name does not begin with {begins}", file.display()));
+    }
+    let port = server.port.map(|port| port.to_string());
+    let entries =
+        [("host", Some(sanitize_output(&server.host))), ("port", port), ("name", name), (AddressRead::REST, rest)];
+    let outputs = entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
+    Ok((server, outputs))
+}
+
+impl Action for Read {
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        match self.read_server(context).await {
+            Ok((server, _)) => Observed::InProgress { evidence: format!("it leads to {server}") },
+            Err(failure) => failure.into_observed(),
+        }
+    }
+
+    async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        Ok(refuse_read_only())
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.read_server(context).await {
+            Ok((server, outputs)) => {
+                Verified::Yes { evidence: format!("{} leads to {server}", self.params.file.display()), outputs }
+            }
+            Err(failure) => failure.into_verified(),
+        }
+    }
+}

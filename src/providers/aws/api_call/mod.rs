@@ -1,0 +1,33 @@
+//! Generic calls to any AWS API, for changes that no dedicated action covers.
+
+mod call;
+mod pattern;
+mod request;
+mod settings;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::AwsCall;
+
+actions! {
+    /// Any AWS API.
+    AwsAction {
+        /// Sends one signed request to any AWS API, and checks the result.
+        Call(AwsCall) = "aws.call",
+    }
+}
+
+/// Builds an `aws.*` action.
+///
+/// # Errors
+/// Fails if the parameters are inconsistent.
+pub fn build(AwsAction::Call(params): AwsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    match params.validation_errors().into_iter().next() {
+        Some((key, problem, fix)) => Err(format!("`{key}`: {problem}; {fix}")),
+        None => Ok(Box::new(call::Call { params, clients })),
+    }
+}

@@ -1,0 +1,28 @@
+//! Amazon Application Recovery Controller (ARC).
+
+mod routing_control;
+mod settings;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::{ArcEndpoint, ArcRoutingControl, ArcState, control_name};
+
+actions! {
+    /// Amazon Application Recovery Controller.
+    ArcAction {
+        /// Sets the states of routing controls.
+        RoutingControl(ArcRoutingControl) = "arc.routing_control",
+    }
+}
+
+/// Builds an `arc.*` action.
+pub fn build(
+    ArcAction::RoutingControl(params): ArcAction,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, String> {
+    routing_control::SetRoutingControls::new(params, clients).map(|action| Box::new(action) as _)
+}

@@ -1,0 +1,222 @@
+//! `arc.routing_control`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_route53recoverycluster::Client;
+use aws_sdk_route53recoverycluster::types::{RoutingControlState, UpdateRoutingControlStateEntry};
+use serde_json::Value;
+
+use super::{ArcRoutingControl, ArcState, control_name};
+use crate::aws::client as aws;
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Verified};
+
+/// Timeout for one endpoint, so that an unreachable endpoint does not use up the time of the other four.
+const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Sets routing controls in a single call.
+///
+/// Each phase starts at the endpoint that last worked, and moves to the next one if a read or write fails. After an
+/// unknown outcome, the states are read through the next endpoint before the change is sent again (S8).
+/// <https://docs.aws.amazon.com/r53recovery/latest/dg/routing-control.update.api.html>
+pub struct SetRoutingControls {
+    params: ArcRoutingControl,
+    clients: Arc<Clients>,
+}
+
+/// An endpoint that has just responded, with its index in the parameters.
+struct Endpoint {
+    index: usize,
+    client: Client,
+}
+
+type States = BTreeMap<String, ArcState>;
+
+impl SetRoutingControls {
+    /// Creates the action.
+    ///
+    /// # Errors
+    /// Fails if there is no endpoint, or if there are too few or too many controls.
+    pub fn new(params: ArcRoutingControl, clients: Arc<Clients>) -> Result<Self, String> {
+        if params.endpoints.is_empty() {
+            return Err("no endpoint is named".into());
+        }
+        if params.states.is_empty() || params.states.len() > 10 {
+            return Err("one to ten routing controls can be set at once".into());
+        }
+        Ok(Self { params, clients })
+    }
+
+    /// Returns the cache key of the preferred endpoint. Steps on the same cluster share it.
+    fn preference_key(&self) -> String {
+        format!("arc {}", self.params.endpoints.first().map_or("", |endpoint| &endpoint.url))
+    }
+
+    fn prefer(&self, index: usize) {
+        self.clients.remember_change(&self.preference_key(), &index.to_string());
+    }
+
+    /// Reads the states through the first endpoint that responds.
+    async fn read(&self, deadline: Instant) -> Result<(States, Endpoint), Failure> {
+        let endpoints = &self.params.endpoints;
+        let preferred = self.clients.last_change(&self.preference_key()).and_then(|index| index.parse().ok());
+        let mut reported: Option<Failure> = None;
+        for (index, endpoint) in endpoints.iter().enumerate().cycle().skip(preferred.unwrap_or(0)).take(endpoints.len())
+        {
+            if Instant::now() >= deadline {
+                break;
+            }
+            let deadline = deadline.min(Instant::now() + ENDPOINT_TIMEOUT);
+            let read = async {
+                let client = self.clients.aws(&endpoint.region, deadline).await?.routing_control(&endpoint.url);
+                Ok::<_, Failure>((self.fetch_states(&client, deadline).await?, Endpoint { index, client }))
+            };
+            match read.await {
+                Ok(response) => {
+                    self.prefer(index);
+                    return Ok(response);
+                }
+                // These errors come from the cluster, so every endpoint would return them.
+                Err(failure) if matches!(failure.kind, FailureKind::Missing | FailureKind::Refused) => {
+                    return Err(failure);
+                }
+                Err(failure) => {
+                    self.prefer(index + 1);
+                    // A denial may apply to one region only, so it is final only if every endpoint denies access.
+                    if failure.kind != FailureKind::Denied || reported.is_none() {
+                        reported =
+                            Some(Failure { reason: format!("{}: {}", endpoint.region, failure.reason), ..failure });
+                    }
+                }
+            }
+        }
+        let failure = reported.unwrap_or_else(|| Failure::retryable("no time was left"));
+        Err(Failure { reason: format!("no endpoint of the cluster answered; {}", failure.reason), ..failure })
+    }
+
+    async fn fetch_states(&self, client: &Client, deadline: Instant) -> Result<States, Failure> {
+        let mut states = States::new();
+        for arn in self.params.states.keys() {
+            self.clients.pace(Api::Aws, deadline).await?;
+            let request = client.get_routing_control_state().routing_control_arn(arn);
+            let response = aws::call("arc GetRoutingControlState", deadline, request.send()).await?;
+            let state = match response.routing_control_state() {
+                RoutingControlState::On => ArcState::On,
+                RoutingControlState::Off => ArcState::Off,
+                other => return Err(Failure::unknown(format!("arc: {} is {}", control_name(arn), other.as_str()))),
+            };
+            states.insert(arn.clone(), state);
+        }
+        Ok(states)
+    }
+
+    async fn set(
+        &self,
+        context: &ActionContext,
+        states: &States,
+        endpoint: &Endpoint,
+        deadline: Instant,
+    ) -> Result<Applied, Denied> {
+        let entries = states.iter().map(|(arn, state)| {
+            let state = match state {
+                ArcState::On => RoutingControlState::On,
+                ArcState::Off => RoutingControlState::Off,
+            };
+            UpdateRoutingControlStateEntry::builder().routing_control_arn(arn).routing_control_state(state).build()
+        });
+        let entries: Vec<_> = match entries.collect() {
+            Ok(entries) => entries,
+            Err(error) => return Ok(Failure::refused(format!("not sent: {error}")).into_not_sent()),
+        };
+        if let Err(failure) = self.clients.pace(Api::Aws, deadline).await {
+            return Ok(failure.into_not_sent());
+        }
+        let overrides = &self.params.overrides;
+        let deadline = deadline.min(Instant::now() + ENDPOINT_TIMEOUT * 2);
+        let request = endpoint
+            .client
+            .update_routing_control_states()
+            .set_update_routing_control_state_entries(Some(entries))
+            .set_safety_rules_to_override((!overrides.is_empty()).then(|| overrides.clone()));
+        context.permit()?;
+        Ok(match aws::call("arc UpdateRoutingControlStates", deadline, request.send()).await {
+            Ok(_) => Applied::Accepted { evidence: format!("ARC took it: {}", describe_states(states)) },
+            Err(failure) => {
+                if matches!(failure.kind, FailureKind::Again | FailureKind::Unknown) {
+                    self.prefer(endpoint.index + 1);
+                }
+                failure.into_applied()
+            }
+        })
+    }
+}
+
+/// Formats the states for operators.
+fn describe_states(states: &States) -> String {
+    let descriptions = states.iter().map(|(arn, state)| format!("{} is {state:?}", control_name(arn)));
+    descriptions.collect::<Vec<_>>().join(", ")
+}
+
+impl Action for SetRoutingControls {
+    async fn warm(&self) {
+        for endpoint in &self.params.endpoints {
+            if let Ok(region) = self.clients.aws(&endpoint.region, Instant::now() + READ_TIMEOUT).await {
+                region.routing_control(&endpoint.url);
+            }
+        }
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        match self.read(call_deadline(context, WRITE_TIMEOUT)).await {
+            Ok((states, _)) if states == self.params.states => Observed::Done { evidence: describe_states(&states) },
+            Ok((states, _)) => Observed::NotDone {
+                evidence: describe_states(&states),
+                before: serde_json::json!({ "states": states }),
+            },
+            Err(failure) => failure.into_observed(),
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        match self.read(deadline).await {
+            Ok((_, endpoint)) => self.set(context, &self.params.states, &endpoint, deadline).await,
+            Err(failure) => Ok(failure.into_not_sent()),
+        }
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.read(call_deadline(context, WRITE_TIMEOUT)).await {
+            Ok((states, _)) if states == self.params.states => Verified::yes(describe_states(&states)),
+            Ok((states, _)) => Verified::NotYet { evidence: describe_states(&states) },
+            Err(failure) => failure.into_verified(),
+        }
+    }
+
+    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+        let states = before.get("states").and_then(|states| serde_json::from_value::<States>(states.clone()).ok());
+        let Some(states) = states.filter(|states| !states.is_empty()) else {
+            return Ok(Failure::refused("it is not known what the routing controls were before").into_not_sent());
+        };
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        match self.read(deadline).await {
+            Ok((current, _)) if current == states => {
+                Ok(Applied::Accepted { evidence: format!("{}, as before", describe_states(&current)) })
+            }
+            Ok((current, _)) if current != self.params.states => {
+                let reason = format!("somebody else has set them: {}; they are left alone", describe_states(&current));
+                Ok(Failure::refused(reason).into_not_sent())
+            }
+            Ok((_, endpoint)) => self.set(context, &states, &endpoint, deadline).await,
+            Err(failure) => Ok(failure.into_not_sent()),
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}

@@ -1,0 +1,110 @@
+//! The minimum and maximum size of a group, and its size in another region.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use aws_sdk_autoscaling::Client;
+use aws_sdk_autoscaling::types::Tag;
+use futures::future::BoxFuture;
+
+use super::AutoscalingSetDesired;
+use super::set_desired::SetDesired;
+use crate::aws::client as aws;
+use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
+use crate::sdk::action::capacity_mirror::Scaling;
+use crate::sdk::action::count::Like;
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::{ActionContext, AnyAction, Denied};
+
+impl Scaling for AutoscalingSetDesired {
+    fn action(&self, count: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+        let action = SetDesired { params: self.clone(), desired: count, clients: Arc::clone(clients) };
+        if self.keep_limits {
+            return Ok(Box::new(action));
+        }
+        Ok(Box::new(WithAutoscalerLimits {
+            autoscaler: Group(action.clone()),
+            action: Box::new(action),
+            count,
+            exact: self.exact,
+        }))
+    }
+
+    fn source(&self, like: &Like) -> String {
+        format!("Auto Scaling group {} in {}", like.name.as_ref().unwrap_or(&self.group), like.like)
+    }
+
+    fn wanted_there<'a>(
+        &'a self,
+        like: &'a Like,
+        clients: &'a Arc<Clients>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<i32, Failure>> {
+        let params = Self {
+            region: like.like.clone(),
+            group: like.name.as_ref().unwrap_or(&self.group).clone(),
+            ..self.clone()
+        };
+        let source = SetDesired { params, desired: 0, clients: Arc::clone(clients) };
+        Box::pin(async move { Ok(source.fetch_group(deadline).await?.desired_capacity().unwrap_or_default()) })
+    }
+}
+
+struct Group(SetDesired);
+
+impl Group {
+    async fn client(&self, deadline: Instant) -> Result<Client, Failure> {
+        Ok(self.0.clients.paced_aws(&self.0.params.region, deadline).await?.api(Client::new))
+    }
+}
+
+impl Autoscaler for Group {
+    type Handle = ();
+
+    async fn find(&self, deadline: Instant) -> Result<Option<AutoscalerState<()>>, Failure> {
+        let (name, group) = (&self.0.params.group, self.0.fetch_group(deadline).await?);
+        let bounds = Bounds { min: group.min_size().unwrap_or(0), max: group.max_size().unwrap_or(i32::MAX) };
+        let request = self.client(deadline).await?.describe_policies().auto_scaling_group_name(name);
+        let scales_in = match aws::call("autoscaling DescribePolicies", deadline, request.send()).await {
+            Ok(response) => response.scaling_policies().iter().any(|policy| policy.enabled() != Some(false)),
+            // The limits must change whether or not there is a policy.
+            Err(_) if !(bounds.min..=bounds.max).contains(&self.0.desired) => false,
+            Err(failure) => return Err(failure),
+        };
+        let note = group.tags().iter().find(|tag| tag.key() == Some(LIMITS_TAG)).and_then(|tag| tag.value.clone());
+        Ok(Some(AutoscalerState { name: format!("Auto Scaling group {name}"), bounds, scales_in, note, handle: () }))
+    }
+
+    /// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_UpdateAutoScalingGroup.html>
+    async fn set(
+        &self,
+        context: &ActionContext,
+        (): &(),
+        to: Bounds,
+        note: &str,
+        deadline: Instant,
+    ) -> Result<Result<(), Failure>, Denied> {
+        let client = match self.client(deadline).await {
+            Ok(client) => client,
+            Err(failure) => return Ok(Err(failure)),
+        };
+        let name = &self.0.params.group;
+        let tag = Tag::builder()
+            .resource_type("auto-scaling-group")
+            .resource_id(name)
+            .key(LIMITS_TAG)
+            .value(note)
+            .propagate_at_launch(false)
+            .build();
+        context.permit()?;
+        if let Err(failure) =
+            aws::call("autoscaling CreateOrUpdateTags", deadline, client.create_or_update_tags().tags(tag).send()).await
+        {
+            return Ok(Err(failure));
+        }
+        let request =
+            client.update_auto_scaling_group().auto_scaling_group_name(name).min_size(to.min).max_size(to.max);
+        context.permit()?;
+        Ok(aws::call("autoscaling UpdateAutoScalingGroup", deadline, request.send()).await.map(drop))
+    }
+}

@@ -1,0 +1,30 @@
+//! Amazon EC2 Auto Scaling.
+
+mod limits;
+mod set_desired;
+mod settings;
+
+use std::sync::Arc;
+
+use crate::sdk::action::capacity_mirror::build_scaling_action;
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::AutoscalingSetDesired;
+
+actions! {
+    /// Amazon EC2 Auto Scaling.
+    AutoscalingAction {
+        /// Sets the desired number of instances of a group.
+        SetDesired(AutoscalingSetDesired) = "autoscaling.set_desired",
+    }
+}
+
+/// Builds an `autoscaling.*` action.
+pub fn build(
+    AutoscalingAction::SetDesired(params): AutoscalingAction,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, String> {
+    build_scaling_action(params.desired.clone(), params, clients)
+}

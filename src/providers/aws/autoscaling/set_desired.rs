@@ -1,0 +1,222 @@
+//! `autoscaling.set_desired`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_autoscaling::types::{AutoScalingGroup, Instance, LifecycleState};
+use serde_json::Value;
+
+use super::AutoscalingSetDesired;
+use crate::aws::client as aws;
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
+use crate::sdk::action::serving::{healthy_targets, required_count};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Verified};
+
+/// Sets the desired capacity of an Auto Scaling group.
+/// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_SetDesiredCapacity.html>
+#[derive(Clone)]
+pub(super) struct SetDesired {
+    pub params: AutoscalingSetDesired,
+    pub desired: i32,
+    pub clients: Arc<Clients>,
+}
+
+impl SetDesired {
+    /// True if this desired capacity satisfies the step.
+    fn is_met(&self, capacity: i32) -> bool {
+        is_enough(capacity, self.desired, self.params.exact)
+    }
+
+    pub(super) async fn fetch_group(&self, deadline: Instant) -> Result<AutoScalingGroup, Failure> {
+        let AutoscalingSetDesired { region, group, .. } = &self.params;
+        let client = self.clients.paced_aws(region, deadline).await?;
+        let request =
+            client.api(aws_sdk_autoscaling::Client::new).describe_auto_scaling_groups().auto_scaling_group_names(group);
+        let response = aws::call("autoscaling DescribeAutoScalingGroups", deadline, request.send()).await?;
+        let asg = response.auto_scaling_groups.unwrap_or_default().into_iter().next();
+        // An unknown name yields an empty list, not an error.
+        let asg = asg.ok_or_else(|| Failure::refused(format!("there is no Auto Scaling group {group} in {region}")))?;
+        match asg.status() {
+            Some(status) => Err(Failure::refused(format!("{group}: {status}"))),
+            None => Ok(asg),
+        }
+    }
+
+    /// Returns the reason why the group cannot reach the desired size even though AWS would accept the value.
+    /// <https://docs.aws.amazon.com/autoscaling/ec2/userguide/as-suspend-resume-processes.html>
+    fn find_blocker(&self, asg: &AutoScalingGroup) -> Option<String> {
+        let group = &self.params.group;
+        if self.params.healthy_targets && target_groups(asg).is_empty() {
+            return Some(format!("{group} has no target group: attach one, or leave `healthy_targets` out"));
+        }
+        let is_leaving = |instance: &&Instance| {
+            instance.lifecycle_state().is_some_and(|state| state.as_str().starts_with("Terminat"))
+        };
+        let weights: Vec<i32> = asg.instances().iter().filter(|instance| !is_leaving(instance)).map(weight).collect();
+        let has_load_balancer = !target_groups(asg).is_empty() || !asg.load_balancer_names().is_empty();
+        let required_processes: &[&str] = match total(&weights) < self.desired {
+            _ if self.is_reached(&weights) => &[],
+            true if has_load_balancer => &["Launch", "AddToLoadBalancer"],
+            true => &["Launch"],
+            false => &["Terminate"],
+        };
+        let mut suspended = asg.suspended_processes().iter().filter_map(|process| process.process_name());
+        let process = suspended.find(|process| required_processes.contains(process))?;
+        Some(format!("{group} has suspended its process {process}: resume it with `aws autoscaling resume-processes`"))
+    }
+
+    /// True if instances with these weights provide the capacity that the step waits for.
+    fn is_reached(&self, weights: &[i32]) -> bool {
+        let total = total(weights);
+        // The last instance's weight may exceed the remaining shortfall.
+        let excess = total.saturating_sub(self.desired);
+        self.is_met(total)
+            || weights.iter().any(|weight| (0..*weight).contains(&excess))
+            || (required_count(self.desired, self.params.done_at_percent)..self.desired).contains(&total)
+    }
+
+    /// Returns the weights of the instances that are serving.
+    async fn serving_weights(&self, asg: &AutoScalingGroup, deadline: Instant) -> Result<Vec<i32>, Failure> {
+        let mut instances: Vec<&Instance> = asg.instances().iter().filter(|instance| is_in_service(instance)).collect();
+        for group in target_groups(asg).into_iter().filter(|_| self.params.healthy_targets) {
+            let healthy = healthy_targets(&self.clients, &self.params.region, group, deadline).await?;
+            instances.retain(|instance| instance.instance_id.as_ref().is_some_and(|id| healthy.contains(id)));
+        }
+        Ok(instances.into_iter().map(weight).collect())
+    }
+
+    /// Sets the desired capacity, which must be within the group's limits.
+    async fn set_capacity(&self, context: &ActionContext, desired: i32, deadline: Instant) -> Result<Applied, Denied> {
+        let client = match self.clients.paced_aws(&self.params.region, deadline).await {
+            Ok(client) => client,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let request = client
+            .api(aws_sdk_autoscaling::Client::new)
+            .set_desired_capacity()
+            .auto_scaling_group_name(&self.params.group)
+            .desired_capacity(desired)
+            .honor_cooldown(false);
+        context.permit()?;
+        Ok(match aws::call("autoscaling SetDesiredCapacity", deadline, request.send()).await {
+            Ok(_) => Applied::Accepted { evidence: format!("{} shall have {desired} instances", self.params.group) },
+            Err(failure) => failure.into_applied(),
+        })
+    }
+}
+
+fn target_groups(asg: &AutoScalingGroup) -> BTreeSet<&str> {
+    let sources = asg.traffic_sources().iter().filter(|source| source.r#type() == Some("elbv2"));
+    asg.target_group_arns().iter().map(String::as_str).chain(sources.filter_map(|source| source.identifier())).collect()
+}
+
+fn is_in_service(instance: &Instance) -> bool {
+    instance.lifecycle_state() == Some(&LifecycleState::InService)
+        && instance.health_status().is_some_and(|health| health.eq_ignore_ascii_case("healthy"))
+}
+
+/// Returns the capacity units that an instance counts for.
+/// <https://docs.aws.amazon.com/autoscaling/ec2/userguide/ec2-auto-scaling-mixed-instances-groups-instance-weighting.html>
+fn weight(instance: &Instance) -> i32 {
+    instance.weighted_capacity().and_then(|weight| weight.parse().ok()).unwrap_or(1)
+}
+
+fn total(weights: &[i32]) -> i32 {
+    weights.iter().copied().fold(0, i32::saturating_add)
+}
+
+impl Action for SetDesired {
+    async fn warm(&self) {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
+            region.api(aws_sdk_autoscaling::Client::new);
+        }
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let asg = match self.fetch_group(call_deadline(context, READ_TIMEOUT)).await {
+            Ok(asg) => asg,
+            Err(failure) => return failure.into_observed(),
+        };
+        let (group, current) = (&self.params.group, asg.desired_capacity().unwrap_or(-1));
+        let (min, max) = (asg.min_size().unwrap_or(0), asg.max_size().unwrap_or(i32::MAX));
+        if let Some(reason) = self.find_blocker(&asg) {
+            return Observed::Impossible { reason };
+        }
+        if self.is_met(current) {
+            return Observed::Done { evidence: format!("{group} wants {current} instances") };
+        }
+        if self.params.keep_limits && !(min..=max).contains(&self.desired) {
+            return Observed::Impossible {
+                reason: format!(
+                    "{group} may have {min} to {max} instances, and not {}: change its limits",
+                    self.desired
+                ),
+            };
+        }
+        Observed::NotDone {
+            evidence: format!("{group} wants {current} instances"),
+            before: serde_json::json!({ "desired": current }),
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        // A scaling policy or a new minimum may have grown the group since it was observed.
+        match self.fetch_group(deadline).await.map(|asg| asg.desired_capacity().unwrap_or(-1)) {
+            Ok(current) if self.is_met(current) => {
+                Ok(Applied::Accepted { evidence: format!("{} wants {current} instances", self.params.group) })
+            }
+            Ok(_) => self.set_capacity(context, self.desired, deadline).await,
+            Err(failure) => Ok(failure.into_not_sent()),
+        }
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let read = async {
+            let asg = self.fetch_group(deadline).await?;
+            Ok::<_, Failure>((asg.desired_capacity().unwrap_or(-1), self.serving_weights(&asg, deadline).await?))
+        };
+        let (capacity, weights) = match read.await {
+            Ok(read) => read,
+            Err(failure) => return failure.into_verified(),
+        };
+        let healthy = if self.params.healthy_targets { " and healthy targets" } else { "" };
+        let evidence = format!(
+            "{} wants {capacity} instances, and {} are in service{healthy}",
+            self.params.group,
+            total(&weights)
+        );
+        if self.is_met(capacity) && self.is_reached(&weights) {
+            Verified::yes(evidence)
+        } else {
+            Verified::NotYet { evidence }
+        }
+    }
+
+    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+        let Some(desired) = before.get("desired").and_then(Value::as_i64).and_then(|n| i32::try_from(n).ok()) else {
+            return Ok(Failure::refused("it is not known how many instances were wanted before").into_not_sent());
+        };
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let current = match self.fetch_group(deadline).await {
+            Ok(asg) => asg.desired_capacity().unwrap_or(-1),
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        if current == desired {
+            return Ok(Applied::Accepted { evidence: format!("{desired} instances, as before") });
+        }
+        if current != self.desired {
+            let reason = format!("somebody else has set it to {current} instances; it is left alone");
+            return Ok(Failure::refused(reason).into_not_sent());
+        }
+        self.set_capacity(context, desired, deadline).await
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}

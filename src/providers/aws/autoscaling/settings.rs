@@ -1,0 +1,103 @@
+//! Amazon EC2 Auto Scaling.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Parameters;
+use crate::sdk::action::count::Count;
+use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::action::serving::validate_percent;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
+use crate::sdk::config::values::arn::Arn;
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+
+/// `autoscaling.set_desired` sets the desired capacity of an Auto Scaling group. Done when the group has this desired
+/// capacity and as many instances are healthy and in service.
+///
+/// The maximum size is raised if it is too small. If the group has a scaling policy, the minimum is raised too. An undo,
+/// or a later step with `exact = true`, restores both. A group that has suspended a process which the change needs
+/// (`Launch`, `AddToLoadBalancer`, `Terminate`) is refused.
+///
+/// AWS does not guarantee that instances are available, least of all when a whole region moves. Only a capacity
+/// reservation does. Scheduled actions can still change the group.
+/// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_SetDesiredCapacity.html>
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AutoscalingSetDesired {
+    /// Region of the group.
+    pub region: String,
+    /// Name of the Auto Scaling group.
+    pub group: String,
+    /// Desired number of instances, or of units if they have weights. Or
+    /// `{ like = "us-east-1", percent = 100 }` for as many as that region had.
+    pub desired: Count,
+    /// Whether to make the group smaller if it has more (default: false, because its scaling policy may have had a reason
+    /// for more). 0 always means none.
+    #[serde(default)]
+    pub exact: bool,
+    /// Whether to leave the minimum and maximum of the group as they are (default: false).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_limits: bool,
+    /// Share of the instances, from 1 to 100, at which the step is done (default: 100). The rest keeps starting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub done_at_percent: Option<u8>,
+    /// Whether instances count only once they are healthy in each of the load balancer's target groups (default:
+    /// false). If the health check needs the database, put the step after the promotion.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub healthy_targets: bool,
+}
+
+impl AutoscalingSetDesired {
+    /// Returns the group's ARN. It contains an ID that only AWS knows, which is left open.
+    fn arns(&self) -> Vec<Arn> {
+        let kind = format!("autoScalingGroup:{UNRESOLVED}:autoScalingGroupName/");
+        vec![Arn::new("autoscaling", &self.region, &kind, &self.group)]
+    }
+}
+
+impl RequiredPermissions for AutoscalingSetDesired {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws_everywhere(&["autoscaling:DescribeAutoScalingGroups"]),
+        Requirement::aws(&["autoscaling:SetDesiredCapacity"], Self::arns),
+        Requirement::aws_everywhere(&["autoscaling:DescribePolicies"]).optional("to see scaling policies"),
+        Requirement::aws(&["autoscaling:UpdateAutoScalingGroup", "autoscaling:CreateOrUpdateTags"], |params: &Self| {
+            if params.keep_limits { Vec::new() } else { params.arns() }
+        })
+        .optional("to change its limits"),
+        Requirement::aws_everywhere_if(&["elasticloadbalancing:DescribeTargetHealth"], |params: &Self| {
+            params.healthy_targets
+        })
+        .conditional("with `healthy_targets`"),
+    ];
+}
+
+impl Parameters for AutoscalingSetDesired {
+    fn effect(&self) -> EffectKind {
+        EffectKind::Scale
+    }
+
+    fn region(&self) -> Option<String> {
+        Some(self.region.clone())
+    }
+
+    fn target(&self) -> String {
+        format!("Auto Scaling group {} in {} to {} instances", self.group, self.region, self.desired)
+    }
+
+    fn touches(&self) -> Vec<Touch> {
+        self.arns().iter().map(Arn::touch).collect()
+    }
+
+    fn estimate(&self) -> HumanDuration {
+        HumanDuration::secs(180)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("group"), &self.group);
+        validate_percent(report, at, self.done_at_percent);
+        self.desired.validate(&at.key("desired"), report);
+    }
+}

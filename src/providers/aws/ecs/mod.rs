@@ -1,0 +1,34 @@
+//! Amazon ECS.
+
+mod deployment;
+mod limits;
+mod settings;
+mod update_service;
+
+use std::sync::Arc;
+
+use crate::sdk::action::capacity_mirror::build_scaling_action;
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::EcsUpdateService;
+
+actions! {
+    /// Amazon ECS.
+    EcsAction {
+        /// Sets the number of tasks of a service, or starts a new deployment.
+        UpdateService(EcsUpdateService) = "ecs.update_service",
+    }
+}
+
+/// Builds an `ecs.*` action.
+pub fn build(EcsAction::UpdateService(params): EcsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    match params.desired_count.clone() {
+        Some(count) => build_scaling_action(count, params, clients),
+        None if params.force_new_deployment => {
+            Ok(Box::new(update_service::UpdateService { params, desired: None, clients }))
+        }
+        None => Err("this changes nothing: write `desired_count` or `force_new_deployment = true`".into()),
+    }
+}

@@ -1,0 +1,235 @@
+//! `ecs.update_service`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_ecs::types::{DeploymentControllerType, SchedulingStrategy, Service};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::EcsUpdateService;
+use super::deployment::{Rollout, StartedDeployment, primary_deployment, rollout_status};
+use crate::aws::client as aws;
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
+use crate::sdk::action::serving::{healthy_targets, required_count};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Verified};
+
+/// Sets the task count of an ECS service, or redeploys it.
+/// <https://docs.aws.amazon.com/AmazonECS/latest/APIReference/API_UpdateService.html>
+#[derive(Clone)]
+pub(super) struct UpdateService {
+    pub params: EcsUpdateService,
+    pub desired: Option<i32>,
+    pub clients: Arc<Clients>,
+}
+
+impl UpdateService {
+    /// True if this task count satisfies the step.
+    fn is_met(&self, count: i32) -> bool {
+        self.desired.is_none_or(|desired| is_enough(count, desired, self.params.exact))
+    }
+
+    pub(super) async fn fetch_service(&self, deadline: Instant) -> Result<Service, Failure> {
+        let EcsUpdateService { region, cluster, service, .. } = &self.params;
+        let client = self.clients.paced_aws(region, deadline).await?;
+        let request = client.api(aws_sdk_ecs::Client::new).describe_services().cluster(cluster).services(service);
+        let response = aws::call("ecs DescribeServices", deadline, request.send()).await?;
+        let failure_reason = response.failures().first().and_then(|failure| failure.reason().map(str::to_owned));
+        let Some(ecs_service) = response.services.unwrap_or_default().into_iter().next() else {
+            let reason = failure_reason.unwrap_or_else(|| "an empty list".to_owned());
+            return Err(Failure::refused(format!("there is no ECS service {service} in {cluster}: {reason}")));
+        };
+        match ecs_service.status() {
+            Some("ACTIVE") => Ok(ecs_service),
+            other => Err(Failure::refused(format!("the ECS service {service} is {}", other.unwrap_or("unknown")))),
+        }
+    }
+
+    /// Returns the reason why ECS would refuse the change or the step could never finish.
+    fn find_blocker(&self, ecs_service: &Service) -> Option<String> {
+        let controller = ecs_service.deployment_controller().map(|controller| controller.r#type());
+        let reason = if self.desired.is_some() && ecs_service.scheduling_strategy() == Some(&SchedulingStrategy::Daemon)
+        {
+            "is a daemon service, whose number of tasks cannot be set: leave `desired_count` out"
+        } else if self.params.force_new_deployment
+            && controller.is_some_and(|kind| *kind != DeploymentControllerType::Ecs)
+        {
+            "is not deployed by ECS itself: start the deployment in its deployment controller"
+        } else if self.params.healthy_targets && target_groups(ecs_service).is_empty() {
+            "has no target group: attach one, or leave `healthy_targets` out"
+        } else {
+            return None;
+        };
+        Some(format!("the ECS service {} {reason}", self.params.service))
+    }
+
+    fn deployment_key(&self) -> String {
+        format!("ecs {} {} {}", self.params.region, self.params.cluster, self.params.service)
+    }
+
+    /// Returns the deployment that this step started, unless the process has restarted since.
+    fn started_deployment(&self, context: &ActionContext) -> Option<StartedDeployment> {
+        let started: StartedDeployment =
+            serde_json::from_str(&self.clients.last_change(&self.deployment_key())?).ok()?;
+        (started.owner == owner(context)).then_some(started)
+    }
+
+    /// Returns the number of serving tasks: the running count, capped by the healthy targets of each target group.
+    async fn serving_tasks(&self, ecs_service: &Service, deadline: Instant) -> Result<i32, Failure> {
+        let mut serving = ecs_service.running_count();
+        for group in target_groups(ecs_service).into_iter().filter(|_| self.params.healthy_targets) {
+            let healthy = healthy_targets(&self.clients, &self.params.region, group, deadline).await?.len();
+            serving = serving.min(i32::try_from(healthy).unwrap_or(i32::MAX));
+        }
+        Ok(serving)
+    }
+
+    async fn update(
+        &self,
+        context: &ActionContext,
+        desired: Option<i32>,
+        force: bool,
+        deadline: Instant,
+    ) -> Result<Applied, Denied> {
+        let EcsUpdateService { region, cluster, service, .. } = &self.params;
+        let client = match self.clients.paced_aws(region, deadline).await {
+            Ok(client) => client,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let request = client
+            .api(aws_sdk_ecs::Client::new)
+            .update_service()
+            .cluster(cluster)
+            .service(service)
+            .set_desired_count(desired)
+            .set_force_new_deployment(force.then_some(true));
+        context.permit()?;
+        Ok(match aws::call("ecs UpdateService", deadline, request.send()).await {
+            Ok(response) => {
+                if let Some(id) = response
+                    .service()
+                    .and_then(primary_deployment)
+                    .and_then(|deployment| deployment.id.clone())
+                    .filter(|_| force)
+                {
+                    let started = StartedDeployment { owner: owner(context), id, at: Timestamp::now() };
+                    self.clients.remember_change(&self.deployment_key(), &serde_json::json!(started).to_string());
+                }
+                Applied::Accepted { evidence: format!("ECS took the change of {service}") }
+            }
+            Err(failure) => failure.into_applied(),
+        })
+    }
+}
+
+fn owner(context: &ActionContext) -> String {
+    format!("{} {}", context.run.as_ref().map_or("-", |run| run.as_str()), context.step)
+}
+
+fn target_groups(ecs_service: &Service) -> Vec<&str> {
+    ecs_service.load_balancers().iter().filter_map(|balancer| balancer.target_group_arn()).collect()
+}
+
+/// Formats the desired and running task counts for operators.
+fn describe_tasks(ecs_service: &Service) -> String {
+    format!("{} tasks wanted, {} running", ecs_service.desired_count(), ecs_service.running_count())
+}
+
+impl Action for UpdateService {
+    async fn warm(&self) {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
+            region.api(aws_sdk_ecs::Client::new);
+        }
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let ecs_service = match self.fetch_service(call_deadline(context, READ_TIMEOUT)).await {
+            Ok(ecs_service) => ecs_service,
+            Err(failure) => return failure.into_observed(),
+        };
+        if let Some(reason) = self.find_blocker(&ecs_service) {
+            return Observed::Impossible { reason };
+        }
+        let evidence = format!("{}: {}", self.params.service, describe_tasks(&ecs_service));
+        let before =
+            self.desired.map_or(Value::Null, |_| serde_json::json!({ "desired": ecs_service.desired_count() }));
+        match (self.params.force_new_deployment, self.started_deployment(context)) {
+            (true, Some(_)) => Observed::InProgress { evidence },
+            (false, _) if self.is_met(ecs_service.desired_count()) => Observed::Done { evidence },
+            // After a restart, an earlier deployment may have been rolled back unnoticed, so start another one.
+            _ => Observed::NotDone { evidence, before },
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let ecs_service = match self.fetch_service(deadline).await {
+            Ok(ecs_service) => ecs_service,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        match (self.desired.filter(|_| !self.is_met(ecs_service.desired_count())), self.params.force_new_deployment) {
+            (None, false) => Ok(Applied::Accepted { evidence: describe_tasks(&ecs_service) }),
+            (desired, force) => self.update(context, desired, force, deadline).await,
+        }
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let ecs_service = match self.fetch_service(deadline).await {
+            Ok(ecs_service) => ecs_service,
+            Err(failure) => return failure.into_verified(),
+        };
+        let deployments = ecs_service.deployments().len();
+        let mut evidence =
+            format!("{}: {}, {deployments} deployments", self.params.service, describe_tasks(&ecs_service));
+        let rollout = rollout_status(&ecs_service, self.started_deployment(context).as_ref(), Timestamp::now());
+        if let Rollout::Failed(reason) = rollout {
+            // A retry of the step starts a new deployment.
+            self.clients.forget_change(&self.deployment_key());
+            return Verified::Failed { reason: Failure::refused(format!("{evidence}: {reason}")).reason };
+        }
+        let serving = match self.serving_tasks(&ecs_service, deadline).await {
+            Ok(serving) => serving,
+            Err(failure) => return failure.into_verified(),
+        };
+        if self.params.healthy_targets {
+            evidence = format!("{evidence}, {serving} healthy targets");
+        }
+        // Do not wait for tasks that a scaling policy adds beyond the configured count.
+        let desired = self.desired.unwrap_or(ecs_service.desired_count());
+        let has_surplus = ecs_service.running_count() > desired
+            && !is_enough(ecs_service.running_count(), desired, self.params.exact);
+        let is_serving = serving >= required_count(desired, self.params.done_at_percent) && !has_surplus;
+        let is_deployed = deployments <= 1 && (rollout == Rollout::Completed || !self.params.force_new_deployment);
+        if self.is_met(ecs_service.desired_count()) && is_serving && is_deployed {
+            Verified::yes(evidence)
+        } else {
+            Verified::NotYet { evidence }
+        }
+    }
+
+    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+        let Some(desired) = before.get("desired").and_then(Value::as_i64).and_then(|n| i32::try_from(n).ok()) else {
+            return Ok(Failure::refused("it is not known how many tasks were wanted before").into_not_sent());
+        };
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let current = match self.fetch_service(deadline).await {
+            Ok(ecs_service) => ecs_service.desired_count(),
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        if current == desired {
+            return Ok(Applied::Accepted { evidence: format!("{desired} tasks, as before") });
+        }
+        if Some(current) != self.desired {
+            let reason = format!("somebody else has set it to {current} tasks; it is left alone");
+            return Ok(Failure::refused(reason).into_not_sent());
+        }
+        self.update(context, Some(desired), false, deadline).await
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}

@@ -1,0 +1,25 @@
+//! Amazon EKS.
+
+mod settings;
+mod wait_cluster;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::EksWaitCluster;
+
+actions! {
+    /// Amazon EKS.
+    EksAction {
+        /// Waits until a cluster is active.
+        WaitCluster(EksWaitCluster) = "eks.wait_cluster",
+    }
+}
+
+/// Builds an `eks.*` action.
+pub fn build(EksAction::WaitCluster(params): EksAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    Ok(Box::new(wait_cluster::WaitCluster::new(params, clients)))
+}

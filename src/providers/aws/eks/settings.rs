@@ -1,0 +1,69 @@
+//! Parameters of `eks.wait_cluster`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
+use crate::sdk::config::values::arn::Arn;
+use crate::{Output, Parameters};
+use kernel::model::{EffectKind, HumanDuration, Touch};
+
+/// `eks.wait_cluster` waits until an EKS cluster is `ACTIVE` or `UPDATING`, in which it serves too. It changes nothing.
+/// The `timeout` of the step limits the wait.
+/// <https://docs.aws.amazon.com/eks/latest/APIReference/API_DescribeCluster.html>
+///
+/// Not guaranteed: that an active cluster has nodes, or that its API server can be reached from here.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EksWaitCluster {
+    /// Region of the cluster.
+    pub region: String,
+    /// Name of the cluster.
+    pub cluster: String,
+}
+
+impl EksWaitCluster {
+    /// The outputs available to later steps.
+    pub const OUTPUTS: &'static [Output] =
+        &[Output { name: "endpoint", meaning: "the URL of the API server", sample: "https://endpoint.sample.example" }];
+}
+
+impl RequiredPermissions for EksWaitCluster {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws(&["eks:DescribeCluster"], |params| {
+        vec![Arn::new("eks", &params.region, "cluster/", &params.cluster)]
+    })];
+}
+
+impl Parameters for EksWaitCluster {
+    fn effect(&self) -> EffectKind {
+        EffectKind::Verify
+    }
+
+    fn region(&self) -> Option<String> {
+        Some(self.region.clone())
+    }
+
+    fn target(&self) -> String {
+        format!("EKS cluster {} in {}", self.cluster, self.region)
+    }
+
+    fn touches(&self) -> Vec<Touch> {
+        Vec::new()
+    }
+
+    fn estimate(&self) -> HumanDuration {
+        HumanDuration::secs(600)
+    }
+
+    fn outputs(&self) -> &'static [Output] {
+        Self::OUTPUTS
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("cluster"), &self.cluster);
+    }
+}

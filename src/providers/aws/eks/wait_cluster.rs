@@ -1,0 +1,90 @@
+//! `eks.wait_cluster`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_eks::types::{Cluster, ClusterStatus};
+use serde_json::Value;
+
+use super::EksWaitCluster;
+use crate::aws::client as aws;
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Outputs, Verified};
+
+/// Waits until an EKS cluster is active. Changes nothing.
+/// <https://docs.aws.amazon.com/eks/latest/APIReference/API_DescribeCluster.html>
+pub struct WaitCluster {
+    params: EksWaitCluster,
+    clients: Arc<Clients>,
+}
+
+impl WaitCluster {
+    /// Creates the action.
+    pub fn new(params: EksWaitCluster, clients: Arc<Clients>) -> Self {
+        Self { params, clients }
+    }
+
+    async fn fetch_cluster(&self, context: &ActionContext) -> Result<Cluster, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let request = client.api(aws_sdk_eks::Client::new).describe_cluster().name(&self.params.cluster);
+        let response = aws::call("eks DescribeCluster", deadline, request.send()).await?;
+        response.cluster.ok_or_else(|| Failure::unknown("eks DescribeCluster: an answer without a cluster"))
+    }
+
+    fn describe(&self, cluster: &Cluster) -> String {
+        format!("{} is {}", self.params.cluster, cluster.status().map_or("unknown", ClusterStatus::as_str))
+    }
+}
+
+/// The API server stays available during an update, which can take half an hour.
+/// <https://docs.aws.amazon.com/eks/latest/userguide/update-cluster.html>
+fn is_serving(cluster: &Cluster) -> bool {
+    matches!(cluster.status(), Some(ClusterStatus::Active | ClusterStatus::Updating))
+}
+
+/// True if a cluster in this state will never become active.
+fn is_unrecoverable(cluster: &Cluster) -> bool {
+    matches!(cluster.status(), Some(ClusterStatus::Failed | ClusterStatus::Deleting))
+}
+
+impl Action for WaitCluster {
+    async fn warm(&self) {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
+            region.api(aws_sdk_eks::Client::new);
+        }
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        match self.fetch_cluster(context).await {
+            Ok(cluster) if is_unrecoverable(&cluster) => Observed::Impossible { reason: self.describe(&cluster) },
+            Ok(cluster) if is_serving(&cluster) => Observed::Done { evidence: self.describe(&cluster) },
+            Ok(cluster) => Observed::InProgress { evidence: self.describe(&cluster) },
+            Err(failure) => failure.into_observed(),
+        }
+    }
+
+    /// Unreachable: `observe` never reports pending work.
+    async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        Ok(Applied::Refused { reason: "this only looks".into(), again: false })
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.fetch_cluster(context).await {
+            Ok(cluster) if is_unrecoverable(&cluster) => Verified::Failed { reason: self.describe(&cluster) },
+            Ok(cluster) if is_serving(&cluster) => {
+                let endpoint = cluster.endpoint().unwrap_or_default().to_owned();
+                let outputs = Outputs::from([("endpoint".to_owned(), endpoint)]);
+                Verified::Yes { evidence: self.describe(&cluster), outputs }
+            }
+            Ok(cluster) => Verified::NotYet { evidence: self.describe(&cluster) },
+            Err(failure) => failure.into_verified(),
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(2)
+    }
+}

@@ -1,0 +1,36 @@
+//! Amazon ElastiCache.
+
+mod failover;
+pub(crate) mod probe;
+mod probe_settings;
+mod settings;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use probe_settings::ElasticacheProbe;
+pub use settings::{ElasticacheFailover, ElasticacheFailoverGlobal, ElasticacheReboot};
+
+actions! {
+    /// Amazon ElastiCache.
+    ElasticacheAction {
+        /// Reboots nodes of a cache cluster.
+        Reboot(ElasticacheReboot) = "elasticache.reboot",
+        /// Makes another node the primary of a replication group.
+        Failover(ElasticacheFailover) = "elasticache.failover",
+        /// Promotes a secondary replication group of a global datastore.
+        FailoverGlobal(ElasticacheFailoverGlobal) = "elasticache.failover_global",
+    }
+}
+
+/// Builds an `elasticache.*` action.
+pub fn build(action: ElasticacheAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    Ok(match action {
+        ElasticacheAction::Reboot(params) => Box::new(failover::Reboot::new(params, clients)),
+        ElasticacheAction::Failover(params) => Box::new(failover::Failover::new(params, clients)?),
+        ElasticacheAction::FailoverGlobal(params) => Box::new(failover::FailoverGlobal::new(params, clients)),
+    })
+}

@@ -1,0 +1,33 @@
+//! AWS Global Accelerator.
+
+mod set_dial;
+mod settings;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::GlobalacceleratorSetDial;
+
+actions! {
+    /// AWS Global Accelerator.
+    GlobalacceleratorAction {
+        /// Sets the traffic dial of an endpoint group.
+        SetDial(GlobalacceleratorSetDial) = "globalaccelerator.set_dial",
+    }
+}
+
+/// Builds a `globalaccelerator.*` action.
+///
+/// # Errors
+/// Fails if the parameters are inconsistent.
+pub fn build(action: GlobalacceleratorAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    match action {
+        GlobalacceleratorAction::SetDial(params) => Ok(Box::new(set_dial::SetDial::new(params, clients)?)),
+    }
+}
+
+#[cfg(test)]
+mod tests;

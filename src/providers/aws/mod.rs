@@ -1,0 +1,19 @@
+//! Amazon Web Services: the shared client, and one folder for each service.
+
+pub mod api_call;
+pub mod arc;
+pub mod autoscaling;
+pub mod client;
+pub mod cloudwatch;
+pub mod dynamodb;
+pub mod ecs;
+pub mod eks;
+pub mod elasticache;
+pub mod globalaccelerator;
+pub mod health;
+pub mod iam;
+pub mod rds;
+pub mod route53;
+pub mod s3;
+pub mod secretsmanager;
+pub mod sns;

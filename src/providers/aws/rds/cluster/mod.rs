@@ -1,0 +1,6 @@
+//! Actions on DB clusters and Aurora global databases.
+
+pub(super) mod failover;
+pub(super) mod promote;
+pub(super) mod restore;
+pub(super) mod scale;

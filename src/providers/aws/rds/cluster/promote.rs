@@ -1,0 +1,152 @@
+//! `rds.promote_cluster`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_rds::Client;
+use aws_sdk_rds::types::DbCluster;
+use serde_json::Value;
+
+use super::failover::{cluster_status, fetch_cluster, has_writer, verify_serving};
+use crate::aws::client as aws;
+use crate::aws::rds::RdsPromoteCluster;
+use crate::aws::rds::api::{check_epoch, paced_region, tag_epoch};
+use crate::aws::rds::status::{Replication, is_serving};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+
+pub(crate) struct PromoteCluster {
+    pub params: RdsPromoteCluster,
+    pub clients: Arc<Clients>,
+}
+
+impl PromoteCluster {
+    /// Returns the cluster and its replication source, if it has one.
+    async fn fetch_state(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<(DbCluster, Option<String>), Failure> {
+        let RdsPromoteCluster { region, cluster: name, global_cluster, .. } = &self.params;
+        let db_cluster = fetch_cluster(&self.clients, region, name, deadline).await?;
+        check_epoch(context, name, db_cluster.tag_list())?;
+        if db_cluster.db_cluster_members().is_empty() {
+            return Err(Failure::refused(format!("{name} has no instance that could take writes: add one")));
+        }
+        let is_expected = |actual: &&str| {
+            actual.is_empty()
+                || global_cluster.as_ref().is_some_and(|configured| configured.eq_ignore_ascii_case(actual))
+        };
+        if let Some(actual) = db_cluster.global_cluster_identifier().filter(|actual| !is_expected(actual)) {
+            return Err(Failure::refused(format!(
+                "{name} is a member of a global database: write `global_cluster = \"{actual}\"`"
+            )));
+        }
+        let mut upstream = db_cluster.replication_source_identifier.clone().filter(|source| !source.is_empty());
+        if let Some(global) = global_cluster {
+            let request = paced_region(&self.clients, region, deadline)
+                .await?
+                .api(Client::new)
+                .describe_global_clusters()
+                .global_cluster_identifier(global);
+            let response = aws::call("rds DescribeGlobalClusters", deadline, request.send()).await?;
+            let mut members = response.global_clusters().iter().flat_map(|global| global.global_cluster_members());
+            if let Some(member) = members.find(|member| member.db_cluster_arn == db_cluster.db_cluster_arn) {
+                // The primary already accepts writes and stays in the global database.
+                upstream = (member.is_writer() != Some(true)).then(|| global.clone());
+            }
+        }
+        Ok((db_cluster, upstream))
+    }
+
+    fn describe(&self, db_cluster: &DbCluster, upstream: Option<&str>) -> String {
+        format!(
+            "{} is {} and follows {}",
+            self.params.cluster,
+            cluster_status(db_cluster),
+            upstream.unwrap_or("nobody")
+        )
+    }
+}
+
+impl Action for PromoteCluster {
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        if let Ok((db_cluster, Some(_))) =
+            self.fetch_state(&context.context, call_deadline(&context.context, READ_TIMEOUT)).await
+            && let Some(problem) = Replication::from_cluster(&db_cluster).problem(&self.params.cluster)
+        {
+            return vec![Finding::not_ready(&context.subject, Aspect::Fresh, problem)];
+        }
+        vec![Finding::from_observed(&context.subject, self.observe(&context.context).await)]
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let (db_cluster, upstream) = match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) => state,
+            Err(failure) => return failure.into_observed(),
+        };
+        let evidence = self.describe(&db_cluster, upstream.as_deref());
+        match (upstream, cluster_status(&db_cluster)) {
+            (None, status) if is_serving(status) && has_writer(&db_cluster) => Observed::Done { evidence },
+            (None, _) | (_, "promoting") => Observed::InProgress { evidence },
+            (Some(_), "available") => {
+                match Replication::from_cluster(&db_cluster).promotion_blocker(&self.params.cluster) {
+                    Some(reason) => Observed::Impossible { reason },
+                    None => Observed::NotDone { evidence, before: Value::Null },
+                }
+            }
+            (Some(_), _) => Observed::Unknown { reason: format!("{evidence}; it has to be available first") },
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let (db_cluster, region) = match tokio::try_join!(
+            self.fetch_state(context, deadline),
+            paced_region(&self.clients, &self.params.region, deadline)
+        ) {
+            Ok(((db_cluster, None), _)) => {
+                return Ok(Failure::retryable(self.describe(&db_cluster, None)).into_not_sent());
+            }
+            Ok(((db_cluster, Some(_)), region)) => (db_cluster, region),
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let tag_note =
+            tag_epoch(context, &region, db_cluster.db_cluster_arn(), db_cluster.tag_list(), deadline).await?;
+        let result = if let Some(global) = &self.params.global_cluster {
+            let request = region
+                .api(Client::new)
+                .remove_from_global_cluster()
+                .global_cluster_identifier(global)
+                .set_db_cluster_identifier(db_cluster.db_cluster_arn);
+            context.permit()?;
+            aws::call("rds RemoveFromGlobalCluster", deadline, request.send()).await.map(drop)
+        } else {
+            let request =
+                region.api(Client::new).promote_read_replica_db_cluster().db_cluster_identifier(&self.params.cluster);
+            context.permit()?;
+            aws::call("rds PromoteReadReplicaDBCluster", deadline, request.send()).await.map(drop)
+        };
+        Ok(result.map_or_else(Failure::into_applied, |()| Applied::Accepted {
+            evidence: format!("RDS is promoting {}{tag_note}", self.params.cluster),
+        }))
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok((db_cluster, None)) if has_writer(&db_cluster) => {
+                verify_serving(&db_cluster, self.describe(&db_cluster, None))
+            }
+            Ok((db_cluster, upstream)) => {
+                Verified::NotYet { evidence: self.describe(&db_cluster, upstream.as_deref()) }
+            }
+            Err(failure) => failure.into_verified(),
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(2)
+    }
+}

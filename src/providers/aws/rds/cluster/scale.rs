@@ -1,0 +1,199 @@
+//! `rds.scale_cluster`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_rds::Client;
+use aws_sdk_rds::types::{DbCluster, ServerlessV2ScalingConfiguration};
+use serde_json::Value;
+
+use super::failover;
+use super::failover::fetch_cluster;
+use crate::aws::client as aws;
+use crate::aws::rds::RdsScaleCluster;
+use crate::aws::rds::api::{check_epoch, find_instance, instance_status, paced_region};
+use crate::aws::rds::instance::promote;
+use crate::aws::rds::instance::promote::is_unrecoverable;
+use crate::aws::rds::status::is_serving;
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Verified};
+
+pub(crate) struct ScaleCluster {
+    pub params: RdsScaleCluster,
+    pub clients: Arc<Clients>,
+}
+
+/// A change that has yet to be made.
+enum Change {
+    Capacity([f64; 2]),
+    Create(String),
+    Resize(String),
+}
+
+/// The difference between the cluster and the parameters.
+struct Difference {
+    engine: Option<String>,
+    changes: Vec<Change>,
+    /// True while RDS is modifying the cluster or one of the instances.
+    is_busy: bool,
+    evidence: String,
+}
+
+impl ScaleCluster {
+    /// Returns the capacity range to set, unless the cluster already has it.
+    fn desired_capacity(&self, db_cluster: &DbCluster) -> Option<[f64; 2]> {
+        let [min_units, max_units] = self.params.capacity?;
+        let current = db_cluster
+            .serverless_v2_scaling_configuration()
+            .and_then(|current| Some([current.min_capacity()?, current.max_capacity()?]));
+        let desired = current
+            .filter(|_| !self.params.exact)
+            .map_or([min_units, max_units], |[min, max]| [min_units.max(min), max_units.max(max)]);
+        (current != Some(desired)).then_some(desired)
+    }
+
+    async fn diff(&self, context: &ActionContext, deadline: Instant) -> Result<Difference, Failure> {
+        let RdsScaleCluster { region, cluster: name, instances, class, .. } = &self.params;
+        let db_cluster = fetch_cluster(&self.clients, region, name, deadline).await?;
+        check_epoch(context, name, db_cluster.tag_list())?;
+        let mut evidence = vec![format!("{name} is {}", failover::cluster_status(&db_cluster))];
+        if is_unrecoverable(failover::cluster_status(&db_cluster)) {
+            return Err(Failure::refused(evidence.concat()));
+        }
+        let has_range = self.params.capacity.is_some() || db_cluster.serverless_v2_scaling_configuration().is_some();
+        if class.as_deref() == Some("db.serverless") && !has_range {
+            return Err(Failure::refused(format!("{name} has no capacity range for `db.serverless`: add `capacity`")));
+        }
+        let mut changes = Vec::from_iter(self.desired_capacity(&db_cluster).map(Change::Capacity));
+        evidence.extend(
+            self.desired_capacity(&db_cluster)
+                .map(|[min_units, max_units]| format!("it is to have {min_units} to {max_units} capacity units")),
+        );
+        let mut is_busy = !is_serving(failover::cluster_status(&db_cluster));
+        for id in instances {
+            let Some(member) = find_instance(&self.clients, region, id, deadline).await? else {
+                evidence.push(format!("{id} does not exist"));
+                changes.push(Change::Create(id.clone()));
+                continue;
+            };
+            if !promote::parent_cluster(&member).is_some_and(|parent| parent.eq_ignore_ascii_case(name)) {
+                return Err(Failure::refused(format!(
+                    "{id} exists and is not a member of {name}: name another instance"
+                )));
+            }
+            if is_unrecoverable(instance_status(&member)) {
+                return Err(Failure::refused(format!("{id} is {}", instance_status(&member))));
+            }
+            evidence.push(format!(
+                "{id} is {} as {}",
+                instance_status(&member),
+                member.db_instance_class().unwrap_or("unknown")
+            ));
+            let is_modifying = !is_serving(instance_status(&member));
+            let pending = member.pending_modified_values().and_then(|pending| pending.db_instance_class());
+            // A class that is pending on an idle instance waits for the maintenance window.
+            if member.db_instance_class != *class && !(is_modifying && pending == class.as_deref()) {
+                changes.push(Change::Resize(id.clone()));
+            }
+            is_busy |= is_modifying;
+        }
+        Ok(Difference { engine: db_cluster.engine, changes, is_busy, evidence: evidence.join("; ") })
+    }
+
+    async fn send(
+        &self,
+        context: &ActionContext,
+        change: &Change,
+        engine: Option<String>,
+        deadline: Instant,
+    ) -> Result<Result<(), Failure>, Denied> {
+        let RdsScaleCluster { region, cluster, class, .. } = self.params.clone();
+        let client = match paced_region(&self.clients, &region, deadline).await {
+            Ok(region) => region.api(Client::new),
+            Err(failure) => return Ok(Err(failure)),
+        };
+        Ok(match change {
+            Change::Capacity([min_units, max_units]) => {
+                let range = ServerlessV2ScalingConfiguration::builder()
+                    .min_capacity(*min_units)
+                    .max_capacity(*max_units)
+                    .build();
+                let request = client
+                    .modify_db_cluster()
+                    .db_cluster_identifier(cluster)
+                    .serverless_v2_scaling_configuration(range)
+                    .apply_immediately(true);
+                context.permit()?;
+                aws::call("rds ModifyDBCluster", deadline, request.send()).await.map(drop)
+            }
+            Change::Create(id) => {
+                let request = client
+                    .create_db_instance()
+                    .db_instance_identifier(id)
+                    .db_cluster_identifier(cluster)
+                    .set_engine(engine)
+                    .set_db_instance_class(class)
+                    .publicly_accessible(false);
+                context.permit()?;
+                aws::call("rds CreateDBInstance", deadline, request.send()).await.map(drop)
+            }
+            Change::Resize(id) => {
+                let request = client
+                    .modify_db_instance()
+                    .db_instance_identifier(id)
+                    .set_db_instance_class(class)
+                    .apply_immediately(true);
+                context.permit()?;
+                aws::call("rds ModifyDBInstance", deadline, request.send()).await.map(drop)
+            }
+        })
+    }
+}
+
+impl Action for ScaleCluster {
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        match self.diff(context, call_deadline(context, READ_TIMEOUT)).await {
+            Err(failure) => failure.into_observed(),
+            Ok(Difference { changes, is_busy, evidence, .. }) => match (changes.is_empty(), is_busy) {
+                (true, false) => Observed::Done { evidence },
+                (true, true) => Observed::InProgress { evidence },
+                (false, _) => Observed::NotDone { evidence, before: Value::Null },
+            },
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let Difference { engine, changes, .. } = match self.diff(context, deadline).await {
+            Ok(difference) => difference,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        for (sent, change) in changes.iter().enumerate() {
+            let reason = match self.send(context, change, engine.clone(), deadline).await {
+                Ok(Ok(())) => continue,
+                Ok(Err(failure)) if sent == 0 => return Ok(failure.into_applied()),
+                Err(denied) if sent == 0 => return Err(denied),
+                Ok(Err(failure)) => failure.reason,
+                Err(denied) => denied.to_string(),
+            };
+            // A refusal would imply that nothing changed. The next observation finds the remaining changes.
+            return Ok(Applied::Unknown { reason: format!("{sent} of {} changes were made: {reason}", changes.len()) });
+        }
+        Ok(Applied::Accepted { evidence: format!("RDS took {} changes of {}", changes.len(), self.params.cluster) })
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.diff(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(Difference { changes, is_busy: false, evidence, .. }) if changes.is_empty() => Verified::yes(evidence),
+            Ok(Difference { evidence, .. }) => Verified::NotYet { evidence },
+            Err(failure) if failure.kind == FailureKind::Refused => Verified::Failed { reason: failure.reason },
+            Err(failure) => failure.into_verified(),
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(2)
+    }
+}

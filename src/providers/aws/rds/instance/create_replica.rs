@@ -1,0 +1,166 @@
+//! `rds.create_read_replica`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_rds::types::DbInstance;
+use serde_json::Value;
+
+use super::promote::{is_same_instance, is_unrecoverable};
+use crate::aws::client as aws;
+use crate::aws::rds::RdsCreateReadReplica;
+use crate::aws::rds::api::{creation_tags, find_instance, instance_outputs, instance_status, paced_region};
+use crate::aws::rds::status::{Replication, is_serving};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::config::values::arn::{Partition, region_from_arn};
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Verified};
+
+/// Creates a read replica. An existing replica with that name and source is accepted.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_CreateDBInstanceReadReplica.html>
+pub struct CreateReadReplica {
+    params: RdsCreateReadReplica,
+    clients: Arc<Clients>,
+}
+
+impl CreateReadReplica {
+    /// Creates the action.
+    pub fn new(params: RdsCreateReadReplica, clients: Arc<Clients>) -> Self {
+        Self { params, clients }
+    }
+
+    async fn find(&self, context: &ActionContext) -> Result<Option<DbInstance>, Failure> {
+        find_instance(&self.clients, &self.params.region, &self.params.instance, call_deadline(context, READ_TIMEOUT))
+            .await
+    }
+
+    /// Presigns the request for the source's region, which GovCloud and China require for an encrypted source in
+    /// another region.
+    async fn presign_for_source(&self, deadline: Instant) -> Result<Option<String>, Failure> {
+        let RdsCreateReadReplica { region, instance, source, kms_key, .. } = &self.params;
+        let source_region = region_from_arn(source, "rds", "db:")
+            .filter(|source_region| source_region != region && Partition::for_region(region).name != "aws");
+        let (Some(source_region), Some(key)) = (source_region, kms_key) else { return Ok(None) };
+        let query: [(&str, &str); 6] = [
+            ("Action", "CreateDBInstanceReadReplica"),
+            ("Version", "2014-10-31"),
+            ("DestinationRegion", region),
+            ("DBInstanceIdentifier", instance),
+            ("SourceDBInstanceIdentifier", source),
+            ("KmsKeyId", key),
+        ];
+        self.clients
+            .aws(source_region, deadline)
+            .await?
+            .presign("rds", &query, &[], Duration::from_secs(3600), deadline)
+            .await
+            .map(Some)
+    }
+
+    /// Returns the reason why the existing instance with that name conflicts or will never be ready.
+    fn permanent_error(&self, db_instance: &DbInstance) -> Option<String> {
+        let name = &self.params.instance;
+        let source = db_instance.read_replica_source_db_instance_identifier().filter(|source| !source.is_empty());
+        match source {
+            _ if is_unrecoverable(instance_status(db_instance)) => {
+                Some(format!("{name} is {}", instance_status(db_instance)))
+            }
+            Some(source) if is_same_instance(&self.params.source, source) => {
+                match Replication::from_instance(db_instance) {
+                    ended @ Replication::Ended(_) => ended.problem(name),
+                    _ => None,
+                }
+            }
+            Some(source) => Some(format!("{name} is a replica of {source}, not of {}", self.params.source)),
+            None => Some(format!(
+                "there is a DB instance {name} already, and it follows nobody: choose another identifier, or delete it"
+            )),
+        }
+    }
+}
+
+/// True if the replica is serving and replicating. RDS reports the replication status only if the engine provides it.
+fn is_replicating(db_instance: &DbInstance) -> bool {
+    is_serving(instance_status(db_instance)) && Replication::from_instance(db_instance) == Replication::Running
+}
+
+impl Action for CreateReadReplica {
+    async fn warm(&self) {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
+            region.api(aws_sdk_rds::Client::new);
+        }
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let name = &self.params.instance;
+        let db_instance = match self.find(context).await {
+            Ok(Some(db_instance)) => db_instance,
+            Ok(None) => {
+                return Observed::NotDone { evidence: format!("{name} is not there yet"), before: Value::Null };
+            }
+            Err(failure) => return failure.into_observed(),
+        };
+        let evidence =
+            format!("{name} is a replica of {} and is {}", self.params.source, instance_status(&db_instance));
+        match self.permanent_error(&db_instance) {
+            Some(reason) => Observed::Impossible { reason },
+            None if is_replicating(&db_instance) => Observed::Done { evidence },
+            None => Observed::InProgress { evidence },
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let region = match paced_region(&self.clients, &self.params.region, deadline).await {
+            Ok(region) => region,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let presigned_url = match self.presign_for_source(deadline).await {
+            Ok(presigned_url) => presigned_url,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let params = self.params.clone();
+        let groups = params.security_groups;
+        let request = region
+            .api(aws_sdk_rds::Client::new)
+            .create_db_instance_read_replica()
+            .db_instance_identifier(params.instance)
+            .source_db_instance_identifier(&params.source)
+            .set_db_instance_class(params.class)
+            .set_db_subnet_group_name(params.subnet_group)
+            .set_vpc_security_group_ids((!groups.is_empty()).then_some(groups))
+            .set_multi_az(params.multi_az)
+            .set_kms_key_id(params.kms_key)
+            .set_pre_signed_url(presigned_url)
+            .set_tags(Some(creation_tags(context, &params.source, &params.tags)));
+        context.permit()?;
+        Ok(match aws::call("rds CreateDBInstanceReadReplica", deadline, request.send()).await {
+            Ok(_) => Applied::Accepted { evidence: format!("RDS is creating {}", self.params.instance) },
+            Err(failure) => failure.into_applied(),
+        })
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let name = &self.params.instance;
+        let db_instance = match self.find(context).await {
+            Ok(Some(db_instance)) => db_instance,
+            Ok(None) => return Verified::NotYet { evidence: format!("{name} is not listed yet") },
+            Err(failure) => return failure.into_verified(),
+        };
+        if let Some(reason) = self.permanent_error(&db_instance) {
+            return Verified::Failed { reason };
+        }
+        match instance_outputs(&db_instance) {
+            Some(outputs) if is_replicating(&db_instance) => Verified::Yes {
+                evidence: format!("{name} is {} and follows {}", instance_status(&db_instance), self.params.source),
+                outputs,
+            },
+            _ => Verified::NotYet { evidence: format!("{name} is {}", instance_status(&db_instance)) },
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(5)
+    }
+}

@@ -1,0 +1,8 @@
+//! Actions on single DB instances.
+
+pub(super) mod create_replica;
+pub(super) mod failover;
+pub(super) mod fence;
+pub(super) mod promote;
+pub(super) mod restore;
+pub(super) mod stop;

@@ -1,0 +1,297 @@
+//! `rds.promote_read_replica` and `rds.switchover_read_replica`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_rds::types::DbInstance;
+use serde_json::Value;
+
+use crate::aws::client as aws;
+use crate::aws::rds::api::{check_epoch, fetch_instance, instance_status, paced_region, tag_epoch};
+use crate::aws::rds::status::{Replication, is_serving};
+use crate::aws::rds::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+
+/// Promotes a read replica to a standalone database.
+///
+/// Any instance that is not a replica counts as promoted, because RDS does not record a former source. `replica_of`
+/// therefore guards against the wrong replica before the promotion, but not against an instance that never was a
+/// replica. <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_PromoteReadReplica.html>
+pub struct PromoteReadReplica {
+    params: RdsPromoteReadReplica,
+    method: Method,
+    clients: Arc<Clients>,
+}
+
+/// The way in which the replica becomes the primary.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Method {
+    Promotion,
+    Switchover,
+}
+
+impl PromoteReadReplica {
+    /// Creates the action for `rds.promote_read_replica`.
+    pub fn new(params: RdsPromoteReadReplica, clients: Arc<Clients>) -> Self {
+        Self { params, method: Method::Promotion, clients }
+    }
+
+    /// Creates the action for `rds.switchover_read_replica`.
+    pub(crate) fn switchover(params: RdsSwitchoverReadReplica, clients: Arc<Clients>) -> Self {
+        Self { params: params.promotion(), method: Method::Switchover, clients }
+    }
+
+    async fn fetch(&self, context: &ActionContext) -> Result<DbInstance, Failure> {
+        fetch_instance(&self.clients, &self.params.region, &self.params.instance, call_deadline(context, READ_TIMEOUT))
+            .await
+    }
+
+    /// Checks whether the replica could be promoted now without losing more than its lag.
+    fn check_readiness(&self, name: &str, db_instance: &DbInstance) -> Vec<Finding> {
+        let (status, source) = (instance_status(db_instance), replication_source(db_instance));
+        let unavailable =
+            (!is_serving(status)).then(|| format!("it is {status}, and a promotion waits for it to be available"));
+        let mismatch = match (parent_cluster(db_instance), source) {
+            (Some(cluster), _) => Some(self.cluster_member_error(cluster)),
+            (None, Some(source)) => self.source_mismatch(source).or_else(|| self.switchover_blocker(db_instance)),
+            (None, None) => Some("it follows nobody: it was promoted already, or never was a replica".to_owned()),
+        };
+        let or_unknown = |value: Option<&str>| value.unwrap_or("not told").to_owned();
+        let mut findings = vec![
+            Finding::from_problem(name, Aspect::Exists, unavailable)
+                .with(
+                    "engine",
+                    format!("{} {}", or_unknown(db_instance.engine()), or_unknown(db_instance.engine_version())),
+                )
+                .with("class", or_unknown(db_instance.db_instance_class()))
+                .with(
+                    "storage",
+                    db_instance.allocated_storage().map_or_else(|| "not told".to_owned(), |gib| format!("{gib} GiB")),
+                )
+                .with_measurement("status", status),
+            Finding::from_problem(name, Aspect::Matches, mismatch).with("replica of", source.unwrap_or("nobody")),
+        ];
+        let problem = Replication::from_instance(db_instance).problem(&self.params.instance);
+        findings.extend(problem.map(|problem| Finding::not_ready(name, Aspect::Fresh, problem)));
+        findings
+    }
+
+    /// Fails if this step must not promote this replica of `source`.
+    fn check_promotable(&self, context: &ActionContext, db_instance: &DbInstance, source: &str) -> Result<(), Failure> {
+        let name = &self.params.instance;
+        let replication_ended = Replication::from_instance(db_instance)
+            .promotion_blocker(name)
+            .filter(|_| !self.params.allow_stopped_replication);
+        match self.source_mismatch(source).or_else(|| self.switchover_blocker(db_instance)).or(replication_ended) {
+            Some(reason) => Err(Failure::refused(reason)),
+            None => check_epoch(context, name, db_instance.tag_list()),
+        }
+    }
+
+    /// Returns the reason why RDS would refuse the switchover, if the action is one.
+    /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/oracle-replication-switchover.html>
+    fn switchover_blocker(&self, db_instance: &DbInstance) -> Option<String> {
+        let name = &self.params.instance;
+        match db_instance.engine() {
+            _ if self.method == Method::Promotion => None,
+            Some(engine @ ("postgres" | "mysql" | "mariadb")) => {
+                Some(format!("RDS has no switchover for {engine}: fence the primary, and use rds.promote_read_replica"))
+            }
+            _ if db_instance.backup_retention_period() == Some(0) => {
+                Some(format!("a switchover needs automated backups of {name}: turn them on"))
+            }
+            _ => Replication::from_instance(db_instance).problem(name),
+        }
+    }
+
+    /// Returns the error for a cluster member, since RDS promotes only whole clusters.
+    /// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-replicas-adding.html>
+    fn cluster_member_error(&self, cluster: &str) -> String {
+        format!(
+            "{} is a member of the cluster {cluster}, and is not promoted by itself: use rds.failover_cluster, or \
+             rds.failover_global_cluster or rds.promote_cluster where the writer is in another region",
+            self.params.instance
+        )
+    }
+
+    /// Returns an error if the replica's source differs from `replica_of`.
+    fn source_mismatch(&self, source: &str) -> Option<String> {
+        let expected = self.params.replica_of.as_deref()?;
+        (!is_same_instance(expected, source))
+            .then(|| format!("{} is a replica of {source}, not of {expected}", self.params.instance))
+    }
+}
+
+/// Returns the instance or cluster that a replica replicates from.
+pub(crate) fn replication_source(db_instance: &DbInstance) -> Option<&str> {
+    let sources = [
+        db_instance.read_replica_source_db_instance_identifier(),
+        db_instance.read_replica_source_db_cluster_identifier(),
+    ];
+    sources.into_iter().flatten().find(|source| !source.is_empty())
+}
+
+/// Returns the cluster that an instance belongs to: Aurora, or Multi-AZ with readable standbys.
+pub(crate) fn parent_cluster(db_instance: &DbInstance) -> Option<&str> {
+    db_instance.db_cluster_identifier().filter(|cluster| !cluster.is_empty())
+}
+
+/// True if an instance in this status will never become available.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/accessing-monitoring.html>
+pub(crate) fn is_unrecoverable(status: &str) -> bool {
+    matches!(status, "deleting" | "failed" | "restore-error" | "inaccessible-encryption-credentials")
+        || status.starts_with("incompatible-")
+}
+
+/// True if two names refer to the same instance. A source in another region is given as an ARN, one in the same region
+/// as an identifier, and identifiers are case-insensitive.
+pub(crate) fn is_same_instance(expected: &str, actual: &str) -> bool {
+    if expected.starts_with("arn:") && actual.starts_with("arn:") {
+        return expected.eq_ignore_ascii_case(actual);
+    }
+    let name = |text: &str| text.rsplit(':').next().unwrap_or_default().to_ascii_lowercase();
+    name(expected) == name(actual)
+}
+
+impl Action for PromoteReadReplica {
+    async fn warm(&self) {
+        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
+            region.api(aws_sdk_rds::Client::new);
+        }
+    }
+
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let name = format!("RDS instance {}", self.params.instance);
+        match self.fetch(&context.context).await {
+            Ok(db_instance) => self.check_readiness(&name, &db_instance),
+            Err(failure) => vec![finding_from_failure(&name, failure)],
+        }
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let db_instance = match self.fetch(context).await {
+            Ok(db_instance) => db_instance,
+            Err(failure) => return failure.into_observed(),
+        };
+        let (name, status) = (&self.params.instance, instance_status(&db_instance));
+        if is_unrecoverable(status) || status == "stopped" {
+            return Observed::Impossible { reason: format!("{name} is {status}") };
+        }
+        if let Some(cluster) = parent_cluster(&db_instance) {
+            return Observed::Impossible { reason: self.cluster_member_error(cluster) };
+        }
+        let Some(source) = replication_source(&db_instance) else {
+            return if is_serving(status) {
+                Observed::Done { evidence: format!("{name} is {status} and follows nobody") }
+            } else {
+                Observed::InProgress { evidence: format!("{name} follows nobody and is {status}") }
+            };
+        };
+        if let Some(reason) = self.source_mismatch(source) {
+            return Observed::Impossible { reason };
+        }
+        let evidence = format!("{name} follows {source} and is {status}");
+        if status == "promoting" {
+            return Observed::InProgress { evidence };
+        }
+        // RDS does not report what is being modified. It may be this promotion, which also ends replication.
+        if !is_serving(status) || status == "backing-up" {
+            return Observed::Unknown { reason: format!("{evidence}; that has to end first") };
+        }
+        match self.check_promotable(context, &db_instance, source) {
+            Ok(()) => Observed::NotDone { evidence, before: serde_json::json!({ "source": source, "status": status }) },
+            Err(failure) => failure.into_observed(),
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let (name, deadline) = (&self.params.instance, call_deadline(context, WRITE_TIMEOUT));
+        let prepared = async {
+            // Another instance may have taken the name since the observation.
+            let db_instance = self.fetch(context).await?;
+            let source = replication_source(&db_instance)
+                .ok_or_else(|| Failure::retryable(format!("{name} follows nobody any more")))?;
+            self.check_promotable(context, &db_instance, source).map_err(|refusal| {
+                // A promotion in progress also ends replication, so leave the decision to the next observation.
+                if is_serving(instance_status(&db_instance)) { refusal } else { Failure::retryable(refusal.reason) }
+            })?;
+            Ok::<_, Failure>((db_instance, paced_region(&self.clients, &self.params.region, deadline).await?))
+        };
+        let (db_instance, region) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let note = tag_epoch(context, &region, db_instance.db_instance_arn(), db_instance.tag_list(), deadline).await?;
+        let client = match paced_region(&self.clients, &self.params.region, deadline).await {
+            Ok(region) => region.api(aws_sdk_rds::Client::new),
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let (operation, result) = if self.method == Method::Promotion {
+            let request = client.promote_read_replica().db_instance_identifier(name);
+            context.permit()?;
+            (
+                "promotion",
+                aws::call("rds PromoteReadReplica", deadline, request.send()).await.map(|result| result.db_instance),
+            )
+        } else {
+            let request = client.switchover_read_replica().db_instance_identifier(name);
+            context.permit()?;
+            (
+                "switchover",
+                aws::call("rds SwitchoverReadReplica", deadline, request.send()).await.map(|result| result.db_instance),
+            )
+        };
+        Ok(result.map_or_else(Failure::into_applied, |updated| Applied::Accepted {
+            evidence: format!(
+                "RDS took the {operation}; {name} is {}{note}",
+                updated.as_ref().map_or("unknown", instance_status)
+            ),
+        }))
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let db_instance = match self.fetch(context).await {
+            Ok(db_instance) => db_instance,
+            Err(failure) => return failure.into_verified(),
+        };
+        let (name, status) = (&self.params.instance, instance_status(&db_instance));
+        match replication_source(&db_instance) {
+            _ if is_unrecoverable(status) => Verified::Failed { reason: format!("{name} is {status}") },
+            None if is_serving(status) => Verified::yes(format!("{name} is {status} and follows nobody")),
+            source => {
+                Verified::NotYet { evidence: format!("{name} is {status} and follows {}", source.unwrap_or("nobody")) }
+            }
+        }
+    }
+
+    fn is_paced(&self) -> bool {
+        true
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn source_matches_by_identifier_or_arn() {
+        let arn = "arn:aws:rds:us-east-1:123456789012:db:shop";
+        assert!(is_same_instance("shop", "shop"));
+        assert!(is_same_instance("Shop", "shop"));
+        assert!(is_same_instance("shop", arn));
+        assert!(is_same_instance(arn, arn));
+        assert!(is_same_instance(arn, "shop"));
+        assert!(!is_same_instance("shop", "shop-2"));
+        assert!(!is_same_instance("shop", "arn:aws:rds:us-east-1:123456789012:db:shop-2"));
+        assert!(!is_same_instance(arn, "arn:aws:rds:eu-west-1:123456789012:db:shop"));
+        assert!(!is_same_instance("", arn));
+    }
+}

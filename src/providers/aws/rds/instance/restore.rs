@@ -1,0 +1,471 @@
+//! `rds.restore_snapshot` and `rds.restore_point_in_time`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_rds::primitives::DateTime;
+use aws_sdk_rds::types::{DbInstance, DbInstanceAutomatedBackup, DbSnapshot};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::promote::is_unrecoverable;
+use crate::aws::client as aws;
+use crate::aws::rds::api::{
+    RUN_TAG, SOURCE_TAG, creation_tags, fetch_instance, find_instance, instance_outputs, instance_status,
+    is_created_by_step, paced_region, tag_value,
+};
+use crate::aws::rds::placement::{Placement, if_readable};
+use crate::aws::rds::status::is_serving;
+use crate::aws::rds::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored, snapshot_age};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
+use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use kernel::model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
+
+/// Maximum number of pages of snapshots that are read, at 100 per page. By default RDS allows 100 manual snapshots.
+pub(crate) const MAX_SNAPSHOT_PAGES: usize = 20;
+
+/// The kind of backup that an instance is restored from, with its parameters.
+#[derive(Clone)]
+enum BackupSource {
+    Snapshot(RdsRestoreSnapshot),
+    PointInTime(RdsRestorePointInTime),
+}
+
+/// The backup that was selected for the restore.
+struct SelectedBackup {
+    /// The snapshot's name or the point in time, as used in the request and the tag.
+    origin: String,
+    /// A description for operators.
+    evidence: String,
+    /// The settings of the new instance.
+    placement: Placement,
+    /// The VPC of the source, if the source itself could not be read.
+    vpc: Option<String>,
+}
+
+/// Restores into a new instance. The call that creates it also tags it with the run and step, so its ownership is known
+/// after a crash. <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBInstanceFromDBSnapshot.html>
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBInstanceToPointInTime.html>
+pub struct Restore {
+    backup: BackupSource,
+    clients: Arc<Clients>,
+}
+
+/// Returns the snapshot types to query. `None` lists an instance's manual and automated snapshots. AWS Backup snapshots
+/// are listed only on request, and an automated one is found by name only if its type is given.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_DescribeDBSnapshots.html>
+pub(crate) fn snapshot_types(snapshot: &str, is_newest: bool) -> Vec<Option<&'static str>> {
+    match snapshot.rsplit("snapshot:").next().unwrap_or_default() {
+        _ if is_newest => vec![None, Some("awsbackup")],
+        name if name.starts_with("rds:") => vec![Some("automated")],
+        name if name.starts_with("awsbackup:") => vec![Some("awsbackup")],
+        _ => vec![None],
+    }
+}
+
+impl Restore {
+    /// Creates the action for `rds.restore_snapshot`.
+    ///
+    /// # Errors
+    /// Fails unless `source` is set exactly when `snapshot` is `newest`.
+    pub fn snapshot(params: RdsRestoreSnapshot, clients: Arc<Clients>) -> Result<Self, String> {
+        if (params.snapshot == "newest") != params.source.is_some() {
+            return Err("`source` goes with `snapshot = \"newest\"`, and with it only".into());
+        }
+        Ok(Self { backup: BackupSource::Snapshot(params), clients })
+    }
+
+    /// Creates the action for `rds.restore_point_in_time`.
+    ///
+    /// # Errors
+    /// Fails unless exactly one backup source is set and the time is valid.
+    pub fn point_in_time(params: RdsRestorePointInTime, clients: Arc<Clients>) -> Result<Self, String> {
+        if params.source.is_some() == params.automated_backup.is_some() {
+            return Err("one of `source` and `automated_backup` says what is restored".into());
+        }
+        parse_restore_time(&params.restore_time)?;
+        Ok(Self { backup: BackupSource::PointInTime(params), clients })
+    }
+
+    fn region(&self) -> &str {
+        match &self.backup {
+            BackupSource::Snapshot(params) => &params.region,
+            BackupSource::PointInTime(params) => &params.region,
+        }
+    }
+
+    fn name(&self) -> &str {
+        match &self.backup {
+            BackupSource::Snapshot(params) => &params.instance,
+            BackupSource::PointInTime(params) => &params.instance,
+        }
+    }
+
+    async fn find_target(&self, deadline: Instant) -> Result<Option<DbInstance>, Failure> {
+        find_instance(&self.clients, self.region(), self.name(), deadline).await
+    }
+
+    async fn select_backup(&self, deadline: Instant) -> Result<SelectedBackup, Failure> {
+        match &self.backup {
+            BackupSource::Snapshot(params) => self.select_snapshot(params, deadline).await,
+            BackupSource::PointInTime(params) => self.select_point_in_time(params, deadline).await,
+        }
+    }
+
+    async fn select_snapshot(&self, params: &RdsRestoreSnapshot, deadline: Instant) -> Result<SelectedBackup, Failure> {
+        let mut snapshots = Vec::new();
+        for snapshot_type in snapshot_types(&params.snapshot, params.source.is_some()) {
+            snapshots.extend(self.list_snapshots(params, snapshot_type, deadline).await?);
+        }
+        let subject = params.source.as_deref().unwrap_or(&params.snapshot);
+        let Some(latest_any) = snapshots.iter().max_by_key(|snapshot| snapshot.snapshot_create_time().copied()) else {
+            return Err(Failure::refused(format!("there is no snapshot of {subject} in {}", params.region)));
+        };
+        let usable = snapshots.iter().filter(|snapshot| snapshot.status() == Some("available"));
+        let Some(newest) = usable.max_by_key(|snapshot| snapshot_age::instance_data_time(snapshot)) else {
+            let (name, snapshot_status) =
+                (latest_any.db_snapshot_identifier().unwrap_or(subject), latest_any.status().unwrap_or("unknown"));
+            let message = format!("the snapshot {name} is {snapshot_status}");
+            return Err(if matches!(snapshot_status, "creating" | "copying" | "pending") {
+                Failure::retryable(message)
+            } else {
+                Failure::refused(message)
+            });
+        };
+        let taken_at = snapshot_age::instance_data_time(newest);
+        let name = newest.db_snapshot_identifier().unwrap_or(subject).to_owned();
+        check_backup_age(&format!("the snapshot {name}"), taken_at, params.max_age)?;
+        // A shared snapshot is restored by its ARN.
+        let origin = if params.source.is_some() { name } else { params.snapshot.clone() };
+        let when = taken_at.map_or_else(|| "at an unknown time".to_owned(), |taken_at| format!("at {taken_at}"));
+        let source = match newest.db_instance_identifier() {
+            Some(source) => if_readable(fetch_instance(&self.clients, &params.region, source, deadline).await)?,
+            None => None,
+        };
+        // For a copy from another region or account, a local instance of the same name may be unrelated.
+        let is_copy = newest.source_db_snapshot_identifier().is_some();
+        let source = source.filter(|source| !is_copy || source.dbi_resource_id == newest.dbi_resource_id);
+        Ok(SelectedBackup {
+            evidence: format!("the snapshot {origin}, taken {when}"),
+            origin,
+            placement: self.placement(source.as_ref(), newest.engine_version()),
+            vpc: newest.vpc_id.clone().filter(|_| source.is_none()),
+        })
+    }
+
+    fn settings(&self) -> &RdsRestored {
+        match &self.backup {
+            BackupSource::Snapshot(params) => &params.settings,
+            BackupSource::PointInTime(params) => &params.settings,
+        }
+    }
+
+    fn placement(&self, source: Option<&DbInstance>, version: Option<&str>) -> Placement {
+        let RdsRestored { subnet_group, security_groups, parameter_group, multi_az, .. } = self.settings().clone();
+        let explicit =
+            Placement { subnet_group, security_groups, parameter_group, multi_az, publicly_accessible: None };
+        explicit.with_defaults(source.map(|source| Placement::from_instance(source, version)).unwrap_or_default())
+    }
+
+    async fn list_snapshots(
+        &self,
+        params: &RdsRestoreSnapshot,
+        snapshot_type: Option<&str>,
+        deadline: Instant,
+    ) -> Result<Vec<DbSnapshot>, Failure> {
+        let mut snapshots = Vec::new();
+        let mut marker = None;
+        for _ in 0..MAX_SNAPSHOT_PAGES {
+            let client = paced_region(&self.clients, &params.region, deadline).await?;
+            let request =
+                client.api(aws_sdk_rds::Client::new).describe_db_snapshots().max_records(100).set_marker(marker);
+            let request = request.set_snapshot_type(snapshot_type.map(str::to_owned));
+            let request = match &params.source {
+                Some(source) => request.db_instance_identifier(source),
+                // An ARN may refer to a snapshot that another account has shared.
+                None => request
+                    .db_snapshot_identifier(&params.snapshot)
+                    .set_include_shared(snapshot_type.is_none().then_some(true)),
+            };
+            let response = aws::call("rds DescribeDBSnapshots", deadline, request.send()).await?;
+            snapshots.extend(response.db_snapshots.unwrap_or_default());
+            marker = response.marker.filter(|marker| !marker.is_empty());
+            if marker.is_none() {
+                return Ok(snapshots);
+            }
+        }
+        Err(Failure::refused("there are more snapshots than are looked through: name the one that is meant"))
+    }
+
+    async fn select_point_in_time(
+        &self,
+        params: &RdsRestorePointInTime,
+        deadline: Instant,
+    ) -> Result<SelectedBackup, Failure> {
+        let (subject, latest, placement, vpc) = match (&params.source, &params.automated_backup) {
+            (Some(source), _) => {
+                let db_instance = fetch_instance(&self.clients, &params.region, source, deadline).await?;
+                (
+                    source.as_str(),
+                    db_instance.latest_restorable_time().and_then(to_timestamp),
+                    self.placement(Some(&db_instance), None),
+                    None,
+                )
+            }
+            (None, Some(arn)) => {
+                let backup = self.fetch_automated_backup(&params.region, arn, deadline).await?;
+                let latest = backup.restore_window().and_then(|window| window.latest_time()).and_then(to_timestamp);
+                (arn.as_str(), latest, self.placement(None, None), backup.vpc_id)
+            }
+            (None, None) => return Err(Failure::refused("nothing to restore is named")),
+        };
+        let Some(latest) = latest else {
+            return Err(Failure::refused(format!(
+                "{subject} cannot be restored to a point in time: RDS names no latest restorable time, so its automated \
+                 backups are off, or none is through yet"
+            )));
+        };
+        match parse_restore_time(&params.restore_time).map_err(Failure::refused)? {
+            None => {
+                check_backup_age(&format!("the latest restorable time of {subject}"), Some(latest), params.max_age)?;
+                Ok(SelectedBackup {
+                    origin: latest.to_string(),
+                    evidence: format!("{subject} as of {latest}, the latest there is"),
+                    placement,
+                    vpc,
+                })
+            }
+            Some(requested) if requested > latest => Err(Failure::refused(format!(
+                "{subject} can be restored to {latest} at the latest, and not to {requested}: write an earlier time, or \
+                 `latest`"
+            ))),
+            Some(requested) => Ok(SelectedBackup {
+                origin: requested.to_string(),
+                evidence: format!("{subject} as of {requested}"),
+                placement,
+                vpc,
+            }),
+        }
+    }
+
+    async fn fetch_automated_backup(
+        &self,
+        region: &str,
+        arn: &str,
+        deadline: Instant,
+    ) -> Result<DbInstanceAutomatedBackup, Failure> {
+        let client = paced_region(&self.clients, region, deadline).await?;
+        let request = client
+            .api(aws_sdk_rds::Client::new)
+            .describe_db_instance_automated_backups()
+            .db_instance_automated_backups_arn(arn);
+        let response = aws::call("rds DescribeDBInstanceAutomatedBackups", deadline, request.send()).await?;
+        let Some(backup) = response.db_instance_automated_backups().first() else {
+            return Err(Failure::refused(format!("there are no automated backups {arn} in {region}")));
+        };
+        Ok(backup.clone())
+    }
+
+    /// Checks that a recent enough backup exists, using the readiness limit if the step has no `max_age`.
+    async fn check_backup(&self, context: &ReadyContext) -> Vec<Finding> {
+        let name = format!("backup for {}", self.name());
+        let mut limited = self.backup.clone();
+        match &mut limited {
+            BackupSource::Snapshot(params) if params.source.is_some() => {
+                params.max_age.get_or_insert(HumanDuration(context.limits.backup_age));
+            }
+            BackupSource::PointInTime(params) if params.restore_time == "latest" => {
+                params.max_age.get_or_insert(HumanDuration(context.limits.backup_age));
+            }
+            // No default age limit applies to an explicitly named backup.
+            BackupSource::Snapshot(_) | BackupSource::PointInTime(_) => {}
+        }
+        let strict = Self { backup: limited, clients: Arc::clone(&self.clients) };
+        match strict.select_backup(call_deadline(&context.context, READ_TIMEOUT)).await {
+            Ok(selected) => {
+                let fresh = Finding::ready(name, Aspect::Fresh).with_measurement("newest", selected.evidence);
+                std::iter::once(fresh)
+                    .chain(selected.placement.check_network(self.name(), selected.vpc.as_deref()))
+                    .collect()
+            }
+            Err(failure) if failure.kind == FailureKind::Refused => {
+                vec![Finding::not_ready(name, Aspect::Fresh, failure.reason)]
+            }
+            Err(failure) => vec![finding_from_failure(&name, failure)],
+        }
+    }
+
+    /// Describes the conflict with an existing instance of the same name.
+    fn name_conflict(&self, db_instance: &DbInstance) -> String {
+        let name = self.name();
+        let creator = match tag_value(db_instance, RUN_TAG) {
+            Some(run) => format!("it was made by {run}"),
+            None => "it was not made by failoverd".to_owned(),
+        };
+        format!(
+            "there is a DB instance {name} already, and {creator} ({}): choose another identifier, or delete it",
+            instance_status(db_instance)
+        )
+    }
+
+    async fn send(
+        &self,
+        context: &ActionContext,
+        selected: &SelectedBackup,
+        deadline: Instant,
+    ) -> Result<Applied, Denied> {
+        let SelectedBackup { origin, placement, .. } = selected;
+        let region = match paced_region(&self.clients, self.region(), deadline).await {
+            Ok(region) => region,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let accepted = Applied::Accepted {
+            evidence: format!("RDS is restoring {} from {origin} into {}", self.name(), placement.describe_network()),
+        };
+        match &self.backup {
+            BackupSource::Snapshot(params) => {
+                let request = region
+                    .api(aws_sdk_rds::Client::new)
+                    .restore_db_instance_from_db_snapshot()
+                    .db_snapshot_identifier(origin)
+                    .db_instance_identifier(&params.instance)
+                    .set_db_instance_class(params.settings.class.clone())
+                    .set_db_subnet_group_name(placement.subnet_group.clone())
+                    .set_vpc_security_group_ids(placement.security_group_ids())
+                    .set_db_parameter_group_name(placement.parameter_group.clone())
+                    .set_multi_az(placement.multi_az)
+                    .set_publicly_accessible(placement.publicly_accessible)
+                    .set_deletion_protection(params.settings.deletion_protection)
+                    .set_tags(Some(creation_tags(context, origin, &params.settings.tags)));
+                context.permit()?;
+                let result = aws::call("rds RestoreDBInstanceFromDBSnapshot", deadline, request.send()).await;
+                Ok(result.map_or_else(Failure::into_applied, |_| accepted))
+            }
+            BackupSource::PointInTime(params) => {
+                let time = parse_restore_time(&params.restore_time).ok().flatten();
+                let request = region
+                    .api(aws_sdk_rds::Client::new)
+                    .restore_db_instance_to_point_in_time()
+                    .set_source_db_instance_identifier(params.source.clone())
+                    .set_source_db_instance_automated_backups_arn(params.automated_backup.clone())
+                    .target_db_instance_identifier(&params.instance)
+                    .set_use_latest_restorable_time(time.is_none().then_some(true))
+                    .set_restore_time(time.map(|time| DateTime::from_secs(time.as_second())))
+                    .set_db_instance_class(params.settings.class.clone())
+                    .set_db_subnet_group_name(placement.subnet_group.clone())
+                    .set_vpc_security_group_ids(placement.security_group_ids())
+                    .set_db_parameter_group_name(placement.parameter_group.clone())
+                    .set_multi_az(placement.multi_az)
+                    .set_publicly_accessible(placement.publicly_accessible)
+                    .set_deletion_protection(params.settings.deletion_protection)
+                    .set_tags(Some(creation_tags(context, origin, &params.settings.tags)));
+                context.permit()?;
+                let result = aws::call("rds RestoreDBInstanceToPointInTime", deadline, request.send()).await;
+                Ok(result.map_or_else(Failure::into_applied, |_| accepted))
+            }
+        }
+    }
+}
+
+/// Parses a restore time. `latest` yields `None`.
+pub(crate) fn parse_restore_time(text: &str) -> Result<Option<Timestamp>, String> {
+    match text {
+        "latest" => Ok(None),
+        text => {
+            text.parse().map(Some).map_err(|_| format!("{text:?} is not a point in time like 2026-11-01T03:30:00Z"))
+        }
+    }
+}
+
+pub(crate) fn to_timestamp(time: &DateTime) -> Option<Timestamp> {
+    Timestamp::from_second(time.secs()).ok()
+}
+
+impl Action for Restore {
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let name = format!("RDS instance {}", self.name());
+        let name_check = match self.find_target(call_deadline(&context.context, READ_TIMEOUT)).await {
+            Ok(None) => Finding::ready(name, Aspect::Matches).with("the name", "free"),
+            Ok(Some(db_instance)) => Finding::not_ready(name, Aspect::Matches, self.name_conflict(&db_instance)),
+            Err(failure) => finding_from_failure(&name, failure),
+        };
+        [vec![name_check], self.check_backup(context).await].concat()
+    }
+
+    async fn warm(&self) {
+        if let Ok(region) = self.clients.aws(self.region(), Instant::now() + READ_TIMEOUT).await {
+            region.api(aws_sdk_rds::Client::new);
+        }
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let db_instance = match self.find_target(deadline).await {
+            Ok(db_instance) => db_instance,
+            Err(failure) => return failure.into_observed(),
+        };
+        let Some(db_instance) = db_instance else {
+            return match self.select_backup(deadline).await {
+                Ok(backup) => Observed::NotDone {
+                    evidence: format!("{} is not there yet; there is {}", self.name(), backup.evidence),
+                    before: Value::Null,
+                },
+                Err(failure) => failure.into_observed(),
+            };
+        };
+        let evidence = format!("{} was restored by this step and is {}", self.name(), instance_status(&db_instance));
+        match instance_status(&db_instance) {
+            _ if !is_created_by_step(&db_instance, context) => {
+                Observed::Impossible { reason: self.name_conflict(&db_instance) }
+            }
+            state if is_unrecoverable(state) => Observed::Impossible { reason: evidence },
+            status if is_serving(status) => Observed::Done { evidence },
+            _ => Observed::InProgress { evidence },
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        // Select the backup again, since a newer one may have appeared. RDS itself rejects a name that has been taken
+        // meanwhile.
+        match self.select_backup(deadline).await {
+            Ok(backup) => self.send(context, &backup, deadline).await,
+            Err(failure) => Ok(failure.into_not_sent()),
+        }
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let name = self.name();
+        let db_instance = match self.find_target(call_deadline(context, READ_TIMEOUT)).await {
+            Ok(Some(db_instance)) => db_instance,
+            Ok(None) => return Verified::NotYet { evidence: format!("{name} is not listed yet") },
+            Err(failure) => return failure.into_verified(),
+        };
+        let evidence = format!("{name} is {}", instance_status(&db_instance));
+        if is_unrecoverable(instance_status(&db_instance)) {
+            return Verified::Failed { reason: evidence };
+        }
+        if !is_created_by_step(&db_instance, context) {
+            return Verified::Failed { reason: self.name_conflict(&db_instance) };
+        }
+        match instance_outputs(&db_instance) {
+            Some(mut outputs) if is_serving(instance_status(&db_instance)) => {
+                let key = match &self.backup {
+                    BackupSource::Snapshot(_) => "snapshot",
+                    BackupSource::PointInTime(_) => "restored_to",
+                };
+                let origin = tag_value(&db_instance, SOURCE_TAG).unwrap_or("unknown").to_owned();
+                let evidence = format!("{evidence}, restored from {origin}");
+                outputs.insert(key.to_owned(), origin);
+                Verified::Yes { evidence, outputs }
+            }
+            _ => Verified::NotYet { evidence },
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(5)
+    }
+}

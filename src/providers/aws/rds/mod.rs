@@ -1,0 +1,94 @@
+//! Amazon RDS and Aurora.
+
+mod api;
+mod cluster;
+mod instance;
+mod placement;
+pub(crate) mod probe;
+mod probe_settings;
+mod settings;
+mod snapshot_age;
+mod status;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use probe_settings::RdsProbe;
+pub use settings::cluster::{RdsPromoteCluster, RdsRestoreCluster};
+pub use settings::cluster_failover::{RdsFailoverCluster, RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
+pub use settings::common::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
+pub use settings::fence::RdsFence;
+pub use settings::instance::{RdsCreateReadReplica, RdsFailover, RdsStop};
+pub use settings::restore::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored};
+pub use settings::scale::RdsScaleCluster;
+
+actions! {
+    /// Amazon RDS and Aurora.
+    RdsAction {
+        /// Promotes a read replica to a standalone DB instance.
+        PromoteReadReplica(RdsPromoteReadReplica) = "rds.promote_read_replica",
+        /// Fails over a Multi-AZ instance to its standby.
+        Failover(RdsFailover) = "rds.failover",
+        /// Restores a snapshot into a new instance.
+        RestoreSnapshot(RdsRestoreSnapshot) = "rds.restore_snapshot",
+        /// Restores the state at a point in time into a new instance.
+        RestorePointInTime(RdsRestorePointInTime) = "rds.restore_point_in_time",
+        /// Stops an instance, so that it accepts no writes.
+        Stop(RdsStop) = "rds.stop",
+        /// Creates a read replica.
+        CreateReadReplica(RdsCreateReadReplica) = "rds.create_read_replica",
+        /// Makes an instance the writer of its DB cluster.
+        FailoverCluster(RdsFailoverCluster) = "rds.failover_cluster",
+        /// Promotes a secondary cluster of a global database when the primary is lost. Can lose data.
+        FailoverGlobalCluster(RdsFailoverGlobalCluster) = "rds.failover_global_cluster",
+        /// Promotes a secondary cluster of a healthy global database. Loses no data.
+        SwitchoverGlobalCluster(RdsSwitchoverGlobalCluster) = "rds.switchover_global_cluster",
+        /// Detaches a secondary Aurora cluster, or promotes a read-replica cluster. Can lose data.
+        PromoteCluster(RdsPromoteCluster) = "rds.promote_cluster",
+        /// Restores an Aurora cluster from a snapshot or to a point in time.
+        RestoreCluster(RdsRestoreCluster) = "rds.restore_cluster",
+        /// Cuts an instance off from its clients, so that it accepts no writes.
+        Fence(RdsFence) = "rds.fence",
+        /// Swaps the roles of an Oracle read replica and its healthy primary. Loses no data.
+        SwitchoverReadReplica(RdsSwitchoverReadReplica) = "rds.switchover_read_replica",
+        /// Adds or resizes instances of an Aurora cluster, or raises its serverless capacity.
+        ScaleCluster(RdsScaleCluster) = "rds.scale_cluster",
+    }
+}
+
+/// Builds an `rds.*` action.
+pub fn build(action: RdsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    Ok(match action {
+        RdsAction::PromoteReadReplica(params) => Box::new(instance::promote::PromoteReadReplica::new(params, clients)),
+        RdsAction::SwitchoverReadReplica(params) => {
+            Box::new(instance::promote::PromoteReadReplica::switchover(params, clients))
+        }
+        RdsAction::Fence(params) => Box::new(instance::fence::Fence { params, clients }),
+        RdsAction::ScaleCluster(params) => match params.validation_error() {
+            Some((_, problem, fix)) => return Err(format!("{problem}: {fix}")),
+            None => Box::new(cluster::scale::ScaleCluster { params, clients }),
+        },
+        RdsAction::Failover(params) => Box::new(instance::failover::Failover::new(params, clients)),
+        RdsAction::RestoreSnapshot(params) => Box::new(instance::restore::Restore::snapshot(params, clients)?),
+        RdsAction::RestorePointInTime(params) => Box::new(instance::restore::Restore::point_in_time(params, clients)?),
+        RdsAction::PromoteCluster(params) => Box::new(cluster::promote::PromoteCluster { params, clients }),
+        RdsAction::RestoreCluster(params) => match params.capacity_error() {
+            Some((_, _, problem, fix)) => return Err(format!("{problem}: {fix}")),
+            None => Box::new(cluster::restore::RestoreCluster { params, clients }),
+        },
+        RdsAction::Stop(params) => Box::new(instance::stop::Stop::new(params, clients)),
+        RdsAction::CreateReadReplica(params) => {
+            Box::new(instance::create_replica::CreateReadReplica::new(params, clients))
+        }
+        RdsAction::FailoverCluster(params) => Box::new(cluster::failover::FailoverCluster::new(params, clients)),
+        RdsAction::FailoverGlobalCluster(params) => {
+            Box::new(cluster::failover::MoveGlobalCluster::failover(params, clients)?)
+        }
+        RdsAction::SwitchoverGlobalCluster(params) => {
+            Box::new(cluster::failover::MoveGlobalCluster::switchover(params, clients))
+        }
+    })
+}

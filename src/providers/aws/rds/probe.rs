@@ -1,0 +1,247 @@
+//! Probes the status that RDS reports for a DB instance or DB cluster.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use aws_sdk_rds::types::{DbCluster, DbInstance, PendingMaintenanceAction};
+
+use super::RdsProbe;
+use super::instance::{fence, promote};
+use super::status::{Availability, Replication, availability};
+use crate::aws::cloudwatch::replica_lag::LagMetric;
+use crate::sdk::clients::Api;
+use crate::sdk::config::ServerName;
+use crate::sdk::failure::one_line;
+use crate::sdk::prober::aws_client::AwsProbeClient;
+use crate::sdk::prober::classify::ProbeError;
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_server_name};
+use crate::sdk::traits::Probe;
+use kernel::model::{Cause, CauseKind, Facts, Lag, Observation, Role};
+
+/// See [`RdsProbe`].
+pub struct Rds {
+    account: AwsProbeClient,
+    cloudwatch: AwsProbeClient,
+    /// True while reading the lag fails, so that the failure is logged only once.
+    lag_read_failing: AtomicBool,
+    target: Target,
+    pending_maintenance: bool,
+}
+
+/// The resource that is probed.
+enum Target {
+    Instance(ServerName),
+    Cluster(String),
+}
+
+/// The state of the resource as RDS reports it.
+struct DatabaseState {
+    /// The kind and name of the resource, for messages.
+    label: String,
+    status: String,
+    arn: String,
+    /// True for a cluster without instances, which accepts no connections whatever its status.
+    has_no_instances: bool,
+    /// The role and replication facts, without the lag.
+    facts: Facts,
+    /// The reason why a replica is not replicating.
+    replication_problem: Option<String>,
+    /// The lag metric and the value of its dimension.
+    lag_metric: Option<(LagMetric, String)>,
+}
+
+impl DatabaseState {
+    fn from_instance(name: &str, db_instance: &DbInstance) -> Self {
+        let (source, problem) =
+            (promote::replication_source(db_instance), Replication::from_instance(db_instance).problem(name));
+        let facts = match source {
+            Some(source) => replica_facts(source, problem.is_none()),
+            // The description of a cluster member does not include its role.
+            None if promote::parent_cluster(db_instance).is_some() => Facts::default(),
+            None => Facts {
+                role: Some(Role::Primary),
+                read_only: fence::is_fenced(db_instance).then_some(true),
+                ..Facts::default()
+            },
+        };
+        let id = db_instance.db_instance_identifier().unwrap_or(name);
+        Self {
+            label: format!("instance {name}"),
+            status: db_instance.db_instance_status().unwrap_or_default().to_owned(),
+            arn: db_instance.db_instance_arn().unwrap_or_default().to_owned(),
+            has_no_instances: false,
+            facts,
+            lag_metric: source.map(|_| (LagMetric::ReadReplica, id.to_owned())),
+            replication_problem: problem.filter(|_| source.is_some()),
+        }
+    }
+
+    fn from_cluster(name: &str, db_cluster: &DbCluster) -> Self {
+        let source = db_cluster.replication_source_identifier().filter(|source| !source.is_empty());
+        let problem = Replication::from_cluster(db_cluster).problem(name).filter(|_| source.is_some());
+        let is_global = db_cluster.global_cluster_identifier().is_some_and(|global| !global.is_empty());
+        let id = db_cluster.db_cluster_identifier().unwrap_or(name);
+        Self {
+            label: format!("cluster {name}"),
+            status: db_cluster.status().unwrap_or_default().to_owned(),
+            arn: db_cluster.db_cluster_arn().unwrap_or_default().to_owned(),
+            // Aurora Serverless v1 lists no instances.
+            has_no_instances: db_cluster.db_cluster_members().is_empty()
+                && db_cluster.engine_mode() != Some("serverless"),
+            facts: source.map(|source| replica_facts(source, problem.is_none())).unwrap_or_default(),
+            // The primary of a global database has no datapoints.
+            lag_metric: is_global.then(|| (LagMetric::AuroraGlobal, id.to_owned())),
+            replication_problem: problem,
+        }
+    }
+}
+
+fn replica_facts(source: &str, is_replicating: bool) -> Facts {
+    Facts {
+        role: Some(Role::Replica),
+        source: Some(source.to_owned()),
+        streaming: Some(is_replicating),
+        ..Facts::default()
+    }
+}
+
+impl Rds {
+    /// Creates the probe.
+    ///
+    /// # Errors
+    /// Fails unless exactly one of `instance` and `cluster` is set.
+    pub fn new(config: &RdsProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+        let target = match (&config.instance, &config.cluster) {
+            (Some(instance), None) => Target::Instance(instance.clone()),
+            (None, Some(cluster)) => Target::Cluster(cluster.clone()),
+            _ => return Err(ProbeBuildError::new("rds", "exactly one of `instance` and `cluster` has to be there")),
+        };
+        let account = AwsProbeClient::new(context, &config.region, Api::Rds);
+        let cloudwatch = AwsProbeClient::new(context, &config.region, Api::Aws);
+        Ok(Self {
+            account,
+            cloudwatch,
+            lag_read_failing: AtomicBool::new(false),
+            target,
+            pending_maintenance: config.pending_maintenance,
+        })
+    }
+
+    async fn fetch_state(&self, deadline: Instant) -> Result<DatabaseState, ProbeError> {
+        let clients = self.account.clients(deadline).await?;
+        let unreadable =
+            |operation: &str| ProbeError::local(CauseKind::ControlPlane, format!("rds {operation}: an empty answer"));
+        match &self.target {
+            Target::Instance(name) => {
+                let name = read_server_name(name).await?;
+                let request =
+                    clients.api(aws_sdk_rds::Client::new).describe_db_instances().db_instance_identifier(&name).send();
+                let response = self.account.call("rds DescribeDBInstances", deadline, request).await?;
+                let description = response.db_instances().first().ok_or_else(|| unreadable("DescribeDBInstances"))?;
+                Ok(DatabaseState::from_instance(&name, description))
+            }
+            Target::Cluster(name) => {
+                let request =
+                    clients.api(aws_sdk_rds::Client::new).describe_db_clusters().db_cluster_identifier(name).send();
+                let response = self.account.call("rds DescribeDBClusters", deadline, request).await?;
+                let description = response.db_clusters().first().ok_or_else(|| unreadable("DescribeDBClusters"))?;
+                Ok(DatabaseState::from_cluster(name, description))
+            }
+        }
+    }
+
+    /// Returns a cause if the resource has scheduled maintenance.
+    async fn scheduled_maintenance(&self, arn: &str, deadline: Instant) -> Result<Option<Cause>, ProbeError> {
+        let clients = self.account.clients(deadline).await?;
+        let request = clients
+            .api(aws_sdk_rds::Client::new)
+            .describe_pending_maintenance_actions()
+            .resource_identifier(arn)
+            .send();
+        let response = self.account.call("rds DescribePendingMaintenanceActions", deadline, request).await?;
+        let resources = response.pending_maintenance_actions().iter();
+        let matching = resources.filter(|resource| resource.resource_identifier() == Some(arn));
+        let scheduled: Vec<String> = matching
+            .flat_map(|resource| resource.pending_maintenance_action_details())
+            .filter_map(describe_scheduled)
+            .collect();
+        Ok((!scheduled.is_empty()).then(|| Cause::new(CauseKind::MaintenancePending, scheduled.join("; "))))
+    }
+
+    /// Returns the lag of a replicating replica. A CloudWatch error leaves the lag unknown and does not affect the
+    /// health.
+    async fn read_lag(&self, state: &DatabaseState, deadline: Instant) -> Option<Lag> {
+        let (metric, id) = state.lag_metric.as_ref().filter(|_| state.replication_problem.is_none())?;
+        let now = Instant::now();
+        let result = metric.read(&self.cloudwatch, id, now + deadline.saturating_duration_since(now) / 2).await;
+        let failed_before = self.lag_read_failing.swap(result.is_err(), Ordering::Relaxed);
+        result.unwrap_or_else(|fault| {
+            if let Some(cause) = Observation::from(fault).cause().filter(|_| !failed_before) {
+                tracing::warn!("the replication lag of {} is unknown: {}", state.label, cause.detail);
+            }
+            None
+        })
+    }
+
+    async fn check(&self, started: Instant) -> Result<Observation, ProbeError> {
+        let deadline = self.account.deadline();
+        let state = self.fetch_state(deadline).await?;
+        let degraded = self.evaluate_health(&state, deadline).await?;
+        let latency = started.elapsed();
+        let facts = Facts { lag: self.read_lag(&state, deadline).await, ..state.facts };
+        Ok(Observation::Up { latency, facts: (facts != Facts::default()).then(|| Box::new(facts)), degraded })
+    }
+
+    async fn evaluate_health(&self, state: &DatabaseState, deadline: Instant) -> Result<Option<Cause>, ProbeError> {
+        let message = format!("RDS says that {} is {}", state.label, one_line(&state.status));
+        let changing = match availability(&state.status) {
+            Availability::Unavailable => return Err(ProbeError::target(CauseKind::Unhealthy, message)),
+            Availability::Undocumented => {
+                let message = format!("{message}, which does not tell whether it serves");
+                return Err(ProbeError::local(CauseKind::Protocol, message));
+            }
+            _ if state.has_no_instances => {
+                return Err(ProbeError::target(CauseKind::Unhealthy, format!("{message}, and has no instance")));
+            }
+            Availability::Changing => Some(Cause::new(CauseKind::Unhealthy, message)),
+            Availability::Serving => {
+                state.replication_problem.as_ref().map(|message| Cause::new(CauseKind::Unhealthy, one_line(message)))
+            }
+        };
+        if changing.is_some() || !self.pending_maintenance {
+            return Ok(changing);
+        }
+        self.scheduled_maintenance(&state.arn, deadline).await
+    }
+}
+
+/// Describes a maintenance action and its date, or returns `None` if it is not scheduled yet.
+fn describe_scheduled(action: &PendingMaintenanceAction) -> Option<String> {
+    let date = action
+        .current_apply_date()
+        .or_else(|| action.auto_applied_after_date())
+        .or_else(|| action.forced_apply_date())
+        .and_then(|date| jiff::Timestamp::from_second(date.secs()).ok())?;
+    Some(format!("{} on {date}", one_line(action.action().unwrap_or("maintenance"))))
+}
+
+impl Probe for Rds {
+    async fn attempt(&self) -> Observation {
+        self.check(Instant::now()).await.unwrap_or_else(Observation::from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unrecognised_status_is_undocumented() {
+        assert_eq!(availability("available"), Availability::Serving);
+        assert_eq!(availability("modifying"), Availability::Changing);
+        assert_eq!(availability("storage-full"), Availability::Unavailable);
+        for status in ["", "incompatible-option-group", "thinking"] {
+            assert_eq!(availability(status), Availability::Undocumented, "{status}");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Parameters of the RDS probe.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::settings::common::check_identifier;
+use crate::Requirements;
+use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::{validate_aws_region, validate_exactly_one};
+use crate::sdk::config::values::arn::Arn;
+use crate::sdk::config::values::server_name::ServerName;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext};
+use crate::sdk::traits::AnyProbe;
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{CauseKind, HumanDuration};
+
+/// Checks the status that RDS reports for a DB instance or a DB cluster.
+///
+/// Up: `available`, and statuses in which the database works normally, such as `backing-up` or
+/// `storage-optimization`. Degraded: `modifying`, `upgrading` and similar. Down: `failed`, `stopped`, `rebooting`,
+/// `storage-full`, `inaccessible-encryption-credentials` and similar, and a cluster without instances. Unknown: a
+/// status for which AWS does not document whether the database works.
+///
+/// This probe does not connect to the database, and RDS may report `available` for one that does not answer. Add a
+/// `postgres` or `tcp` probe.
+///
+/// For a read replica or a secondary cluster of a global database, it also reads the lag from CloudWatch, so that it
+/// can be the `standby` in a scenario's `replication`. That needs `cloudwatch:GetMetricData`. A replica that does not
+/// replicate is degraded.
+///
+/// AWS limits the request rate: use an `interval` of at least 10 s and a `timeout` of 5 s. The probe needs the
+/// permission `rds:DescribeDBInstances` (for `instance`) or `rds:DescribeDBClusters` (for `cluster`), and with
+/// `pending_maintenance` also `rds:DescribePendingMaintenanceActions`.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/accessing-monitoring.html>
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RdsProbe {
+    /// AWS region of the instance or cluster.
+    pub region: String,
+    /// Identifier of the DB instance. Default: none. Alternative to `cluster`.
+    #[serde(default)]
+    pub instance: Option<ServerName>,
+    /// Identifier of the DB cluster. Default: none. Alternative to `instance`.
+    #[serde(default)]
+    pub cluster: Option<String>,
+    /// Report the database as degraded if maintenance is scheduled (cause `maintenance_pending`). Default: false.
+    /// This takes a second API call in each check.
+    #[serde(default)]
+    pub pending_maintenance: bool,
+}
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::Unhealthy, "the status means that the database does not work, or the cluster has no instances"),
+    degraded(CauseKind::Unhealthy, "the database works but may be interrupted, or a replica does not replicate"),
+    unknown(CauseKind::Protocol, "the status does not show whether the database works"),
+    degraded(CauseKind::MaintenancePending, "with `pending_maintenance`: maintenance is scheduled"),
+    down(CauseKind::NotFound, "the instance or cluster does not exist"),
+];
+
+impl RdsProbe {
+    fn instance_arns(&self) -> Vec<Arn> {
+        // A name that is derived from an address can change, so allow any instance.
+        let instance = self.instance.as_ref().map(|name| name.as_literal().unwrap_or("*"));
+        instance.map(|name| Arn::new("rds", &self.region, "db:", name)).into_iter().collect()
+    }
+
+    fn cluster_arns(&self) -> Vec<Arn> {
+        self.cluster.iter().map(|name| Arn::new("rds", &self.region, "cluster:", name)).collect()
+    }
+
+    fn maintenance_arns(&self) -> Vec<Arn> {
+        if self.pending_maintenance { [self.instance_arns(), self.cluster_arns()].concat() } else { Vec::new() }
+    }
+}
+
+impl RequiredPermissions for RdsProbe {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances"], Self::instance_arns),
+        Requirement::aws(&["rds:DescribeDBClusters"], Self::cluster_arns),
+        Requirement::aws(&["rds:DescribePendingMaintenanceActions"], Self::maintenance_arns),
+        Requirement::aws_everywhere(&["cloudwatch:GetMetricData"]).optional("for the lag of a replica"),
+    ];
+}
+
+impl ProbeParameters for RdsProbe {
+    const ABOUT: &'static str = "Checks the status that Amazon RDS reports for a database.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+    const CLOUD: Option<(&'static str, u32)> = Some(("rds", 10));
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_exactly_one(report, at, &[("instance", self.instance.is_some()), ("cluster", self.cluster.is_some())]);
+        if let Some(instance) = &self.instance {
+            instance.validate(&at.key("instance"), report);
+        }
+        let literal = self.instance.as_ref().and_then(ServerName::as_literal);
+        for (key, text) in [("instance", literal), ("cluster", self.cluster.as_deref())] {
+            if let Some(text) = text {
+                check_identifier(report, &at.key(key), text);
+            }
+        }
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(super::probe::Rds::new(self, context)?))
+    }
+}

@@ -1,0 +1,95 @@
+//! The parameters of `rds.fence`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::common::{check_identifier, instance_arn, tag_keys_condition};
+use crate::Parameters;
+use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::validate_aws_region;
+use crate::sdk::config::values::arn::Arn;
+use kernel::model::{EffectKind, HumanDuration, Touch};
+
+/// The tag that records the fence's stage and the former security groups.
+pub(crate) const FENCE_TAG: &str = "failoverd:fence";
+
+/// `rds.fence` cuts a DB instance off from its clients. It replaces the security groups by one without inbound rules,
+/// and then reboots the instance, because open connections outlast a change of security groups. Done when the reboot
+/// is over. It works for every engine, without a login, and while the instance has replicas.
+///
+/// Create the security group in advance, in the VPC of the instance. A group with an inbound rule is refused. So are a
+/// replica and a member of a cluster. The tag `failoverd:fence` stores the former groups, and an undo restores them.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_ModifyDBInstance.html>
+/// <https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/security-group-connection-tracking.html>
+///
+/// Not guaranteed: that RDS answers in a region that is failing. Writes without a client, such as scheduled jobs of the
+/// database, continue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RdsFence {
+    /// Region of the instance.
+    pub region: String,
+    /// DB instance identifier of the old primary.
+    pub instance: String,
+    /// ID of a VPC security group without inbound rules.
+    pub security_group: String,
+}
+
+impl RdsFence {
+    fn arns(&self) -> Vec<Arn> {
+        vec![instance_arn(&self.region, &self.instance)]
+    }
+}
+
+impl RequiredPermissions for RdsFence {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["rds:DescribeDBInstances", "rds:ModifyDBInstance", "rds:RebootDBInstance"], Self::arns),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |_| {
+            tag_keys_condition([crate::aws::rds::api::EPOCH_TAG, FENCE_TAG])
+        }),
+        Requirement::aws_everywhere(&["ec2:DescribeSecurityGroups"]),
+    ];
+}
+
+impl Parameters for RdsFence {
+    fn effect(&self) -> EffectKind {
+        EffectKind::Fence
+    }
+
+    /// The action waits for the security group between its two changes.
+    fn works(&self) -> bool {
+        true
+    }
+
+    fn region(&self) -> Option<String> {
+        Some(self.region.clone())
+    }
+
+    fn target(&self) -> String {
+        format!("RDS instance {} in {}, cut off by {}", self.instance, self.region, self.security_group)
+    }
+
+    fn touches(&self) -> Vec<Touch> {
+        self.arns().iter().map(Arn::touch).collect()
+    }
+
+    fn estimate(&self) -> HumanDuration {
+        HumanDuration::secs(120)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        check_identifier(report, &at.key("instance"), &self.instance);
+        if !self.security_group.starts_with("sg-") {
+            let problem = format!("{:?} is not the ID of a security group", self.security_group);
+            report.error(
+                "bad_security_group",
+                &at.key("security_group"),
+                problem,
+                "write it like `sg-0123456789abcdef0`",
+            );
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! Parameters, permissions and validation of the `rds.*` actions.
+
+pub(super) mod cluster;
+pub(super) mod cluster_failover;
+pub(super) mod common;
+pub(super) mod fence;
+pub(super) mod instance;
+pub(super) mod restore;
+pub(super) mod scale;

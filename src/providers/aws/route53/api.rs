@@ -1,0 +1,253 @@
+//! Requests to one hosted zone. An account may make five per second, so steps that wait for the rate limit share their
+//! calls: one listing, one change batch, one sync status request.
+//! <https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/DNSLimitations.html#limits-api-requests>
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use aws_sdk_route53::Client;
+use aws_sdk_route53::types::{Change, ChangeAction, ChangeBatch, ChangeStatus, ResourceRecordSet};
+
+use super::batch_queue::{BatchQueue, Group};
+use super::records::{bare_zone_id, is_in_domain, normalize_name};
+use crate::aws::client as aws;
+use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
+use crate::sdk::traits::{ActionContext, Denied};
+
+/// Page sizes of a listing for one step and of a shared listing. The latter is the maximum that Route 53 returns.
+const PAGE_SIZE: i32 = 100;
+const SHARED_PAGE_SIZE: i32 = 300;
+/// Maximum number of values in one change batch, and of characters in those values.
+const MAX_BATCH_VALUES: usize = 1000;
+const MAX_BATCH_CHARS: usize = 32_000;
+
+/// The record sets listed starting at a name.
+#[derive(Clone)]
+pub(super) struct Listing {
+    pub sets: Vec<ResourceRecordSet>,
+    /// True if the listing includes all record sets of the name and its subdomains.
+    pub is_complete: bool,
+}
+
+struct ListRequest {
+    name: String,
+    /// True once a shared listing has not reached the name. The next listing that this request leads starts at the
+    /// name.
+    was_missed: bool,
+}
+
+struct ChangeRequest {
+    changes: Vec<Change>,
+    context: ActionContext,
+    /// Maximum number of steps in this request's batch.
+    group_limit: usize,
+}
+
+enum ChangeResponse {
+    /// The change ID, or the failure.
+    Sent(Result<String, Failure>),
+    Denied(Denied),
+    /// A shared batch was rejected as a whole, possibly because of another step.
+    Retry {
+        group_limit: usize,
+    },
+}
+
+#[derive(Default)]
+struct Queues {
+    /// A response is `None` if the listing did not reach the name.
+    listings: BatchQueue<ListRequest, Option<Result<Listing, Failure>>>,
+    changes: BatchQueue<ChangeRequest, ChangeResponse>,
+    statuses: BatchQueue<String, Result<bool, Failure>>,
+}
+
+/// The queues by hosted zone. They are stored with the clients of one identity, so that a batch never mixes roles.
+#[derive(Clone, Default)]
+struct ZoneQueues(Arc<Mutex<HashMap<String, Arc<Queues>>>>);
+
+/// A handle to a hosted zone, for calls that must finish by `deadline`.
+pub(super) struct HostedZone<'a> {
+    id: &'a str,
+    clients: &'a Clients,
+    client: Client,
+    queues: Arc<Queues>,
+    deadline: Instant,
+}
+
+impl<'a> HostedZone<'a> {
+    pub(super) async fn open(
+        clients: &'a Clients,
+        region: &str,
+        id: &'a str,
+        deadline: Instant,
+    ) -> Result<Self, Failure> {
+        let region = clients.aws(region, deadline).await?;
+        let ZoneQueues(zones) = region.api(|_| ZoneQueues::default());
+        let queues = Arc::clone(zones.lock().unwrap_or_else(PoisonError::into_inner).entry(id.to_owned()).or_default());
+        Ok(Self { id, clients, client: region.api(Client::new), queues, deadline })
+    }
+
+    async fn wait_for_slot(&self) -> Result<(), Failure> {
+        self.clients.pace(Api::Route53, self.deadline).await
+    }
+
+    /// Lists the record sets starting at `name`.
+    pub(super) async fn list(&self, name: &str) -> Result<Listing, Failure> {
+        let mut was_missed = false;
+        // This terminates: each round takes a rate limit slot or serves another step, and waiting for a slot fails
+        // after the deadline.
+        loop {
+            let request = ListRequest { name: name.to_owned(), was_missed };
+            let call = |group| self.list_for_group(group);
+            match self.queues.listings.submit(request, self.wait_for_slot(), |_| true, call, self.deadline).await? {
+                Some(listing) => return listing,
+                None => was_missed = true,
+            }
+        }
+    }
+
+    async fn list_for_group(&self, group: Group<ListRequest, Option<Result<Listing, Failure>>>) {
+        let requests = group.iter().map(|(request, _)| request);
+        // Route 53 sorts names by their reversed labels.
+        let lowest = requests
+            .clone()
+            .min_by_key(|request| request.name.rsplit('.').flat_map(|label| [label, "."]).collect::<String>());
+        let first = requests.take(1).find(|leader| leader.was_missed).or(lowest);
+        let Some(start) = first.map(|request| request.name.clone()) else { return };
+        let size = if group.len() == 1 { PAGE_SIZE } else { SHARED_PAGE_SIZE };
+        let request =
+            self.client.list_resource_record_sets().hosted_zone_id(self.id).start_record_name(&start).max_items(size);
+        let page = aws::call("route53 ListResourceRecordSets", self.deadline, request.send()).await;
+        for (ListRequest { name, .. }, reply) in group {
+            let _ = reply.send(match &page {
+                Ok(page) => listing_for(page.resource_record_sets(), page.is_truncated(), &start, &name).map(Ok),
+                Err(failure) => Some(Err(failure.clone())),
+            });
+        }
+    }
+
+    /// Sends the changes atomically, and returns the ID of their batch.
+    pub(super) async fn change(
+        &self,
+        context: &ActionContext,
+        changes: Vec<Change>,
+    ) -> Result<Result<String, Failure>, Denied> {
+        let mut group_limit = usize::MAX;
+        loop {
+            let request = ChangeRequest { changes: changes.clone(), context: context.clone(), group_limit };
+            let mut batch = BatchSize::new(group_limit);
+            let (admit, call) = (|request: &ChangeRequest| batch.admit(request), |group| self.send_batch(group));
+            match self.queues.changes.submit(request, self.wait_for_slot(), admit, call, self.deadline).await {
+                Ok(ChangeResponse::Sent(result)) => return Ok(result),
+                Ok(ChangeResponse::Denied(denied)) => return Err(denied),
+                Ok(ChangeResponse::Retry { group_limit: smaller }) => group_limit = smaller,
+                Err(failure) => return Ok(Err(failure)),
+            }
+        }
+    }
+
+    async fn send_batch(&self, group: Group<ChangeRequest, ChangeResponse>) {
+        let (mut changes, mut replies, mut comment) = (Vec::new(), Vec::new(), String::new());
+        for (request, reply) in group {
+            if let Err(denied) = request.context.permit() {
+                let _ = reply.send(ChangeResponse::Denied(denied));
+                continue;
+            }
+            changes.extend(request.changes);
+            replies.push(reply);
+            comment = match replies.len() {
+                1 => format!("failoverd epoch {}", request.context.epoch),
+                steps => format!("failoverd, {steps} steps"),
+            };
+        }
+        if replies.is_empty() {
+            return;
+        }
+        let batch = ChangeBatch::builder().comment(comment).set_changes(Some(changes)).build().ok();
+        let request = self.client.change_resource_record_sets().hosted_zone_id(self.id).set_change_batch(batch);
+        let result = aws::call("route53 ChangeResourceRecordSets", self.deadline, request.send()).await;
+        let result =
+            result.map(|response| response.change_info().map_or("unknown", |info| bare_zone_id(info.id())).to_owned());
+        let group_limit = match result.as_ref().map_err(|failure| failure.kind) {
+            _ if replies.len() == 1 => None,
+            // An IAM policy with one statement per name does not allow a batch of several names.
+            Err(FailureKind::Denied) => Some(1),
+            // Bisection finds the offending step in few calls.
+            Err(FailureKind::Refused | FailureKind::Missing) => Some(replies.len() / 2),
+            Ok(_) | Err(FailureKind::Again | FailureKind::Unknown) => None,
+        };
+        for reply in replies {
+            let _ = reply.send(match group_limit {
+                Some(group_limit) => ChangeResponse::Retry { group_limit },
+                None => ChangeResponse::Sent(result.clone()),
+            });
+        }
+    }
+
+    /// True if a change has reached all name servers.
+    pub(super) async fn is_in_sync(&self, change: &str) -> Result<bool, Failure> {
+        let call = |group: Group<String, Result<bool, Failure>>| async move {
+            let response =
+                aws::call("route53 GetChange", self.deadline, self.client.get_change().id(change).send()).await;
+            let in_sync = response
+                .map(|response| response.change_info().is_some_and(|info| info.status() == &ChangeStatus::Insync));
+            for (_, reply) in group {
+                let _ = reply.send(in_sync.clone());
+            }
+        };
+        self.queues
+            .statuses
+            .submit(change.to_owned(), self.wait_for_slot(), |other| other == change, call, self.deadline)
+            .await?
+    }
+}
+
+/// Extracts the listing for `name` from a page that starts at `start`. Only `start` itself can be proven absent, so
+/// that nothing depends on assumptions about the sort order.
+fn listing_for(page: &[ResourceRecordSet], is_truncated: bool, start: &str, name: &str) -> Option<Listing> {
+    let is_complete =
+        !is_truncated || page.last().is_some_and(|last| !is_in_domain(&normalize_name(last.name()), name));
+    if name == start {
+        return Some(Listing { sets: page.to_vec(), is_complete });
+    }
+    let first = page.iter().position(|set| normalize_name(set.name()) == name).filter(|_| is_complete)?;
+    let sets = page[first..].iter().filter(|set| is_in_domain(&normalize_name(set.name()), name)).cloned().collect();
+    Some(Listing { sets, is_complete })
+}
+
+/// The size and names of the batch being assembled.
+#[derive(Default)]
+struct BatchSize {
+    group_limit: usize,
+    steps: usize,
+    values: usize,
+    chars: usize,
+    names: BTreeSet<String>,
+}
+
+impl BatchSize {
+    fn new(group_limit: usize) -> Self {
+        Self { group_limit, ..Self::default() }
+    }
+
+    /// Adds a step if it fits, and if no other step of the batch changes one of its names.
+    fn admit(&mut self, request: &ChangeRequest) -> bool {
+        let (mut values, mut chars, mut names) = (self.values, self.chars, BTreeSet::new());
+        for change in &request.changes {
+            let Some(set) = change.resource_record_set() else { continue };
+            // Route 53 counts an UPSERT twice.
+            let multiplier = if *change.action() == ChangeAction::Upsert { 2 } else { 1 };
+            values += multiplier * set.resource_records().len().max(1);
+            chars += multiplier * set.resource_records().iter().map(|record| record.value().len()).sum::<usize>();
+            names.insert(normalize_name(set.name()));
+        }
+        let has_room = self.steps < self.group_limit && values <= MAX_BATCH_VALUES && chars <= MAX_BATCH_CHARS;
+        if self.steps > 0 && !(has_room && request.group_limit == self.group_limit && self.names.is_disjoint(&names)) {
+            return false;
+        }
+        (self.steps, self.values, self.chars) = (self.steps + 1, values, chars);
+        self.names.append(&mut names);
+        true
+    }
+}

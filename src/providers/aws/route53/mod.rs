@@ -1,0 +1,43 @@
+//! Amazon Route 53.
+
+mod api;
+mod batch_queue;
+mod record_action;
+pub(crate) mod records;
+pub mod settings;
+mod shift;
+mod shift_settings;
+mod target_zones;
+mod upsert_alias;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::{ROUTE53_REGION, Route53UpsertAlias};
+pub use shift_settings::Route53Shift;
+
+actions! {
+    /// Amazon Route 53.
+    Route53Action {
+        /// Points a DNS record to another target.
+        UpsertAlias(Route53UpsertAlias) = "route53.upsert_alias",
+        /// Moves traffic between weighted records, or swaps failover records.
+        Shift(Route53Shift) = "route53.shift",
+    }
+}
+
+/// Builds a `route53.*` action.
+///
+/// # Errors
+/// Fails if the parameters are inconsistent.
+pub fn build(action: Route53Action, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    Ok(Box::new(match action {
+        Route53Action::UpsertAlias(params) => {
+            record_action::RecordAction::new(&params.scope(), upsert_alias::Upsert::new(&params)?, clients)
+        }
+        Route53Action::Shift(params) => record_action::RecordAction::new(&params.scope(), params.clone(), clients),
+    }))
+}

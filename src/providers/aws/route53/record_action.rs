@@ -1,0 +1,359 @@
+//! The action shared by all Route 53 steps: reads the records of one name, writes them in one batch with the epoch, and
+//! waits for the change.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_route53::types::{Change, ChangeAction, ResourceRecordSet, RrType};
+use serde_json::Value;
+
+use super::api::{HostedZone, Listing};
+use super::records::{Sentinel, build_change, is_in_domain, normalize_name, sentinel_value, swap_sentinel};
+use super::settings::RecordScope;
+use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, fenced_message};
+use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::readiness::{check_targets, finding_from_failure};
+use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+
+/// The changes of one batch.
+pub(super) type Changes = Vec<(ChangeAction, ResourceRecordSet)>;
+
+/// The desired state of the records of a name.
+pub(super) trait DesiredRecords: Send + Sync + 'static {
+    /// Identifies the affected records for operators, such as `A`.
+    fn label(&self) -> String;
+
+    /// Compares the existing records with the desired state, or explains why it cannot be reached.
+    fn compare(&self, existing: &[ResourceRecordSet]) -> Result<RecordDiff, String>;
+
+    /// Returns the changes that undo the step, or the reason why it must not be undone.
+    fn undo_changes(&self, existing: &[ResourceRecordSet], before: &Value) -> Result<Changes, String>;
+}
+
+/// The difference between the existing and the desired records.
+#[derive(Default)]
+pub(super) struct RecordDiff {
+    pub is_met: bool,
+    /// True if one of the records does not exist yet.
+    pub is_new: bool,
+    /// Descriptions of the current and the desired state, for operators.
+    pub current: String,
+    pub desired: String,
+    /// The record of the other IP version, if the step leaves it unchanged.
+    pub other_family: Option<String>,
+    pub before: Value,
+    pub changes: Changes,
+    /// The targets that would receive traffic.
+    pub targets: Vec<String>,
+}
+
+impl RecordDiff {
+    /// Describes the current state, including an unchanged record of the other IP version, which may still point to the
+    /// failed region.
+    fn describe(&self, suffix: &str) -> String {
+        let other_family = self
+            .other_family
+            .as_ref()
+            .map(|other_family| format!("; this step leaves {other_family} as it is (`dual_stack = true` moves both)"));
+        format!("{}{suffix}{}", self.current, other_family.unwrap_or_default())
+    }
+}
+
+/// Changes the records of a name, unless a newer epoch has changed them.
+///
+/// The record and a TXT record that holds the epoch are changed in one atomic batch. The batch deletes the TXT record
+/// exactly as it was read, so nothing changes after a concurrent write. A record that already has the target, but an
+/// older epoch marker or none, is written again: the marker prevents an older run that stalled between its permit and
+/// its call from moving the record.
+/// <https://docs.aws.amazon.com/Route53/latest/APIReference/API_ChangeResourceRecordSets.html>
+///
+/// `verify` waits for `INSYNC` as long as this process knows the change ID. After a crash it relies on the record as
+/// the API lists it, and Route 53 usually takes up to 60 more seconds to reach all of its servers.
+///
+/// With accelerated recovery, a change that was pending when the control plane moved is lost, and must be sent again.
+/// <https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/accelerated-recovery.html>
+pub(super) struct RecordAction {
+    zone: String,
+    region: String,
+    name: String,
+    desired: Box<dyn DesiredRecords>,
+    /// The sentinel's name, or `None` if it is disabled.
+    sentinel: Option<String>,
+    clients: Arc<Clients>,
+}
+
+/// The current records of the name, with its sentinel.
+struct ZoneState {
+    sets: Vec<ResourceRecordSet>,
+    diff: RecordDiff,
+    sentinel: Option<Sentinel>,
+}
+
+impl RecordAction {
+    pub(super) fn new(scope: &RecordScope<'_>, desired: impl DesiredRecords, clients: Arc<Clients>) -> Self {
+        let name = normalize_name(scope.name);
+        let sentinel = match scope.sentinel.as_deref() {
+            None => Some(format!("_failoverd.{name}")),
+            Some("") => None,
+            Some(name) => Some(normalize_name(name)),
+        };
+        Self {
+            zone: scope.zone_id().to_owned(),
+            region: scope.api_region(),
+            name,
+            desired: Box::new(desired),
+            sentinel,
+            clients,
+        }
+    }
+
+    /// Returns the cache key for the ID of the last change.
+    fn change_key(&self) -> String {
+        format!("route53 {} {} {}", self.zone, self.name, self.desired.label())
+    }
+
+    async fn open_zone(&self, deadline: Instant) -> Result<HostedZone<'_>, Failure> {
+        HostedZone::open(&self.clients, &self.region, &self.zone, deadline).await
+    }
+
+    async fn fetch_state(&self, deadline: Instant) -> Result<ZoneState, Failure> {
+        let with_name = |sets: &[ResourceRecordSet], name: &str| -> Vec<ResourceRecordSet> {
+            sets.iter().filter(|set| normalize_name(set.name()) == name).cloned().collect()
+        };
+        let with_type =
+            |sets: &[ResourceRecordSet], record: &RrType| sets.iter().find(|set| set.r#type() == record).cloned();
+        // Names are sorted by their rightmost labels first, so the sentinel is listed with the record. That saves one
+        // of the five calls per second that an account may make.
+        let api = self.open_zone(deadline).await?;
+        let Listing { sets: listed, is_complete: is_whole } = api.list(&self.name).await?;
+        let existing = with_name(&listed, &self.name);
+        let sentinel_sets = match &self.sentinel {
+            None => Vec::new(),
+            Some(name) => match with_name(&listed, name) {
+                matching if !matching.is_empty() || (is_whole && is_in_domain(name, &self.name)) => matching,
+                _ => with_name(&api.list(name).await?.sets, name),
+            },
+        };
+        if !is_whole && existing.len() == listed.len() {
+            return Err(Failure::refused(format!(
+                "{} has 100 or more records, which is more than a step changes",
+                self.name
+            )));
+        }
+        let diff = self.desired.compare(&existing).map_err(Failure::refused)?;
+        let sentinel = with_type(&sentinel_sets, &RrType::Txt)
+            .map(|set| Sentinel::parse(&set))
+            .transpose()
+            .map_err(Failure::refused)?;
+        Ok(ZoneState { sets: existing, diff, sentinel })
+    }
+
+    /// Reads the records, and fails if they were written under a higher epoch than this run's.
+    async fn fetch_unless_fenced(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<ZoneState, FencedReadError> {
+        let zone = self.fetch_state(deadline).await?;
+        let newer = zone.sentinel.as_ref().filter(|sentinel| sentinel.epoch > context.epoch.0);
+        match newer {
+            // A dry run has no epoch of its own yet.
+            Some(newer) if context.run.is_some() => {
+                Err(FencedReadError::Overtaken(fenced_message(&self.name, newer.epoch, context.epoch.0)))
+            }
+            _ => Ok(zone),
+        }
+    }
+
+    /// True if the sentinel already excludes older epochs. Always true in a dry run, or if the sentinel is disabled.
+    fn is_epoch_marked(&self, context: &ActionContext, zone: &ZoneState) -> bool {
+        let is_current = zone.sentinel.as_ref().is_some_and(|sentinel| sentinel.epoch >= context.epoch.0);
+        is_current || self.sentinel.is_none() || context.run.is_none()
+    }
+
+    /// Changes the record and the sentinel in one batch.
+    async fn send_change(
+        &self,
+        context: &ActionContext,
+        zone: &ZoneState,
+        (changes, description): (&Changes, &str),
+        deadline: Instant,
+    ) -> Result<Applied, Denied> {
+        let api = match self.open_zone(deadline).await {
+            Ok(api) => api,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let changes = match self.with_sentinel(context, zone, changes) {
+            Ok(changes) => changes,
+            Err(error) => return Ok(Failure::refused(format!("route53: {error}")).into_not_sent()),
+        };
+        self.clients.forget_change(&self.change_key());
+        Ok(match api.change(context, changes).await? {
+            Ok(id) => {
+                self.clients.remember_change(&self.change_key(), &id);
+                Applied::Accepted { evidence: format!("Route 53 took {description} as change {id}") }
+            }
+            Err(failure) if self.is_conflict(&failure, zone, deadline).await => {
+                Failure { kind: FailureKind::Again, ..failure }.into_applied()
+            }
+            Err(failure) => failure.into_applied(),
+        })
+    }
+
+    /// True if a batch was rejected because the records have changed since they were `read`. Route 53 uses the same
+    /// code for a batch that it will never accept, such as an alias to a target that does not exist.
+    async fn is_conflict(&self, failure: &Failure, read: &ZoneState, deadline: Instant) -> bool {
+        if failure.code.as_deref() != Some("InvalidChangeBatch") {
+            return false;
+        }
+        let conflicts = ["Tried to delete resource record set", "Tried to create resource record set"];
+        conflicts.iter().any(|phrase| failure.reason.contains(phrase))
+            || !self
+                .fetch_state(deadline)
+                .await
+                .is_ok_and(|current| current.sets == read.sets && current.sentinel == read.sentinel)
+    }
+
+    fn with_sentinel(
+        &self,
+        context: &ActionContext,
+        zone: &ZoneState,
+        desired: &Changes,
+    ) -> Result<Vec<Change>, aws_sdk_route53::error::BuildError> {
+        let mut changes = match &self.sentinel {
+            Some(name) => {
+                swap_sentinel(name, zone.sentinel.as_ref(), &sentinel_value(context.epoch, context.run.as_ref()))?
+            }
+            None => Vec::new(),
+        };
+        for (action, set) in desired {
+            changes.push(build_change(action.clone(), set.clone())?);
+        }
+        Ok(changes)
+    }
+
+    /// Checks whether the last change has reached all servers. Returns `None` if this process or Route 53 does not know
+    /// its ID.
+    async fn sync_status(&self, deadline: Instant) -> Option<Result<bool, Failure>> {
+        let id = self.clients.last_change(&self.change_key())?;
+        match async { self.open_zone(deadline).await?.is_in_sync(&id).await }.await {
+            Err(failure) if failure.code.as_deref() == Some("NoSuchChange") => {
+                self.clients.forget_change(&self.change_key());
+                None
+            }
+            result => Some(result),
+        }
+    }
+}
+
+impl Action for RecordAction {
+    async fn warm(&self) {
+        if let Ok(region) = self.clients.aws(&self.region, Instant::now() + READ_TIMEOUT).await {
+            region.api(aws_sdk_route53::Client::new);
+        }
+    }
+
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let record = format!("record {} {}", self.name, self.desired.label());
+        let diff = match self.fetch_state(call_deadline(&context.context, READ_TIMEOUT)).await {
+            Ok(zone) => zone.diff,
+            Err(failure) if failure.kind == FailureKind::Missing => {
+                return vec![Finding::not_ready(format!("zone {}", self.zone), Aspect::Exists, failure.reason)];
+            }
+            Err(failure) => return vec![finding_from_failure(&record, failure)],
+        };
+        let finding = Finding::ready(&record, Aspect::Exists).with("zone", &self.zone).with("leads to", &diff.current);
+        let mut findings = vec![match diff.other_family {
+            // The record to be moved must exist. A new name is most likely a typo.
+            _ if diff.is_new => {
+                Finding::not_ready(record, Aspect::Exists, format!("there is no such record in the zone {}", self.zone))
+            }
+            Some(other_family) => finding.with("left as it is", other_family),
+            None => finding,
+        }];
+        findings.extend(check_targets(&diff.targets, &self.name, context).await);
+        findings
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let zone = match self.fetch_unless_fenced(context, deadline).await {
+            Ok(zone) => zone,
+            Err(halt) => return halt.into_observed(),
+        };
+        let (diff, before) = (&zone.diff, zone.diff.before.clone());
+        if !diff.is_met {
+            return Observed::NotDone { evidence: diff.describe(""), before };
+        }
+        if !self.is_epoch_marked(context, &zone) {
+            return Observed::NotDone {
+                evidence: format!("{} already; the mark of epoch {} is to be set", diff.current, context.epoch),
+                before,
+            };
+        }
+        match self.sync_status(deadline).await {
+            Some(Ok(false)) => Observed::InProgress { evidence: format!("{}; the change is pending", diff.current) },
+            Some(Err(failure)) => failure.into_observed(),
+            Some(Ok(true)) | None => Observed::Done { evidence: diff.describe("") },
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let zone = match self.fetch_unless_fenced(context, deadline).await {
+            Ok(zone) => zone,
+            Err(halt) => return Ok(halt.into_not_sent()),
+        };
+        self.send_change(context, &zone, (&zone.diff.changes, &zone.diff.desired), deadline).await
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        // Check the sync status first and on its own, because an account may make only five calls per second. The
+        // records are read only once the change has reached all servers.
+        let in_sync = match self.sync_status(deadline).await {
+            Some(Ok(false)) => return Verified::NotYet { evidence: format!("{}; the change is pending", self.name) },
+            Some(Err(failure)) => return failure.into_verified(),
+            Some(Ok(true)) => true,
+            None => false,
+        };
+        let zone = match self.fetch_unless_fenced(context, deadline).await {
+            Ok(zone) => zone,
+            Err(halt) => return halt.into_verified(),
+        };
+        if !zone.diff.is_met {
+            let evidence = format!("{} does not lead there", self.name);
+            return if in_sync {
+                Verified::NotYet { evidence }
+            } else {
+                Verified::Lost { reason: format!("{evidence}, and Route 53 knows no change that is pending") }
+            };
+        }
+        let unconfirmed = ", as the API lists it; the change's id is not known, so that INSYNC was not asked";
+        Verified::yes(zone.diff.describe(if in_sync { "; INSYNC" } else { unconfirmed }))
+    }
+
+    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let zone = match self.fetch_unless_fenced(context, deadline).await {
+            Ok(zone) => zone,
+            Err(halt) => return Ok(halt.into_not_sent()),
+        };
+        match self.desired.undo_changes(&zone.sets, before) {
+            Err(reason) => Ok(Failure::refused(reason).into_not_sent()),
+            Ok(changes) if changes.is_empty() => Ok(Applied::Accepted { evidence: "it stands as before".into() }),
+            Ok(changes) => {
+                self.send_change(context, &zone, (&changes, &format!("the undo of {}", self.name)), deadline).await
+            }
+        }
+    }
+
+    fn is_paced(&self) -> bool {
+        true
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}

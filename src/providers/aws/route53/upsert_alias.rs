@@ -1,0 +1,166 @@
+//! `route53.upsert_alias`.
+
+use aws_sdk_route53::types::{ChangeAction, ResourceRecordSet};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::Route53UpsertAlias;
+use super::record_action::{Changes, DesiredRecords, RecordDiff};
+use super::records::{Route, Target};
+use super::target_zones::CLOUDFRONT;
+
+/// The keys under which the journal stores the previous records.
+const BEFORE_KEYS: [&str; 2] = ["record", "aaaa"];
+
+/// Points one record, or an A and an AAAA record, to another target.
+pub(super) struct Upsert {
+    desired: Vec<Route>,
+    set_identifier: Option<String>,
+    has_explicit_ttl: bool,
+}
+
+impl Upsert {
+    /// Fails if a record has no target (S6) or two conflicting ones.
+    pub(super) fn new(params: &Route53UpsertAlias) -> Result<Self, String> {
+        Ok(Self {
+            desired: params.per_record().iter().map(Route::from_params).collect::<Result<_, _>>()?,
+            set_identifier: params.set_identifier.clone(),
+            has_explicit_ttl: params.ttl.is_some(),
+        })
+    }
+
+    /// Returns the existing record set that corresponds to a desired record, and the record that it should become.
+    fn match_existing<'s>(
+        &self,
+        sets: &'s [ResourceRecordSet],
+        desired: &Route,
+    ) -> Result<(Option<&'s ResourceRecordSet>, Route), String> {
+        let Route { name, record, .. } = desired;
+        let has_type = |kind: &&str| sets.iter().any(|set| set.r#type().as_str() == *kind);
+        if record != "CNAME" && has_type(&"CNAME") {
+            return Err(format!("{name} is a CNAME, beside which no other record can stand"));
+        }
+        if let Some(kind) = ["A", "AAAA"].into_iter().find(has_type).filter(|_| record == "CNAME") {
+            let fix = "an alias (`target`) can take its place, or delete it first";
+            return Err(format!("{name} has an {kind} record, beside which no CNAME can stand: {fix}"));
+        }
+        let of_type = || sets.iter().filter(|set| set.r#type().as_str() == record);
+        let identifiers = of_type().filter_map(ResourceRecordSet::set_identifier).collect::<Vec<_>>().join(", ");
+        match (of_type().find(|set| set.set_identifier == self.set_identifier), &self.set_identifier) {
+            (None, Some(id)) => {
+                Err(format!("{name} {record} has no record with the set identifier {id}; it has [{identifiers}]"))
+            }
+            (None, None) if !identifiers.is_empty() => Err(format!(
+                "{name} {record} has a routing policy: write one of [{identifiers}] as `set_identifier`, or use `route53.shift`"
+            )),
+            (Some(set), _) => {
+                let siblings =
+                    of_type().filter(|other| other.weight.is_some() && other.set_identifier != set.set_identifier);
+                let shared_ttl = siblings.filter_map(ResourceRecordSet::ttl).next();
+                Ok((Some(set), self.with_defaults(desired, set, shared_ttl)?))
+            }
+            (None, None) => Ok((None, desired.clone())),
+        }
+    }
+
+    /// Takes the fields that the step omits from the `existing` record. All weighted records of a name and type must
+    /// have the same TTL, `shared_ttl`.
+    /// <https://docs.aws.amazon.com/Route53/latest/APIReference/API_ResourceRecordSet.html>
+    fn with_defaults(
+        &self,
+        desired: &Route,
+        existing: &ResourceRecordSet,
+        shared_ttl: Option<i64>,
+    ) -> Result<Route, String> {
+        let mut route = desired.clone();
+        route.health_check = route.health_check.or_else(|| existing.health_check_id.clone());
+        match &mut route.to {
+            Target::Alias { zone, evaluate_health, .. } => {
+                *evaluate_health |=
+                    zone != CLOUDFRONT && existing.alias_target().is_some_and(|alias| alias.evaluate_target_health());
+            }
+            Target::Values { ttl, .. } if !self.has_explicit_ttl => *ttl = shared_ttl.or(existing.ttl).unwrap_or(*ttl),
+            Target::Values { ttl, .. } => {
+                if let Some(shared) = shared_ttl.filter(|shared| shared != ttl) {
+                    return Err(format!(
+                        "the other weighted records of {} have a TTL of {shared} s, and Route 53 refuses {ttl} s beside them: leave `ttl` out",
+                        desired.name
+                    ));
+                }
+            }
+        }
+        Ok(route)
+    }
+}
+
+/// Returns the change that points a record to the route's target and preserves its routing policy.
+fn upsert_change(
+    current: Option<&ResourceRecordSet>,
+    route: &Route,
+) -> Result<(ChangeAction, ResourceRecordSet), String> {
+    let new = route.to_record_set().map_err(|error| error.to_string())?;
+    let mut set = current.unwrap_or(&new).clone();
+    (set.alias_target, set.ttl, set.resource_records, set.health_check_id) =
+        (new.alias_target, new.ttl, new.resource_records, new.health_check_id);
+    Ok((ChangeAction::Upsert, set))
+}
+
+impl DesiredRecords for Upsert {
+    fn label(&self) -> String {
+        self.desired
+            .iter()
+            .map(|route| route.record.as_str())
+            .chain(self.set_identifier.as_deref())
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
+    fn compare(&self, sets: &[ResourceRecordSet]) -> Result<RecordDiff, String> {
+        let (mut diff, mut descriptions) = (RecordDiff { is_met: true, ..RecordDiff::default() }, Vec::new());
+        for (desired, key) in self.desired.iter().zip(BEFORE_KEYS) {
+            let (set, desired) = self.match_existing(sets, desired)?;
+            let current = set.map(Route::from_record_set);
+            diff.is_met &= current.as_ref().is_some_and(|current| current.is_equivalent(&desired));
+            diff.is_new |= set.is_none();
+            diff.before[key] = json!(current);
+            diff.changes.push(upsert_change(set, &desired)?);
+            diff.targets.extend_from_slice(desired.targets());
+            descriptions.push(current.map_or_else(
+                || format!("there is no {} {}", desired.name, desired.record),
+                |current| current.to_string(),
+            ));
+        }
+        diff.targets.dedup();
+        let is_untouched = |other: &Route| {
+            ["A", "AAAA"].contains(&other.record.as_str())
+                && self.desired.iter().all(|route| route.record != other.record && route.to != other.to)
+        };
+        let others =
+            sets.iter().filter(|set| self.set_identifier.is_none() || set.set_identifier == self.set_identifier);
+        let other_family = others.map(Route::from_record_set).find(is_untouched).map(|other| other.to_string());
+        let desired_text = self.desired.iter().map(Route::to_string).collect::<Vec<_>>().join("; ");
+        Ok(RecordDiff { current: descriptions.join("; "), desired: desired_text, other_family, ..diff })
+    }
+
+    fn undo_changes(&self, sets: &[ResourceRecordSet], before: &Value) -> Result<Changes, String> {
+        let mut changes = Changes::new();
+        for (desired, key) in self.desired.iter().zip(BEFORE_KEYS) {
+            let before = before
+                .get(key)
+                .and_then(|previous| Option::<Route>::deserialize(previous).ok())
+                .ok_or("it is not known what stood before")?;
+            let (set, desired) = self.match_existing(sets, desired)?;
+            match (set.map(|set| (set, Route::from_record_set(set))), before) {
+                (None, None) => {}
+                (Some((_, current)), Some(before)) if current.is_equivalent(&before) => {}
+                (Some((_, current)), _) if !current.is_equivalent(&desired) => {
+                    return Err(format!("somebody else has changed it to {current}; it is left alone"));
+                }
+                (None, Some(_)) => return Err("somebody else has deleted it; it is left alone".into()),
+                (Some(_), Some(before)) => changes.push(upsert_change(set, &before)?),
+                (Some((set, _)), None) => changes.push((ChangeAction::Delete, set.clone())),
+            }
+        }
+        Ok(changes)
+    }
+}

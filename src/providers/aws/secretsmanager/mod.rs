@@ -1,0 +1,29 @@
+//! AWS Secrets Manager.
+
+pub(crate) mod edit;
+mod put;
+pub(crate) mod settings;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::SecretsmanagerPut;
+
+actions! {
+    /// AWS Secrets Manager.
+    SecretsmanagerAction {
+        /// Changes values in a secret.
+        Put(SecretsmanagerPut) = "secretsmanager.put",
+    }
+}
+
+/// Builds a `secretsmanager.*` action.
+pub fn build(
+    SecretsmanagerAction::Put(params): SecretsmanagerAction,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, String> {
+    put::Put::new(params, clients).map(|action| Box::new(action) as _)
+}

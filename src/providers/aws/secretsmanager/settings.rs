@@ -1,0 +1,168 @@
+//! Parameters of `secretsmanager.put`.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Parameters;
+use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::secret_validators;
+use crate::sdk::config::validators::{validate_address, validate_aws_region, validate_not_empty};
+use crate::sdk::config::values::arn::Arn;
+use crate::sdk::config::values::secret::SecretText;
+use kernel::model::{EffectKind, HumanDuration, Touch};
+
+/// `secretsmanager.put` changes values in a secret, by writing a new version of it. Done when the version `AWSCURRENT`
+/// reads back with the new values. If it has them already, nothing is written.
+///
+/// For a secret that is a JSON object, use `set` and `hosts`. For a plain text, use `whole` or `host`. Everything else
+/// in the secret stays as it is. Values are never shown or written to the journal.
+///
+/// The replica of a secret from another region cannot be written. Use the region of the primary secret, or
+/// `promote_replica = true`.
+/// <https://docs.aws.amazon.com/secretsmanager/latest/apireference/API_PutSecretValue.html>
+///
+/// Not guaranteed: that applications read the new version at once, or that replicas in other regions have it. A
+/// rotation can overwrite it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SecretsmanagerPut {
+    /// Region of the secret.
+    pub region: String,
+    /// Name or ARN of the secret.
+    pub secret: String,
+    /// New values by key, for a JSON secret. Use a secret reference for a secret value: `{ file = "…" }`.
+    #[serde(default)]
+    pub set: BTreeMap<String, SecretText>,
+    /// New hosts by key, for a JSON secret whose values are URLs. Add the port if it changes too (`db.example:5433`).
+    /// The rest of the URL stays, including user and password.
+    #[serde(default)]
+    pub hosts: BTreeMap<String, String>,
+    /// New text, for a plain text secret.
+    #[serde(default)]
+    pub whole: Option<SecretText>,
+    /// New host, for a plain text secret that is one URL. Add the port if it changes too.
+    #[serde(default)]
+    pub host: Option<String>,
+    /// Whether to make a replica a standalone secret first (default: false). It then no longer follows its primary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub promote_replica: bool,
+}
+
+impl SecretsmanagerPut {
+    fn arns(&self) -> Vec<Arn> {
+        // AWS appends six random characters to a secret's name.
+        let from_name = || Arn::new("secretsmanager", &self.region, "secret:", &format!("{}-??????", self.secret));
+        vec![Arn::parse(&self.secret).unwrap_or_else(from_name)]
+    }
+}
+
+impl RequiredPermissions for SecretsmanagerPut {
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["secretsmanager:GetSecretValue", "secretsmanager:PutSecretValue"], Self::arns),
+        Requirement::aws(&["secretsmanager:DescribeSecret"], Self::arns).optional("to recognise a replica"),
+        Requirement::aws(
+            &["secretsmanager:DescribeSecret", "secretsmanager:StopReplicationToReplica"],
+            |params: &Self| {
+                if params.promote_replica { params.arns() } else { Vec::new() }
+            },
+        )
+        .conditional("with `promote_replica`"),
+        Requirement::kms_key(
+            &["kms:Decrypt", "kms:GenerateDataKey"],
+            "a secret that has one of its own",
+            "secretsmanager",
+            Parameters::region,
+        ),
+    ];
+}
+
+impl Parameters for SecretsmanagerPut {
+    fn effect(&self) -> EffectKind {
+        EffectKind::Call
+    }
+
+    fn region(&self) -> Option<String> {
+        Some(self.region.clone())
+    }
+
+    fn target(&self) -> String {
+        let keys: Vec<&str> = self.set.keys().chain(self.hosts.keys()).map(String::as_str).collect();
+        match keys.as_slice() {
+            [] => format!("secret {} in {}", self.secret, self.region),
+            keys => format!("secret {} in {}: {}", self.secret, self.region, keys.join(", ")),
+        }
+    }
+
+    fn touches(&self) -> Vec<Touch> {
+        let secret = Arn::new("secretsmanager", &self.region, "secret:", &self.secret);
+        // Drop the six-character suffix that AWS appends, since the name alone identifies the secret.
+        let name = match secret.resource().rsplit_once('-') {
+            Some((name, suffix)) if suffix.len() == 6 && self.secret.starts_with("arn:") => name.to_owned(),
+            _ => secret.resource().to_owned(),
+        };
+        vec![secret.with_resource(name).touch()]
+    }
+
+    fn estimate(&self) -> HumanDuration {
+        HumanDuration::secs(3)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("secret"), &self.secret);
+        if let Err(reason) = self.validate() {
+            report.error("which_value", at, reason, "write `set` and `hosts`, or one of `whole` and `host`");
+        }
+        for (key, value) in &self.set {
+            secret_validators::validate_text(report, &at.key("set").key(key), key, value);
+        }
+        if let Some(whole) = &self.whole {
+            secret_validators::validate_text(report, &at.key("whole"), "", whole);
+        }
+        for (key, host) in &self.hosts {
+            check_host(report, &at.key("hosts").key(key), host);
+        }
+        if let Some(host) = &self.host {
+            check_host(report, &at.key("host"), host);
+        }
+    }
+}
+
+impl SecretsmanagerPut {
+    /// Checks that the parameters specify the new value in exactly one way.
+    ///
+    /// # Errors
+    /// Returns a one-line message.
+    pub fn validate(&self) -> Result<(), String> {
+        let has_keys = !self.set.is_empty() || !self.hosts.is_empty();
+        if let Some(key) = self.set.keys().find(|key| self.hosts.contains_key(*key)) {
+            return Err(format!("`{key}` is in `set` and in `hosts`"));
+        }
+        match (has_keys, self.whole.is_some(), self.host.is_some()) {
+            (true, false, false) | (false, true, false) | (false, false, true) => Ok(()),
+            (false, false, false) => Err("nothing is to be written".into()),
+            _ => Err("a secret is either a JSON object or a plain text".into()),
+        }
+    }
+}
+
+/// Validates a host with an optional port.
+pub(crate) fn check_host(report: &mut Report<'_>, at: &Path, text: &str) {
+    let has_port = text.rsplit_once(':').is_some_and(|(host, port)| {
+        !port.is_empty() && port.chars().all(|c| c.is_ascii_digit()) && (!host.contains(':') || host.ends_with(']'))
+    });
+    if has_port {
+        validate_address(report, at, text);
+    } else if text.is_empty() || text.contains(['/', '@', '?', '#', ' ', ',']) {
+        report.error(
+            "bad_host",
+            at,
+            format!("{text:?} is not a host"),
+            "write it like `db.example` or `db.example:5432`",
+        );
+    }
+}

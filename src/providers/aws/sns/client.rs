@@ -1,0 +1,168 @@
+//! Publishes Amazon SNS messages for both `sns.publish` and the SNS notifier.
+
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use aws_sdk_sns::operation::publish::builders::PublishFluentBuilder;
+
+use crate::sdk::clients::{Api, Clients};
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::validate_aws_region;
+use crate::sdk::config::values::arn::region_from_arn;
+use crate::sdk::failure::Failure;
+
+/// The operation name used in error messages.
+pub const OPERATION: &str = "sns Publish";
+
+/// Maximum size of a message, in bytes of UTF-8.
+const MAX_BODY_BYTES: usize = 256 * 1024;
+
+/// Maximum length of a subject, which "must be less than 100 characters long".
+/// <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
+const MAX_SUBJECT_CHARS: usize = 99;
+
+/// A message.
+#[derive(Clone, Copy, Debug)]
+pub struct Message<'m> {
+    /// The topic's ARN.
+    pub topic: &'m str,
+    /// The subject for email subscriptions.
+    pub subject: Option<&'m str>,
+    /// The message text.
+    pub body: &'m str,
+}
+
+/// Returns the configured region, or else the one in the topic's ARN.
+///
+/// # Errors
+/// Returns a message if neither is available.
+pub fn resolve_region(configured: Option<&str>, topic: &str) -> Result<String, String> {
+    configured
+        .or_else(|| topic_region(topic))
+        .map(str::to_owned)
+        .ok_or_else(|| format!("`{topic}` is not an ARN (arn:aws:sns:REGION:ACCOUNT:TOPIC), and no region is given"))
+}
+
+/// Builds the request for the caller to send.
+///
+/// # Errors
+/// Returns a [`Failure`] that is never `Unknown`, since nothing was sent.
+pub async fn prepare(
+    clients: &Clients,
+    region: &str,
+    message: &Message<'_>,
+    deadline: Instant,
+) -> Result<PublishFluentBuilder, Failure> {
+    let client = clients.aws(region, deadline).await?;
+    clients.pace(Api::Sns, deadline).await?;
+    let subject = message.subject.and_then(sanitize_subject);
+    let request = client
+        .api(aws_sdk_sns::Client::new)
+        .publish()
+        .topic_arn(message.topic)
+        .set_subject(subject)
+        .message(sanitize_body(message.body));
+    if !message.topic.ends_with(".fifo") {
+        return Ok(request);
+    }
+    // A FIFO topic orders messages per group and deduplicates them for five minutes. A message is republished only if
+    // its delivery is in doubt, so each attempt gets a new ID.
+    let dedup_id = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+    Ok(request.message_group_id("failoverd").message_deduplication_id(format!("{dedup_id:x}")))
+}
+
+/// Makes a subject valid for SNS: printable ASCII, at most 99 characters, starting with a letter, digit or punctuation
+/// mark. Returns `None` if nothing remains.
+fn sanitize_subject(text: &str) -> Option<String> {
+    let ascii: String = text
+        .chars()
+        .map(|c| match c {
+            ' '..='~' => c,
+            c if c.is_whitespace() || c.is_control() => ' ',
+            '–' | '—' => '-',
+            '→' => '>',
+            _ => '?',
+        })
+        .collect();
+    let truncated: String = ascii.trim().chars().take(MAX_SUBJECT_CHARS).collect();
+    (!truncated.is_empty()).then_some(truncated)
+}
+
+/// Makes a body valid for SNS: not empty and at most 256 KiB.
+fn sanitize_body(text: &str) -> &str {
+    if text.is_empty() {
+        return "(no text)";
+    }
+    if text.len() <= MAX_BODY_BYTES {
+        return text;
+    }
+    let mut end = MAX_BODY_BYTES;
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    &text[..end]
+}
+
+/// Returns the region in `arn:PARTITION:sns:REGION:ACCOUNT:TOPIC`.
+pub fn topic_region(topic: &str) -> Option<&str> {
+    region_from_arn(topic, "sns", "")
+}
+
+/// Validates a topic's ARN and that `region` matches it.
+pub fn validate_topic(report: &mut Report<'_>, table: &Path, topic: &str, region: Option<&str>) {
+    match (topic_region(topic), region) {
+        (None, _) => report.error(
+            "bad_topic",
+            &table.key("topic"),
+            format!("`{topic}` is not the ARN of an SNS topic"),
+            "write `arn:aws:sns:REGION:ACCOUNT:TOPIC`, the account with its twelve digits",
+        ),
+        (Some(arn_region), Some(region)) if arn_region != region => report.error(
+            "wrong_region",
+            &table.key("region"),
+            format!("the topic is in {arn_region}, and {region} does not know it"),
+            format!("write `{arn_region}`, or leave `region` out"),
+        ),
+        (Some(arn_region), _) => validate_aws_region(report, &table.key("topic"), arn_region),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sanitizes_subject() {
+        assert_eq!(
+            sanitize_subject(" shop: failed over\nto us-west-2 → done ").as_deref(),
+            Some("shop: failed over to us-west-2 > done")
+        );
+        assert_eq!(sanitize_subject("Übung").as_deref(), Some("?bung"));
+        assert_eq!(sanitize_subject(" \n "), None);
+        assert_eq!(sanitize_subject(&"x".repeat(500)).map(|text| text.len()), Some(99));
+    }
+
+    #[test]
+    fn sanitizes_body() {
+        assert_eq!(sanitize_body(""), "(no text)");
+        let long = "ü".repeat(MAX_BODY_BYTES);
+        assert!(sanitize_body(&long).len() <= MAX_BODY_BYTES);
+        assert!(sanitize_body(&long).len() > MAX_BODY_BYTES - 4);
+    }
+
+    #[test]
+    fn region_defaults_to_that_of_arn() {
+        let topic = "arn:aws:sns:us-west-2:123456789012:critical";
+        assert_eq!(resolve_region(None, topic).as_deref(), Ok("us-west-2"));
+        assert_eq!(resolve_region(Some("eu-west-1"), topic).as_deref(), Ok("eu-west-1"));
+        assert!(resolve_region(None, "critical").is_err());
+    }
+
+    #[test]
+    fn topic_must_be_sns_arn() {
+        assert_eq!(topic_region("arn:aws:sns:us-west-2:123456789012:critical"), Some("us-west-2"));
+        assert_eq!(topic_region("arn:aws-cn:sns:cn-north-1:123456789012:x"), Some("cn-north-1"));
+        assert_eq!(topic_region("arn:aws:sqs:us-west-2:123456789012:x"), None);
+        assert_eq!(topic_region("critical"), None);
+    }
+}

@@ -1,0 +1,27 @@
+//! Cloudflare.
+
+pub(crate) mod dns;
+mod settings;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::CloudflareDns;
+
+actions! {
+    /// Cloudflare.
+    CloudflareAction {
+        /// Points a Cloudflare DNS record to another target.
+        Dns(CloudflareDns) = "cloudflare.dns",
+    }
+}
+
+/// Builds a `cloudflare.*` action.
+pub fn build(action: CloudflareAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    match action {
+        CloudflareAction::Dns(params) => dns::SetRecord::new(params, clients).map(|action| Box::new(action) as _),
+    }
+}

@@ -1,0 +1,100 @@
+//! Builds a draft configuration. External strings are quoted or reduced to plain names.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use kernel::model::{HumanDuration, text};
+
+/// Quotes `value` as a TOML string.
+pub fn quoted(value: &str) -> String {
+    toml::Value::from(text::escape_line(value).as_ref()).to_string()
+}
+
+/// The target of a drafted probe.
+pub struct ProbeTarget {
+    /// The probe's settings, as lines of TOML.
+    pub(crate) lines: String,
+    pub(crate) region: Option<String>,
+}
+
+impl ProbeTarget {
+    /// Creates the target of an HTTP probe.
+    pub fn http(url: &str, region: Option<&String>) -> Self {
+        Self { lines: format!("http = {{ url = {} }}", quoted(url)), region: region.cloned() }
+    }
+}
+
+/// A first configuration, assembled from discovered resources.
+#[derive(Default)]
+pub struct Draft {
+    /// The RTO of the suggested scenarios.
+    pub rto: HumanDuration,
+    /// Summaries of the discovered resources.
+    pub summaries: Vec<String>,
+    /// Things that could not be determined.
+    pub open_questions: Vec<String>,
+    /// The number of probes added so far.
+    pub probe_count: usize,
+    names: BTreeSet<String>,
+    tables: String,
+    suggestions: String,
+}
+
+impl Draft {
+    /// Derives a unique plain name from `preferred`.
+    fn unique_name(&mut self, preferred: &str) -> String {
+        let words: Vec<&str> =
+            preferred.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+        let plain =
+            if words.is_empty() { "target".to_owned() } else { format!("{:.48}", words.join("-").to_lowercase()) };
+        let mut candidates = [plain.clone()].into_iter().chain((2..).map(|number| format!("{plain}-{number}")));
+        candidates.find(|name| self.names.insert(name.clone())).unwrap_or_default()
+    }
+
+    /// Adds a probe and returns its name.
+    pub fn add_probe(&mut self, name: &str, target: &ProbeTarget) -> String {
+        let name = self.unique_name(name);
+        let region = target.region.as_ref().map(|region| format!("region = {}\n", quoted(region))).unwrap_or_default();
+        let _ = write!(self.tables, "\n[probes.{name}]\n{region}{}\n", target.lines);
+        self.probe_count += 1;
+        name
+    }
+
+    /// Adds a scenario whose condition is that all of the `down` probes are down.
+    pub fn add_scenario(&mut self, name: &str, down: &[String], backup: Option<String>) {
+        let name = self.unique_name(&format!("{name}-outage"));
+        let when = match &down.iter().map(|probe| format!("\"{probe} is down\"")).collect::<Vec<_>>()[..] {
+            [condition] => condition.clone(),
+            conditions => format!("{{ all = [{}] }}", conditions.join(", ")),
+        };
+        let requires =
+            backup.map(|probe| format!("requires = [\"{probe} is up\"]   # else there is nothing to fail over to\n"));
+        let _ = write!(
+            self.tables,
+            "\n[scenarios.{name}]\nseverity = \"P1\"\nwhen = {when}\n{}confirm_for = \"30s\"\nrto = \"{}\"\n#plan = \"failover\"\n",
+            requires.unwrap_or_default(),
+            self.rto
+        );
+    }
+
+    /// Adds a commented-out table for the operator to review.
+    pub fn suggest(&mut self, table: &str, name: &str, reason: &str, line: &str) {
+        let name = self.unique_name(name);
+        let _ = write!(self.suggestions, "\n# {}\n#[{table}.{name}]\n#{line}\n", text::escape_line(reason));
+    }
+
+    pub(crate) fn suggest_step(&mut self, name: &str, reason: &str, line: &str) {
+        self.suggest("plans.failover.steps", name, reason, line);
+    }
+
+    /// Renders the draft. `head` holds the tables that precede the probes.
+    pub fn render(&self, head: &str) -> String {
+        let questions: String =
+            self.open_questions.iter().map(|line| format!("# - {}\n", text::escape_line(line))).collect();
+        format!(
+            "# Written by `failoverd init`. After an edit: `failoverd check --explain`, then reload the daemon.\n#\n\
+             # Not found out:\n{questions}\n[daemon]\nmode = \"alert-only\"   # changes nothing; later: approve, then auto\n{head}{}{}",
+            self.tables, self.suggestions
+        )
+    }
+}

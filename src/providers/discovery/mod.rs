@@ -1,0 +1,11 @@
+//! Discovers existing infrastructure and drafts a first configuration from it. Read-only.
+
+pub mod aws;
+pub mod draft;
+pub mod kubernetes;
+pub mod monitoring;
+
+/// The timeout for each source.
+pub const SOURCE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+/// Maximum number of resources read per kind.
+const MAX_RESOURCES: usize = 500;

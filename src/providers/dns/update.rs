@@ -1,0 +1,460 @@
+//! The `dns.update` action.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant, SystemTime};
+
+use base64::Engine;
+use hickory_resolver::proto::op::update_message::UpdateMessage;
+use hickory_resolver::proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
+use hickory_resolver::proto::rr::rdata::TXT;
+use hickory_resolver::proto::rr::rdata::tsig::{TsigAlgorithm, TsigError};
+use hickory_resolver::proto::rr::{DNSClass, Name, RData, Record, RecordType, TSigner};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{DnsKeyAlgorithm, DnsUpdate, sentinel};
+use crate::dns::RouteRecordType;
+use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, fenced_message};
+use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::net::dns;
+use crate::sdk::readiness::{check_targets, finding_from_failure};
+use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+
+/// The default TTL, and the TTL of the sentinel, in seconds.
+const DEFAULT_TTL: u32 = 60;
+
+/// The permitted clock skew, in seconds (RFC 8945, section 10).
+const FUDGE: u16 = 300;
+
+/// Changes a record with a signed dynamic update, unless a newer epoch has written it.
+pub struct Update {
+    params: DnsUpdate,
+    zone: Name,
+    name: Name,
+    record: RecordType,
+    /// `None` if the sentinel is disabled.
+    sentinel: Option<Name>,
+    desired: RecordSet,
+}
+
+/// The current or desired content of a record. `compensate` restores it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct RecordSet {
+    ttl: u32,
+    /// The values, normalized and sorted.
+    values: Vec<String>,
+}
+
+/// The current state of the record and its sentinel.
+struct ZoneState {
+    route: Option<RecordSet>,
+    /// The sentinel TXT record and its epoch.
+    sentinel: Option<(Record, u64)>,
+}
+
+impl Update {
+    /// Creates the action.
+    ///
+    /// # Errors
+    /// Fails if a name or value is invalid, or if there are no values (S6).
+    pub fn new(params: DnsUpdate) -> Result<Self, String> {
+        let (zone, name) = (dns::parse_name(&params.zone)?, dns::parse_name(&params.name)?);
+        if !zone.zone_of(&name) {
+            return Err(format!("{name} is not in the zone {zone}"));
+        }
+        if dns::parse_host_and_port(&params.server, 53).is_none() {
+            return Err(format!("`{}` is not a server", params.server));
+        }
+        let sentinel = match params.sentinel.as_deref() {
+            None => Some(dns::parse_name(&format!("_failoverd.{name}"))?),
+            Some("") => None,
+            Some(text) => Some(dns::parse_name(text)?),
+        };
+        let record = match params.record {
+            RouteRecordType::A => RecordType::A,
+            RouteRecordType::Aaaa => RecordType::AAAA,
+            RouteRecordType::Cname => RecordType::CNAME,
+        };
+        let mut values: Vec<String> = params.values.iter().map(|value| dns::normalize_text(value)).collect();
+        values.sort();
+        values.dedup();
+        if values.is_empty() {
+            return Err("it leads nowhere: `values` is empty".into());
+        }
+        if record == RecordType::CNAME && values.len() > 1 {
+            return Err("a CNAME leads to exactly one name".into());
+        }
+        let ttl = params.ttl.map_or(Ok(DEFAULT_TTL), |ttl| u32::try_from(ttl.get().as_secs()));
+        let ttl = ttl.ok().filter(|ttl| *ttl <= i32::MAX.unsigned_abs()).ok_or("`ttl` is too long")?;
+        let desired = RecordSet { ttl, values };
+        let action = Self { params, zone, name, record, sentinel, desired };
+        action.to_records(&action.desired)?;
+        Ok(action)
+    }
+
+    /// Converts a record set to resource records.
+    fn to_records(&self, record_set: &RecordSet) -> Result<Vec<Record>, String> {
+        let to_record = |value: &String| {
+            // Names are fully qualified even if written without the trailing dot.
+            let text = if self.record == RecordType::CNAME { format!("{value}.") } else { value.clone() };
+            RData::try_from_str(self.record, &text)
+                .map(|data| Record::from_rdata(self.name.clone(), record_set.ttl, data))
+                .map_err(|_| format!("`{value}` cannot be the value of such a record"))
+        };
+        record_set.values.iter().map(to_record).collect()
+    }
+
+    async fn resolve_server(&self, deadline: Instant) -> Result<SocketAddr, Failure> {
+        let (host, port) = dns::parse_host_and_port(&self.params.server, 53)
+            .ok_or_else(|| Failure::refused(format!("`{}` is not a server", self.params.server)))?;
+        let addresses = dns::resolve_host(&host, port, deadline).await?;
+        addresses.first().copied().ok_or_else(|| Failure::retryable(format!("{host} has no address")))
+    }
+
+    /// Fetches the records of a name and type. The server must be authoritative, since a cache could be stale.
+    async fn fetch_records(
+        &self,
+        server: SocketAddr,
+        name: &Name,
+        record: RecordType,
+        deadline: Instant,
+    ) -> Result<Vec<Record>, Failure> {
+        let response = dns::query_server(server, name, record, false, deadline).await?;
+        match response.metadata.response_code {
+            ResponseCode::NoError | ResponseCode::NXDomain if !response.metadata.authoritative => {
+                Err(Failure::refused(format!("{server} is not authoritative for the zone {}", self.zone)))
+            }
+            ResponseCode::NoError | ResponseCode::NXDomain => {
+                Ok(response.answers.into_iter().filter(|rr| rr.name == *name).collect())
+            }
+            ResponseCode::Refused => Err(Failure::refused(format!("{server} refuses to answer for {name} (REFUSED)"))),
+            code => Err(Failure::unknown(format!("{server} answers {code} for {name}"))),
+        }
+    }
+
+    async fn fetch_state(&self, deadline: Instant) -> Result<ZoneState, Failure> {
+        let server = self.resolve_server(deadline).await?;
+        let current = self.fetch_records(server, &self.name, self.record, deadline).await?;
+        let conflicting_types: &[RecordType] =
+            if self.record == RecordType::CNAME { &[RecordType::A, RecordType::AAAA] } else { &[] };
+        let mut has_conflict = current.iter().any(|rr| rr.record_type() != self.record);
+        for other in conflicting_types {
+            let rr = self.fetch_records(server, &self.name, *other, deadline).await?;
+            has_conflict |= rr.iter().any(|rr| rr.record_type() == *other);
+        }
+        if has_conflict {
+            return Err(Failure::refused(format!(
+                "beside a CNAME no other record can stand, and {} would have both; delete the one that is there",
+                self.name
+            )));
+        }
+        let mut values: Vec<String> = current.iter().map(|rr| dns::normalize_rdata(&rr.data)).collect();
+        values.sort();
+        let route = current.first().map(|rr| RecordSet { ttl: rr.ttl, values });
+        let sentinel_record = match &self.sentinel {
+            None => None,
+            Some(name) => {
+                let sentinel_records = self.fetch_records(server, name, RecordType::TXT, deadline).await?;
+                match sentinel_records.as_slice() {
+                    [] => None,
+                    [txt] => match sentinel::parse_epoch(&dns::normalize_rdata(&txt.data)) {
+                        Some(epoch) => Some((txt.clone(), epoch)),
+                        None => return Err(foreign_sentinel_error(name)),
+                    },
+                    _ => return Err(foreign_sentinel_error(name)),
+                }
+            }
+        };
+        Ok(ZoneState { route, sentinel: sentinel_record })
+    }
+
+    /// Fetches the zone's state. Fails if a higher epoch wrote it.
+    async fn fetch_fenced_state(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<ZoneState, FencedReadError> {
+        let state = self.fetch_state(deadline).await?;
+        match &state.sentinel {
+            // A dry run has no epoch of its own.
+            Some((_, epoch)) if *epoch > context.epoch.0 && context.run.is_some() => {
+                Err(FencedReadError::Overtaken(fenced_message(&self.params.name, *epoch, context.epoch.0)))
+            }
+            _ => Ok(state),
+        }
+    }
+
+    /// Returns true if the sentinel already fences off older epochs. Also true in a dry run or without a sentinel.
+    fn is_epoch_recorded(&self, context: &ActionContext, state: &ZoneState) -> bool {
+        let is_current = state.sentinel.as_ref().is_some_and(|(_, epoch)| *epoch >= context.epoch.0);
+        is_current || self.sentinel.is_none() || context.run.is_none()
+    }
+
+    fn has_desired_values(&self, state: &ZoneState) -> bool {
+        state.route.as_ref().is_some_and(|route| route.values == self.desired.values)
+    }
+
+    fn describe(&self, route: Option<&RecordSet>) -> String {
+        match route {
+            Some(route) => format!("{} {} -> {}", self.params.name, self.record, route.values.join(", ")),
+            None => format!("there is no {} {}", self.params.name, self.record),
+        }
+    }
+
+    /// Builds the atomic update. Its prerequisites make it fail if anything changed since `state` was read.
+    fn build_update(
+        &self,
+        context: &ActionContext,
+        state: &ZoneState,
+        to: Option<&RecordSet>,
+    ) -> Result<Message, String> {
+        let mut message = Message::new(rand_id(), MessageType::Query, OpCode::Update);
+        let mut zone = Query::query(self.zone.clone(), RecordType::SOA);
+        zone.set_query_class(DNSClass::IN);
+        message.add_zone(zone);
+        match &state.route {
+            Some(route) => require_unchanged(&mut message, self.to_records(route)?),
+            None => message.add_pre_requisite(empty_record(&self.name, self.record, DNSClass::NONE)),
+        }
+        message.add_update(empty_record(&self.name, self.record, DNSClass::ANY));
+        for record in to.map(|to| self.to_records(to)).transpose()?.unwrap_or_default() {
+            message.add_update(record);
+        }
+        if let Some(name) = &self.sentinel {
+            match &state.sentinel {
+                Some((record, _)) => require_unchanged(&mut message, vec![record.clone()]),
+                None => message.add_pre_requisite(empty_record(name, RecordType::TXT, DNSClass::NONE)),
+            }
+            let text = RData::TXT(TXT::new(vec![sentinel::format_sentinel(context)]));
+            message.add_update(empty_record(name, RecordType::TXT, DNSClass::ANY));
+            message.add_update(Record::from_rdata(name.clone(), DEFAULT_TTL, text));
+        }
+        Ok(message)
+    }
+
+    fn signer(&self) -> Result<TSigner, Failure> {
+        let key = self.params.key.read().map_err(|error| Failure::new(FailureKind::Denied, error.to_string()))?;
+        let key = base64::engine::general_purpose::STANDARD
+            .decode(key.trim())
+            .map_err(|_| Failure::refused(format!("the key {} is not base64", self.params.key_name)))?;
+        let algorithm = match self.params.algorithm {
+            DnsKeyAlgorithm::HmacSha256 => TsigAlgorithm::HmacSha256,
+            DnsKeyAlgorithm::HmacSha384 => TsigAlgorithm::HmacSha384,
+            DnsKeyAlgorithm::HmacSha512 => TsigAlgorithm::HmacSha512,
+        };
+        let name = dns::parse_name(&self.params.key_name).map_err(Failure::refused)?;
+        TSigner::new(key, algorithm, name, FUDGE)
+            .map_err(|_| Failure::refused(format!("the key {} cannot be used", self.params.key_name)))
+    }
+
+    async fn send_update(
+        &self,
+        context: &ActionContext,
+        state: &ZoneState,
+        to: Option<&RecordSet>,
+        deadline: Instant,
+    ) -> Result<Applied, Denied> {
+        let prepared = async {
+            let server = self.resolve_server(deadline).await?;
+            let mut message = self.build_update(context, state, to).map_err(Failure::refused)?;
+            let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+            let sign_failed = |_| Failure::refused("the update could not be signed");
+            let verifier = message.finalize(&self.signer()?, now).map_err(sign_failed)?;
+            let bytes = message.to_vec().map_err(|_| Failure::refused("the update could not be written"))?;
+            Ok((server, message, verifier, bytes))
+        };
+        let (server, message, verifier, bytes) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(Failure::into_not_sent(failure)),
+        };
+        context.permit()?;
+        let response = match dns::exchange_tcp(server, &bytes, deadline).await {
+            Ok(response) => response,
+            Err(failure) => return Ok(failure.into_applied()),
+        };
+        let parsed = Message::from_vec(&response).ok().filter(|parsed| parsed.metadata.id == message.metadata.id);
+        let Some(parsed) = parsed else {
+            return Ok(Applied::Unknown { reason: format!("{server} answered something else") });
+        };
+        if parsed.metadata.response_code != ResponseCode::NoError {
+            return Ok(self.classify_rejection(server, &parsed).into_applied());
+        }
+        let is_authentic = verifier.is_some_and(|mut verifier| verifier.verify(&response).is_ok());
+        Ok(if is_authentic {
+            Applied::Accepted { evidence: format!("{server} took {}", self.describe(to)) }
+        } else {
+            Applied::Unknown {
+                reason: format!("{server} says that it took it, but its answer is not signed as it should be"),
+            }
+        })
+    }
+
+    /// Classifies the server's rejection of an update.
+    fn classify_rejection(&self, server: SocketAddr, response: &Message) -> Failure {
+        let (key, zone) = (&self.params.key_name, &self.params.zone);
+        let error = response.signature().and_then(|record| record.data.error);
+        let refused = |text: String| Failure::refused(format!("{server}: {text}"));
+        match (response.metadata.response_code, error) {
+            (_, Some(TsigError::BadKey)) => refused(format!(
+                "it knows no key {key} of this algorithm (BADKEY); compare `key_name` and `algorithm` with the server's"
+            )),
+            (_, Some(TsigError::BadSig)) => {
+                refused(format!("the signature with {key} is wrong (BADSIG): it has another secret under this name"))
+            }
+            (_, Some(TsigError::BadTime)) => {
+                refused("its clock and ours differ by more than 5 minutes (BADTIME); set them right".into())
+            }
+            (ResponseCode::NXRRSet | ResponseCode::YXRRSet | ResponseCode::NXDomain | ResponseCode::YXDomain, _) => {
+                Failure::retryable(format!(
+                    "{server}: somebody else has changed {} in between; nothing was changed",
+                    self.params.name
+                ))
+            }
+            (ResponseCode::Refused, _) => refused(format!(
+                "the key {key} may not update {} in {zone} (REFUSED), or the server is not its primary; see its update-policy",
+                self.params.name
+            )),
+            (ResponseCode::NotAuth, _) => refused(format!("it is not authoritative for the zone {zone} (NOTAUTH)")),
+            (ResponseCode::NotZone, _) => refused(format!("a name is not in the zone {zone} (NOTZONE)")),
+            (ResponseCode::NotImp, _) => refused("it takes no updates (NOTIMP)".into()),
+            (ResponseCode::FormErr, _) => refused("it does not understand the update (FORMERR)".into()),
+            // The server may have failed midway or forwarded the update to its primary.
+            (code, _) => Failure::unknown(format!("{server} answers {code}")),
+        }
+    }
+}
+
+fn foreign_sentinel_error(name: &Name) -> Failure {
+    Failure::refused(format!("the TXT record {name} is not failoverd's; choose another name with `sentinel`"))
+}
+
+/// Builds the empty record of RFC 2136, sections 2.4.3 (does not exist: class NONE) and 2.5.2 (delete all: class ANY).
+fn empty_record(name: &Name, record: RecordType, class: DNSClass) -> Record {
+    let mut absent = Record::update0(name.clone(), 0, record);
+    absent.dns_class = class;
+    absent
+}
+
+/// Adds the prerequisite that the record set equals `records` (RFC 2136, section 2.4.2).
+fn require_unchanged(message: &mut Message, records: Vec<Record>) {
+    for mut record in records {
+        record.ttl = 0;
+        message.add_pre_requisite(record);
+    }
+}
+
+/// Returns a message ID. It only matches the response, since off-path spoofing is no concern over TCP.
+fn rand_id() -> u16 {
+    Message::query().metadata.id
+}
+
+impl Action for Update {
+    async fn ready(&self, ready_context: &ReadyContext) -> Vec<Finding> {
+        let record = format!("record {} {}", self.name, self.record);
+        let record_finding = match self.fetch_state(call_deadline(&ready_context.context, READ_TIMEOUT)).await {
+            Ok(ZoneState { route: None, .. }) => {
+                Finding::not_ready(record, Aspect::Exists, format!("there is no such record in the zone {}", self.zone))
+            }
+            Ok(ZoneState { route: Some(record_set), .. }) => Finding::ready(record, Aspect::Exists)
+                .with("leads to", record_set.values.join(", "))
+                .with("TTL", record_set.ttl),
+            Err(failure) => finding_from_failure(&record, failure),
+        };
+        let key = match self.params.key.read() {
+            Ok(_) => Finding::ready(format!("key {}", self.params.key_name), Aspect::Permitted),
+            Err(error) => {
+                Finding::not_ready(format!("key {}", self.params.key_name), Aspect::Permitted, error.to_string())
+            }
+        };
+        let mut findings = vec![record_finding, key];
+        findings.extend(check_targets(&self.desired.values, &self.params.name, ready_context).await);
+        findings
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let state = match self.fetch_fenced_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) => state,
+            Err(error) => return error.into_observed(),
+        };
+        let evidence = self.describe(state.route.as_ref());
+        match (self.has_desired_values(&state), self.is_epoch_recorded(context, &state)) {
+            (true, true) => Observed::Done { evidence },
+            (true, false) => Observed::NotDone {
+                evidence: format!("{evidence} already; the mark of epoch {} is to be set", context.epoch),
+                before: serde_json::json!({ "record": state.route }),
+            },
+            (false, _) => Observed::NotDone { evidence, before: serde_json::json!({ "record": state.route }) },
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        match self.fetch_fenced_state(context, deadline).await {
+            Ok(state) => self.send_update(context, &state, Some(&self.desired), deadline).await,
+            Err(error) => Ok(error.into_not_sent()),
+        }
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.fetch_fenced_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) if self.has_desired_values(&state) => {
+                Verified::yes(format!("{}, as {} answers", self.describe(state.route.as_ref()), self.params.server))
+            }
+            Ok(state) => Verified::NotYet { evidence: self.describe(state.route.as_ref()) },
+            Err(error) => error.into_verified(),
+        }
+    }
+
+    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = match self.fetch_fenced_state(context, deadline).await {
+            Ok(state) => state,
+            Err(error) => return Ok(error.into_not_sent()),
+        };
+        let previous =
+            before.get("record").and_then(|record| serde_json::from_value::<Option<RecordSet>>(record.clone()).ok());
+        let Some(before) = previous else {
+            return Ok(Failure::refused("it is not known what stood before").into_not_sent());
+        };
+        if state.route == before {
+            return Ok(Applied::Accepted { evidence: "it stands as before".into() });
+        }
+        if !self.has_desired_values(&state) {
+            let text =
+                format!("somebody else has changed it: {}; it is left alone", self.describe(state.route.as_ref()));
+            return Ok(Failure::refused(text).into_not_sent());
+        }
+        self.send_update(context, &state, before.as_ref(), deadline).await
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_millis(500)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hickory_resolver::proto::rr::rdata::tsig::{TSIG, make_tsig_record};
+
+    use super::*;
+
+    /// A real server cannot produce this error without changing the host's clock.
+    #[test]
+    fn reports_clock_skew() {
+        let params = serde_json::json!({
+            "server": "192.0.2.1", "zone": "example.com", "name": "api.example.com", "values": ["10.0.0.1"],
+            "key_name": "k", "key": { "file": "/x" },
+        });
+        let update = Update::new(serde_json::from_value(params).expect("parameters")).expect("an update");
+        let mut response = Message::response(1, OpCode::Update);
+        response.metadata.response_code = ResponseCode::NotAuth;
+        let tsig = TSIG::new(TsigAlgorithm::HmacSha256, 0, FUDGE, Vec::new(), 1, Some(TsigError::BadTime), Vec::new());
+        let unsigned = update.classify_rejection(([192, 0, 2, 1], 53).into(), &response);
+        assert!(unsigned.reason.contains("NOTAUTH"), "{unsigned}");
+        response.set_signature(Box::new(make_tsig_record(update.name.clone(), tsig)));
+        let failure = update.classify_rejection(([192, 0, 2, 1], 53).into(), &response);
+        assert_eq!(failure.kind, FailureKind::Refused);
+        assert!(failure.reason.contains("BADTIME"), "{failure}");
+    }
+}

@@ -1,0 +1,31 @@
+//! Actions and probes that run local programs.
+
+mod perfdata;
+pub(crate) mod probe;
+mod probe_settings;
+mod run;
+mod settings;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use probe_settings::ExecProbe;
+pub use settings::{ExecEffect, ExecRun};
+
+actions! {
+    /// Actions that run local programs.
+    ExecAction {
+        /// Runs a program on this host.
+        Run(ExecRun) = "exec.run",
+    }
+}
+
+/// Builds an `exec.*` action.
+pub fn build(action: ExecAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    match action {
+        ExecAction::Run(params) => run::Run::new(params).map(|action| Box::new(action) as _),
+    }
+}

@@ -1,0 +1,160 @@
+//! Runs a monitoring plugin and interprets its exit code, first line and performance data.
+//!
+//! <https://www.monitoring-plugins.org/doc/guidelines.html>
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use sha2::{Digest, Sha256};
+
+use super::ExecProbe;
+use super::perfdata::parse_perfdata;
+use crate::sdk::clients::Redactor;
+use crate::sdk::config::SecretText;
+use crate::sdk::failure::one_line;
+use crate::sdk::host::process::{DEFAULT_PATH, ExecOutput, Program, Retain, Termination, run};
+use crate::sdk::prober::classify::ProbeError;
+use crate::sdk::prober::stage::{Stage, in_stage};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
+use crate::sdk::sanitize::redact::redact;
+use crate::sdk::traits::Probe;
+use kernel::model::{Cause, CauseKind, Facts, Observation};
+
+/// Maximum number of bytes retained per output stream.
+const MAX_OUTPUT_BYTES: usize = 64 * 1024;
+
+/// See [`ExecProbe`].
+pub struct Exec {
+    command: Vec<String>,
+    environment: BTreeMap<String, SecretText>,
+    timeout: Duration,
+    marker: String,
+}
+
+impl Exec {
+    /// Creates the probe.
+    ///
+    /// # Errors
+    /// Fails unless the command starts with an absolute path.
+    pub fn new(config: &ExecProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+        match config.command.first() {
+            None => return Err(ProbeBuildError::new("command", "names no program")),
+            Some(path) if !path.starts_with('/') => {
+                return Err(ProbeBuildError::new("command", format!("`{path}` is not an absolute path")));
+            }
+            Some(_) => {}
+        }
+        let digest = Sha256::digest(config.command.join("\0"));
+        let digest: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        Ok(Self {
+            command: config.command.clone(),
+            environment: config.environment.clone(),
+            timeout: context.timeout,
+            marker: format!("probe/{digest}"),
+        })
+    }
+
+    /// Prepares the program. Secrets are registered with the redactor before any output can arrive.
+    async fn prepare(&self, redactor: &mut Redactor) -> Result<Program, ProbeError> {
+        let mut env = BTreeMap::from([("PATH".to_owned(), DEFAULT_PATH.to_owned())]);
+        for (name, value) in &self.environment {
+            let text = read_secret(value).await?;
+            if matches!(value, SecretText::Reference(_)) {
+                redactor.hide(&text);
+            }
+            if text.contains('\0') {
+                let text = format!("the variable {name} holds a NUL character");
+                return Err(ProbeError::local(CauseKind::LocalCredentials, text));
+            }
+            env.insert(name.clone(), text);
+        }
+        Ok(Program {
+            argv: self.command.clone(),
+            env,
+            directory: PathBuf::from("/"),
+            ids: None,
+            stdin: None,
+            output_limit: MAX_OUTPUT_BYTES,
+            keep: Retain::Beginning,
+            grace: Duration::ZERO,
+            mark: self.marker.clone(),
+        })
+    }
+
+    async fn check(&self) -> Result<Observation, ProbeError> {
+        let started = Instant::now();
+        let mut redactor = Redactor::default();
+        let program = self.prepare(&mut redactor).await?;
+        // Whatever the exit code, kill every process that the plugin left running.
+        let result = in_stage(Stage::Program, run(&program, &[], started + self.timeout)).await;
+        let process =
+            result.map_err(|failure| ProbeError::local(CauseKind::LocalResource, redactor.clean(&failure.reason)))?;
+        Ok(interpret(&self.command[0], &process, &redactor, started.elapsed()))
+    }
+}
+
+impl Probe for Exec {
+    async fn attempt(&self) -> Observation {
+        self.check().await.unwrap_or_else(Observation::from)
+    }
+}
+
+/// Maps the plugin's exit status and output to an observation.
+fn interpret(path: &str, process: &ExecOutput, redactor: &Redactor, latency: Duration) -> Observation {
+    let output = PluginOutput::new(&process.out.text(), &process.err.text(), redactor);
+    let facts = || (!output.facts.figures.is_empty()).then(|| Box::new(output.facts.clone()));
+    let detail = |status: &str| {
+        if output.summary.is_empty() { format!("{path} {status}") } else { output.summary.clone() }
+    };
+    match process.ending {
+        Termination::Code(0) => Observation::Up { latency, facts: facts(), degraded: None },
+        Termination::Code(1) => {
+            let cause = Cause::new(CauseKind::PluginWarning, detail("says WARNING"));
+            Observation::Up { latency, facts: facts(), degraded: Some(cause) }
+        }
+        Termination::Code(2) => {
+            let cause = Cause::new(CauseKind::PluginCritical, detail("says CRITICAL"));
+            Observation::Down { cause, facts: facts() }
+        }
+        Termination::Code(3) => Observation::unknown(CauseKind::PluginUnknown, detail("says UNKNOWN")),
+        Termination::Code(code) => {
+            output.abnormal_exit(path, &format!("ended with exit code {code}, which no plugin has"))
+        }
+        Termination::Signal(signal) => output.abnormal_exit(path, &format!("was ended by signal {signal}")),
+        Termination::Killed => output.abnormal_exit(path, "did not end in time and was killed"),
+    }
+}
+
+/// A plugin's output with secrets redacted.
+struct PluginOutput {
+    /// The first line, without performance data.
+    summary: String,
+    facts: Facts,
+}
+
+impl PluginOutput {
+    fn new(stdout: &str, stderr: &str, redactor: &Redactor) -> Self {
+        let clean = |text: &str| redact(&redactor.clean(text), &[]);
+        let (stdout, stderr) = (clean(stdout), clean(stderr));
+        let stream = if stdout.trim().is_empty() { &stderr } else { &stdout };
+        let first = stream.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
+        let line = one_line(first.split('|').next().unwrap_or_default());
+        Self { summary: line, facts: Facts { figures: parse_perfdata(&stdout), ..Facts::default() } }
+    }
+
+    fn abnormal_exit(&self, path: &str, exit: &str) -> Observation {
+        let suffix = if self.summary.is_empty() { String::new() } else { format!(": {}", self.summary) };
+        Observation::unknown(CauseKind::PluginUnknown, format!("{path} {exit}{suffix}"))
+    }
+}
+
+/// Fuzzing entry point: parses plugin output as the probe does.
+#[cfg(any(test, feature = "test-support"))]
+pub(crate) fn fuzz_output(text: &str) {
+    let (stdout, stderr) = text.split_once('\0').unwrap_or((text, ""));
+    let _observation = PluginOutput::new(stdout, stderr, &Redactor::default()).abnormal_exit("plugin", "ended");
+}
+
+#[cfg(test)]
+mod tests;

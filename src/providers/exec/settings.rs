@@ -1,0 +1,350 @@
+//! Parameters of `exec.run`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Parameters;
+use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::trust::FilePurpose;
+use crate::sdk::config::validators::validate_nonzero;
+use crate::sdk::config::values::secret::SecretText;
+use crate::sdk::config::{secret_validators, trust};
+use crate::sdk::sanitize::redact::redact;
+use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
+
+/// `exec.run` runs a program on this host, without a shell. Done when its exit code is one of `success`. With
+/// `effect = "verify"`, the program is repeated until it succeeds.
+///
+/// With another exit code, the program has failed. It is tried again if there is `observe` or `idempotent = true`.
+/// Otherwise the step fails. If a signal or the time limit ended the program, the outcome is unknown: `observe` then
+/// checks it, or `idempotent = true` repeats the program. Otherwise the run stops and needs you.
+///
+/// `time_limit` applies to one execution. A program that changes something is ended within 30 seconds, even if
+/// `time_limit` is longer. For longer work, let it start a job (of systemd, Kubernetes or a queue) whose name shows
+/// whether it exists. Then wait for the job with `observe`, or with a step with `effect = "verify"`, which can wait
+/// until the `timeout` of the step.
+///
+/// The environment contains only the variables of `env`, `PATH`, `FAILOVERD_RUN`, `FAILOVERD_STEP`, `FAILOVERD_EPOCH`
+/// and `FAILOVERD_ATTEMPT`. The program can pass on the epoch, and use run and step as an idempotency key.
+///
+/// The program runs in its own process group. At the time limit it gets SIGTERM, then SIGKILL, together with everything
+/// that it started, even outside the process group. What a failed program left running is ended in the same way. What a
+/// successful program left running continues, and the step does not wait for it. If failoverd itself ends, systemd ends
+/// its programs (`KillMode=mixed`). If an earlier attempt of the step still runs, the step waits for it and does not
+/// start another.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExecRun {
+    /// Absolute path of the program, and its arguments. Everybody on the host can read them, so put secrets into `env`.
+    pub argv: Vec<String>,
+    /// Environment variables. Use a secret reference for a secret value: `{ file = "…" }`. The default `PATH` is
+    /// `/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin`.
+    #[serde(default)]
+    pub env: BTreeMap<String, SecretText>,
+    /// Working directory (default: `/`).
+    #[serde(default)]
+    pub directory: Option<PathBuf>,
+    /// User that runs the program: a name from `/etc/passwd`, or a number (default: the user of failoverd). The program
+    /// gets the primary group of this user and no other groups.
+    #[serde(default)]
+    pub user: Option<String>,
+    /// Text for the standard input (default: none).
+    #[serde(default)]
+    pub stdin: Option<String>,
+    /// Number of bytes that are kept of standard output, and of standard error (default: 65536, minimum: 4096). Of a
+    /// longer output, the end is kept. The program is not blocked.
+    #[serde(default)]
+    pub output_limit: Option<u32>,
+    /// Time limit for one execution (default: 20s). With `effect = "verify"`, the `timeout` of the step limits all
+    /// executions together.
+    #[serde(default)]
+    pub time_limit: Option<HumanDuration>,
+    /// Exit codes that mean success (default: 0).
+    #[serde(default)]
+    pub success: Vec<u8>,
+    /// Program that checks whether the change was made, and its arguments. Exit code 0 means yes, 1 means no, and any
+    /// other that it is unknown. It runs with the same environment, directory and user.
+    #[serde(default)]
+    pub observe: Option<Vec<String>>,
+    /// Whether the program can safely run twice (default: false).
+    #[serde(default)]
+    pub idempotent: bool,
+    /// Kind of change, for the guards: `call` (default), `notify`, `fence`, `route`, or `verify` for a program that
+    /// changes nothing and is repeated until it succeeds.
+    #[serde(default)]
+    pub effect: ExecEffect,
+}
+
+/// What kind of change an `exec.run` is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ExecEffect {
+    /// Anything.
+    #[default]
+    Call,
+    /// Tells people; its failure never fails a run.
+    Notify,
+    /// Stops the old primary; every promotion of the plan has to come after it.
+    Fence,
+    /// Moves traffic.
+    Route,
+    /// Only looks, and is repeated until it succeeds.
+    Verify,
+}
+
+/// Maximum share of an apply's 30 seconds that a program may use.
+const MAX_APPLY_TIME: HumanDuration = HumanDuration::secs(25);
+
+/// Minimum value of `output_limit`.
+const MIN_OUTPUT_BYTES: u32 = 4096;
+
+impl RequiredPermissions for ExecRun {
+    const NEEDS: &'static [Requirement<Self>] =
+        &[Requirement::manual("the right to execute the program; `user` needs root")];
+}
+
+impl Parameters for ExecRun {
+    fn makes(&self) -> bool {
+        true
+    }
+
+    fn effect(&self) -> EffectKind {
+        match self.effect {
+            ExecEffect::Call => EffectKind::Call,
+            ExecEffect::Notify => EffectKind::Notify,
+            ExecEffect::Fence => EffectKind::Fence,
+            ExecEffect::Route => EffectKind::Route,
+            ExecEffect::Verify => EffectKind::Verify,
+        }
+    }
+
+    fn repeat(&self) -> Repeat {
+        if self.observe.is_some() || self.effect == ExecEffect::Verify {
+            Repeat::ByObservation
+        } else if self.idempotent {
+            Repeat::AtLeastOnce
+        } else {
+            Repeat::Never
+        }
+    }
+
+    fn target(&self) -> String {
+        redact(&self.argv.join(" "), &[])
+    }
+
+    fn touches(&self) -> Vec<Touch> {
+        let changes = self.effect != ExecEffect::Verify;
+        changes.then(|| Touch::new(ResourceKind::Program, [self.target()])).into_iter().collect()
+    }
+
+    fn estimate(&self) -> HumanDuration {
+        HumanDuration::secs(5)
+    }
+
+    fn messages(&self) -> &'static [&'static str] {
+        &["/stdin"]
+    }
+
+    fn syntax(&self, pointer: &str) -> Option<Syntax> {
+        let (list, index) = pointer.rsplit_once('/')?;
+        let argv = if list == "/argv" { &self.argv } else { self.observe.as_ref().filter(|_| list == "/observe")? };
+        let option = argv.get(index.parse::<usize>().ok()?.checked_sub(1)?)?;
+        let is_script = is_shell(argv.first()?) && option.starts_with('-') && option.ends_with('c');
+        is_script.then_some(Syntax::Shell)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        check_command(report, &at.key("argv"), &self.argv);
+        if let Some(observe) = &self.observe {
+            check_command(report, &at.key("observe"), observe);
+        }
+        for (name, value) in &self.env {
+            secret_validators::validate_variable(report, &at.key("env"), name, value);
+        }
+        self.check_limits(at, report);
+        self.check_contradictions(at, report);
+        if let Some(directory) = self.directory.as_deref() {
+            if !directory.is_absolute() {
+                let fix = "write the whole path, from `/` on";
+                report.error("not_absolute", &at.key("directory"), "this is not an absolute path", fix);
+            } else if report.inspects() && !directory.is_dir() {
+                let message = format!("there is no directory {} here", directory.display());
+                report.warn("file_not_readable", &at.key("directory"), message, "create it");
+            }
+        }
+    }
+}
+
+impl ExecRun {
+    fn check_limits(&self, at: &Path, report: &mut Report<'_>) {
+        validate_nonzero(report, &at.key("time_limit"), self.time_limit);
+        if self.effect != ExecEffect::Verify && self.time_limit.is_some_and(|limit| limit > MAX_APPLY_TIME) {
+            report.warn(
+                "longer_than_apply",
+                &at.key("time_limit"),
+                format!("an apply is given up after 30s, and the program is killed after {MAX_APPLY_TIME} of it"),
+                "let the program start a job, and look at that with `observe` or a step with `effect = \"verify\"`",
+            );
+        }
+        if self.output_limit.is_some_and(|limit| limit < MIN_OUTPUT_BYTES) {
+            let message = format!("this is less than {MIN_OUTPUT_BYTES} bytes");
+            report.error("too_small", &at.key("output_limit"), message, "write 4096 or more, or leave it out");
+        }
+    }
+
+    fn check_contradictions(&self, at: &Path, report: &mut Report<'_>) {
+        if self.effect != ExecEffect::Verify {
+            return;
+        }
+        for (key, is_set) in [("observe", self.observe.is_some()), ("idempotent", self.idempotent)] {
+            if is_set {
+                let message = format!("a program that only looks needs no `{key}`");
+                report.error("contradiction", &at.key(key), message, "leave it out");
+            }
+        }
+    }
+}
+
+/// Validates a command line: the program must have an absolute path, and no argument may contain a secret.
+pub(crate) fn check_command(report: &mut Report<'_>, at: &Path, argv: &[String]) {
+    let Some((path, arguments)) = argv.split_first() else {
+        report.error("empty", at, "this names no program", "write the program's absolute path, then its arguments");
+        return;
+    };
+    if argv.iter().any(|argument| argument.contains('\0')) {
+        report.error("bad_argument", at, "an argument cannot hold a NUL character", "leave it out");
+    }
+    if !path.starts_with('/') {
+        report.error(
+            "not_absolute",
+            &at.index(0),
+            format!("`{path}` is not an absolute path, and PATH is not searched for it"),
+            format!("write where it is (`command -v {path}`)"),
+        );
+        return;
+    }
+    for (index, argument) in argv.iter().enumerate() {
+        if redact(argument, &[]) != *argument {
+            report.error_in_secret(
+                "plain_secret",
+                &at.index(index),
+                "a secret is written plainly into the configuration, and everybody on the host could read it in the list of processes",
+                "hand it over in the environment, by reference; then change the secret: it was readable",
+            );
+        }
+    }
+    if is_shell(path)
+        && arguments
+            .iter()
+            .any(|argument| argument.starts_with('-') && !argument.starts_with("--") && argument.contains('c'))
+    {
+        report.warn(
+            "through_a_shell",
+            at,
+            "a text that a shell reads is split, expanded and quoted by its rules, and a part that fails does not stop it",
+            "put it into a script of its own (with `set -eu`), and name that here",
+        );
+    }
+    if report.inspects() {
+        check_executable(report, &at.index(0), path);
+        if let Some(index) = script_index(argv) {
+            check_script(report, &at.index(index), &argv[index]);
+        }
+    }
+}
+
+/// Interpreters that read a script file, each with the options that take inline code instead.
+const INTERPRETERS: [(&str, &[&str]); 7] = [
+    ("python", &["-c", "-m"]),
+    ("perl", &["-e", "-E"]),
+    ("ruby", &["-e"]),
+    ("node", &["-e", "-p", "--eval", "--print"]),
+    ("php", &["-r"]),
+    ("pwsh", &["-c", "-Command"]),
+    ("env", &["-S"]),
+];
+
+/// Returns the index of the script that an interpreter will read.
+fn script_index(argv: &[String]) -> Option<usize> {
+    let name = argv.first()?.rsplit('/').next()?;
+    let interpreter = INTERPRETERS.iter().find(|(interpreter, _)| {
+        name.strip_prefix(interpreter).is_some_and(|version| version.chars().all(|c| c.is_ascii_digit() || c == '.'))
+    });
+    let inline = match interpreter {
+        Some((_, inline)) => *inline,
+        None if is_shell(name) => &[],
+        None => return None,
+    };
+    let is_inline = |option: &String| {
+        let is_shell_command = is_shell(name) && !option.starts_with("--") && option.contains('c');
+        is_shell_command || inline.contains(&option.as_str())
+    };
+    let index = 1 + argv[1..].iter().position(|argument| !argument.starts_with('-') || is_inline(argument))?;
+    let is_file = argv[index].starts_with('/');
+    // For `env NAME=value /opt/script` and `env python3 /opt/script`, take the first absolute path.
+    if name == "env" {
+        return (index..argv.len()).find(|index| argv[*index].starts_with('/'));
+    }
+    is_file.then_some(index)
+}
+
+/// Checks an interpreter's script. Write access to it gives as much control as write access to the program.
+fn check_script(report: &mut Report<'_>, at: &Path, path: &str) {
+    match std::fs::metadata(path) {
+        Ok(metadata) if metadata.is_file() => {
+            trust::validate(report, at, std::path::Path::new(path), FilePurpose::Decision)
+        }
+        Ok(_) => report.warn("program_not_there", at, format!("{path} is not a file"), "name the script"),
+        Err(error) => {
+            let message = format!("the script {path} cannot be looked at here: {error}");
+            report.warn("program_not_there", at, message, "install it, readable for the user that failoverd runs as");
+        }
+    }
+}
+
+fn is_shell(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    matches!(name, "sh" | "bash" | "dash" | "ash" | "zsh" | "ksh")
+}
+
+/// Checks that the program is executable. A missing program is only a warning, because `check` may run on another
+/// machine.
+fn check_executable(report: &mut Report<'_>, at: &Path, path: &str) {
+    use std::os::unix::fs::PermissionsExt;
+    let problem = match std::fs::metadata(path) {
+        Err(error) => format!("{path} cannot be looked at here: {error}"),
+        Ok(metadata) if !metadata.is_file() => format!("{path} is not a file"),
+        Ok(metadata) if metadata.permissions().mode() & 0o111 == 0 => format!("{path} is not executable"),
+        Ok(_) => {
+            trust::validate(report, at, std::path::Path::new(path), FilePurpose::Decision);
+            return;
+        }
+    };
+    report.warn("program_not_there", at, problem, "install it, or `chmod +x` it, for the user that failoverd runs as");
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn finds_interpreter_script() {
+        for (line, script) in [
+            ("/usr/bin/python3.11 -u /opt/a.py /opt/b", Some("/opt/a.py")),
+            ("/usr/bin/python3 -m json.tool /opt/a", None),
+            ("/bin/bash -eu /opt/a.sh", Some("/opt/a.sh")),
+            ("/bin/bash -euc /opt/a.sh", None),
+            ("/usr/bin/perl -e 1 /opt/a", None),
+            ("/usr/bin/env A=1 /usr/bin/python3 /opt/a.py", Some("/usr/bin/python3")),
+            ("/usr/bin/nodejs-tool /opt/a", None),
+            ("/opt/tool /opt/a", None),
+            ("/bin/sh", None),
+        ] {
+            let argv: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            assert_eq!(super::script_index(&argv).map(|index| argv[index].as_str()), script, "{line}");
+        }
+    }
+}

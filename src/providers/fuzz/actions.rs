@@ -1,0 +1,36 @@
+//! Fuzzing entry point for the parsers that actions use.
+
+use crate::aws::{route53, secretsmanager};
+use crate::dns::sentinel;
+use crate::fuzz::input::{choose, lossy_text};
+use crate::kubernetes::actions::manifests;
+use crate::kubernetes::scaling::quota;
+use crate::postgres::backup::restore_marker;
+use crate::{cloudflare, redis};
+
+/// Runs the parser that the first byte selects.
+pub fn actions(data: &[u8]) {
+    let targets: [fn(&[u8]); 8] = [
+        |data| drop(manifests::parse("file.yaml", &lossy_text(data), &mut Vec::new())),
+        |data| {
+            let input = lossy_text(data);
+            let (url, host) = input.split_once('\n').unwrap_or((&input, "host.example"));
+            let _changed = secretsmanager::edit::with_host(url, host);
+        },
+        |data| {
+            let _epoch = route53::records::parse_epoch(&lossy_text(data));
+        },
+        |data| restore_marker::fuzz_round_trip(&lossy_text(data)),
+        redis::fuzz_reply,
+        |data| {
+            let _quantity = quota::parse_quantity(&lossy_text(data));
+        },
+        |data| {
+            let _epoch = sentinel::parse_epoch(&lossy_text(data));
+        },
+        cloudflare::dns::fuzz_response,
+    ];
+    if let Some((parser, rest)) = choose(data, &targets) {
+        parser(rest);
+    }
+}

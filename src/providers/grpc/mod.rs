@@ -1,0 +1,6 @@
+//! The gRPC health probe.
+
+pub(crate) mod probe;
+mod settings;
+
+pub use settings::GrpcProbe;

@@ -1,0 +1,317 @@
+//! Checks a gRPC server's health through `grpc.health.v1`.
+//!
+//! One HTTP/2 connection is cached, as for other probes ([`crate::sdk::prober::connection_cache`]), but only after a successful
+//! attempt. After a failure or timeout it is closed together with its tasks, so that a black-holed connection never
+//! affects the next attempt.
+
+#[cfg(test)]
+mod server_tests;
+
+use std::error::Error;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use hyper::body::Incoming;
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper::{Request, Response, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tonic::{Code, Status};
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
+use tower_service::Service;
+use url::Url;
+
+use super::GrpcProbe;
+use crate::http::transport::parse_url;
+use crate::sdk::failure::one_line;
+use crate::sdk::net::tls::VerifyMode;
+use crate::sdk::prober::classify::{ProbeError, classify_chain_or};
+use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
+use crate::sdk::prober::dial::dial_any;
+use crate::sdk::prober::resolver::NameResolver;
+use crate::sdk::prober::stage::{Stage, in_stage};
+use crate::sdk::prober::tls::{handshake, server_name};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext};
+use crate::sdk::traits::Probe;
+use kernel::model::{CauseKind, Observation};
+
+/// Maximum size of a response, which holds only one number.
+const MAX_RESPONSE_BYTES: usize = 4096;
+
+/// Maximum size of headers and trailers.
+const MAX_HEADER_BYTES: u32 = 16 * 1024;
+
+type Body = tonic::body::Body;
+
+/// See [`GrpcProbe`].
+pub struct Grpc {
+    url: Url,
+    origin: Uri,
+    service: String,
+    timeout: Duration,
+    resolver: Arc<NameResolver>,
+    /// `None` for plaintext.
+    tls: Option<Arc<ClientConfig>>,
+    cache: ConnectionCache<Channel>,
+}
+
+impl Grpc {
+    /// Validates the parameters and builds the probe.
+    ///
+    /// # Errors
+    /// Returns an error that names the invalid parameter.
+    pub fn new(config: &GrpcProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+        let invalid_url = |reason: &str| ProbeBuildError::new("url", reason);
+        let url = parse_url(&config.url).map_err(invalid_url)?;
+        if !matches!(url.path(), "" | "/") || url.query().is_some() || !url.username().is_empty() {
+            return Err(invalid_url("is more than https://host:port"));
+        }
+        let origin = url[..url::Position::AfterPort].parse().map_err(|_| invalid_url("cannot be asked"))?;
+        let tls = if url.scheme() == "https" {
+            let mut tls = (*context.clients.trust.config(VerifyMode::Full, config.ca_file.as_deref())?).clone();
+            tls.alpn_protocols = vec![b"h2".to_vec()];
+            Some(Arc::new(tls))
+        } else {
+            None
+        };
+        Ok(Self {
+            url,
+            origin,
+            service: config.service.clone(),
+            timeout: context.timeout,
+            resolver: Arc::clone(&context.clients.names),
+            tls,
+            cache: ConnectionCache::new(context.nudge.clone()),
+        })
+    }
+
+    async fn connect(&self, started: &mut Instant) -> Result<CachedConnection<Channel>, ProbeError> {
+        let (host, port) = (self.url.host_str().unwrap_or_default(), self.url.port_or_known_default().unwrap_or(443));
+        let addresses = self.resolver.lookup_port(host, port).await?;
+        // Name resolution does not count towards the target's latency.
+        *started = Instant::now();
+        let stream = in_stage(Stage::Connect, dial_any(&addresses)).await?;
+        let Some(tls) = &self.tls else { return self.handshake_http2(stream).await };
+        let name =
+            server_name(host).ok_or_else(|| ProbeError::target(CauseKind::Tls, "the host is not a server name"))?;
+        self.handshake_http2(handshake(tls, name, stream).await?).await
+    }
+
+    async fn handshake_http2<S>(&self, stream: S) -> Result<CachedConnection<Channel>, ProbeError>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let (tasks, spawned) = unbounded_channel();
+        let mut builder = Builder::new(DriverExecutor(tasks));
+        builder.max_header_list_size(MAX_HEADER_BYTES);
+        let (sender, connection) =
+            builder.handshake(TokioIo::new(stream)).await.map_err(|error| classify_transport(&error))?;
+        Ok(self.cache.adopt(Channel(sender), drive(connection, spawned)))
+    }
+
+    async fn check_health(&self, connection: &mut CachedConnection<Channel>) -> Result<(), ProbeError> {
+        connection.client.0.ready().await.map_err(|error| classify_transport(&error))?;
+        let mut client = HealthClient::with_origin(connection.client.clone(), self.origin.clone())
+            .max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let mut request = tonic::Request::new(HealthCheckRequest { service: self.service.clone() });
+        // Let the server stop when the probe stops waiting.
+        request.set_timeout(self.timeout);
+        match client.check(request).await {
+            Ok(response) => evaluate(response.get_ref().status),
+            Err(status) => Err(classify_status(&status)),
+        }
+    }
+
+    async fn measure_latency(&self) -> Result<Duration, ProbeError> {
+        let mut started = Instant::now();
+        if let Some(mut connection) = self.cache.take() {
+            match self.check_health(&mut connection).await {
+                // The connection was closed since the last attempt. The server may be back, so retry on a fresh one.
+                Err(probe_error) if probe_error.is_connection_reset() => started = Instant::now(),
+                result => return self.finish(connection, result, started),
+            }
+        }
+        let mut connection = self.connect(&mut started).await?;
+        let result = self.check_health(&mut connection).await;
+        self.finish(connection, result, started)
+    }
+
+    /// Returns the latency and caches the connection, but only on success, since the connection may have caused a
+    /// failure.
+    fn finish(
+        &self,
+        connection: CachedConnection<Channel>,
+        result: Result<(), ProbeError>,
+        started: Instant,
+    ) -> Result<Duration, ProbeError> {
+        result?;
+        let latency = started.elapsed();
+        self.cache.put_back(connection);
+        Ok(latency)
+    }
+}
+
+impl Probe for Grpc {
+    async fn attempt(&self) -> Observation {
+        match self.measure_latency().await {
+            Ok(latency) => Observation::up(latency),
+            Err(probe_error) => probe_error.into(),
+        }
+    }
+}
+
+/// Maps the reported serving status to a result.
+fn evaluate(status: i32) -> Result<(), ProbeError> {
+    let failure = |kind, text: &str| Err(ProbeError::target(kind, format!("the server says {text} of the service")));
+    match ServingStatus::try_from(status) {
+        Ok(ServingStatus::Serving) => Ok(()),
+        Ok(ServingStatus::NotServing) => failure(CauseKind::NotServing, "NOT_SERVING"),
+        Ok(ServingStatus::Unknown) => failure(CauseKind::NotServing, "UNKNOWN"),
+        Ok(ServingStatus::ServiceUnknown) => failure(CauseKind::NotFound, "SERVICE_UNKNOWN"),
+        Err(_) => Err(ProbeError::target(CauseKind::Protocol, format!("the server says {status}, which is no status"))),
+    }
+}
+
+/// Classifies a failed call as a connection error, a proxy's response or the server's own status.
+fn classify_status(status: &Status) -> ProbeError {
+    if let Some(source) = status.source() {
+        return match source.downcast_ref::<NotGrpc>() {
+            Some(NotGrpc(status)) => classify_http_status(*status),
+            None => classify_transport(source),
+        };
+    }
+    let detail = format!("the server says {:?}: {}", status.code(), one_line(status.message()));
+    match status.code() {
+        Code::NotFound => ProbeError::target(CauseKind::NotFound, detail),
+        Code::Unavailable => ProbeError::target(CauseKind::NotServing, detail),
+        Code::DeadlineExceeded => ProbeError::target(CauseKind::Timeout, detail),
+        Code::Unimplemented => {
+            ProbeError::target(CauseKind::Protocol, format!("there is no health service (grpc.health.v1): {detail}"))
+        }
+        Code::Unauthenticated | Code::PermissionDenied => ProbeError::local(CauseKind::AuthenticationFailed, detail),
+        Code::ResourceExhausted => ProbeError::local(CauseKind::LocalThrottled, detail),
+        _ => ProbeError::target(CauseKind::QueryFailed, detail),
+    }
+}
+
+/// Classifies an HTTP status other than 200, which must come from a proxy: gRPC always uses 200.
+fn classify_http_status(status: StatusCode) -> ProbeError {
+    let detail = format!("the HTTP status is {}: something else answers in its place", status.as_u16());
+    match status.as_u16() {
+        401 | 403 | 407 => ProbeError::local(CauseKind::AuthenticationFailed, detail),
+        429 => ProbeError::local(CauseKind::LocalThrottled, detail),
+        _ => ProbeError::target(CauseKind::HttpStatus, detail),
+    }
+}
+
+fn classify_transport(error: &(dyn Error + 'static)) -> ProbeError {
+    classify_chain_or(error, "the request failed")
+}
+
+/// Adapts the client half of an HTTP/2 connection to tonic.
+#[derive(Clone)]
+struct Channel(SendRequest<Body>);
+
+/// A response that is not gRPC.
+#[derive(Debug, thiserror::Error)]
+#[error("the HTTP status is {0}")]
+struct NotGrpc(StatusCode);
+
+impl Service<Request<Body>> for Channel {
+    type Response = Response<Incoming>;
+    type Error = Box<dyn Error + Send + Sync>;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        // Readiness is checked before the call, because tonic would turn the error into a string and lose its
+        // attribution.
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let response = self.0.send_request(request);
+        Box::pin(async move {
+            let response = response.await?;
+            match response.status() {
+                StatusCode::OK => Ok(response),
+                status => Err(NotGrpc(status).into()),
+            }
+        })
+    }
+}
+
+type Task = BoxFuture<'static, ()>;
+
+/// Passes the tasks that hyper would spawn to the connection's driver, so that they end with it.
+#[derive(Clone)]
+struct DriverExecutor(UnboundedSender<Task>);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for DriverExecutor {
+    fn execute(&self, task: F) {
+        // If the driver is gone, so is the connection.
+        let _ended = self.0.send(Box::pin(task));
+    }
+}
+
+async fn drive(connection: impl Future, mut spawned: UnboundedReceiver<Task>) {
+    let mut tasks = FuturesUnordered::new();
+    let mut connection = std::pin::pin!(connection);
+    loop {
+        tokio::select! {
+            // The affected request reports the connection's error.
+            _ended = &mut connection => break,
+            Some(task) = spawned.recv() => tasks.push(task),
+            Some(()) = tasks.next(), if !tasks.is_empty() => {}
+        }
+    }
+    // Drain the remaining tasks, which end with the connection and pass its error to the request.
+    while let Ok(task) = spawned.try_recv() {
+        tasks.push(task);
+    }
+    while tasks.next().await.is_some() {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn maps_statuses_to_causes() {
+        for (status, expected) in [
+            (0, Some(CauseKind::NotServing)),
+            (1, None),
+            (2, Some(CauseKind::NotServing)),
+            (3, Some(CauseKind::NotFound)),
+            (9, Some(CauseKind::Protocol)),
+        ] {
+            assert_eq!(
+                evaluate(status).err().map(|probe_error| (probe_error.kind, probe_error.ours)),
+                expected.map(|kind| (kind, false))
+            );
+        }
+        for (code, is_local, kind) in [
+            (Code::NotFound, false, CauseKind::NotFound),
+            (Code::Unavailable, false, CauseKind::NotServing),
+            (Code::DeadlineExceeded, false, CauseKind::Timeout),
+            (Code::Unimplemented, false, CauseKind::Protocol),
+            (Code::Internal, false, CauseKind::QueryFailed),
+            (Code::Unknown, false, CauseKind::QueryFailed),
+            (Code::Unauthenticated, true, CauseKind::AuthenticationFailed),
+            (Code::PermissionDenied, true, CauseKind::AuthenticationFailed),
+            (Code::ResourceExhausted, true, CauseKind::LocalThrottled),
+        ] {
+            let probe_error = classify_status(&Status::new(code, "why\nnot"));
+            assert_eq!((probe_error.ours, probe_error.kind), (is_local, kind), "{probe_error}");
+            assert!(probe_error.detail.contains("why not"), "{probe_error}");
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! Health switches that failoverd serves to DNS health checkers.
+
+pub mod client;
+mod set;
+mod settings;
+
+use std::sync::Arc;
+
+use crate::sdk::action::family::actions;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+
+pub use settings::HealthSwitchSet;
+
+actions! {
+    /// The health endpoint of failoverd itself.
+    HealthSwitchAction {
+        /// Turns a health switch on or off, so that the DNS provider moves traffic.
+        Set(HealthSwitchSet) = "health_switch.set",
+    }
+}
+
+/// Builds a `health_switch.*` action.
+pub fn build(action: HealthSwitchAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+    match action {
+        HealthSwitchAction::Set(params) => set::SetSwitch::new(params, clients).map(|action| Box::new(action) as _),
+    }
+}

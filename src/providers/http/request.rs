@@ -1,0 +1,328 @@
+//! The `http.request` action.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use reqwest::{Method, RequestBuilder};
+use serde_json::Value;
+
+use super::HttpRequest;
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure, FailureKind, Redactor};
+use crate::sdk::config::SecretText;
+use crate::sdk::failure::one_line;
+use crate::sdk::net::http::{HttpResponse, MAX_BODY_BYTES, send};
+use crate::sdk::net::http_body;
+use crate::sdk::readiness::reachability;
+use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use kernel::model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
+
+/// Maximum length of a response body in evidence and errors.
+const MAX_BODY_EXCERPT_CHARS: usize = 200;
+
+/// Maximum size of an output value.
+const MAX_OUTPUT_BYTES: usize = 4096;
+
+/// Sends an HTTP request. It carries `failoverd-epoch`, `failoverd-run` and `idempotency-key` (the same for each
+/// attempt of a step), so that a server can reject an overtaken run or a duplicate.
+pub struct Request {
+    params: HttpRequest,
+    method: Method,
+    clients: Arc<Clients>,
+}
+
+impl Request {
+    /// Creates the action.
+    ///
+    /// # Errors
+    /// Fails if the method or a header name is invalid, or if both `body` and `json` are set.
+    pub fn new(params: HttpRequest, clients: Arc<Clients>) -> Result<Self, String> {
+        let method = Method::from_bytes(params.method.to_uppercase().as_bytes())
+            .map_err(|_| format!("`{}` is not an HTTP method", params.method))?;
+        if params.body.is_some() && params.json.is_some() {
+            return Err("`body` and `json` exclude each other".into());
+        }
+        if let Some(name) = params.headers.keys().find(|name| HeaderName::from_bytes(name.as_bytes()).is_err()) {
+            return Err(format!("`{name}` is not the name of a header"));
+        }
+        Ok(Self { params, method, clients })
+    }
+
+    /// Builds a request. Secrets are read now and added to the redactor before any response can arrive.
+    fn prepare(
+        &self,
+        context: &ActionContext,
+        method: &Method,
+        url: &SecretText,
+        redactor: &mut Redactor,
+    ) -> Result<RequestBuilder, Failure> {
+        let denied = |error: crate::sdk::config::values::secret::SecretError| {
+            Failure::new(FailureKind::Denied, error.to_string())
+        };
+        let address = url.read().map_err(denied)?;
+        if matches!(url, SecretText::Reference(_)) {
+            redactor.hide_url(&address);
+        }
+        let mut headers = HeaderMap::new();
+        add_fencing_headers(context, &mut headers);
+        for (name, value) in &self.params.headers {
+            let text = value.read().map_err(denied)?;
+            if matches!(value, SecretText::Reference(_)) {
+                redactor.hide(&text);
+            }
+            let name = HeaderName::from_bytes(name.as_bytes())
+                .map_err(|_| Failure::refused("http: the name of a header has characters that it must not have"))?;
+            let mut value = HeaderValue::from_str(&text).map_err(|_| {
+                Failure::refused(format!("http: the value of the header {name} has characters that it must not have"))
+            })?;
+            value.set_sensitive(true);
+            headers.insert(name, value);
+        }
+        let client = self.clients.http(self.params.ca_file.as_deref())?;
+        Ok(client.request(method.clone(), address).headers(headers))
+    }
+
+    fn with_body(&self, request: RequestBuilder) -> RequestBuilder {
+        match (&self.params.body, &self.params.json) {
+            (_, Some(json)) => {
+                let has_content_type = self.params.headers.keys().any(|name| name.eq_ignore_ascii_case("content-type"));
+                let request = request.body(json.to_string());
+                if has_content_type { request } else { request.header(CONTENT_TYPE, "application/json") }
+            }
+            (Some(body), None) => request.body(body.clone()),
+            (None, None) => request,
+        }
+    }
+
+    /// Checks the body against `expect`. The error is redacted.
+    fn check_body(&self, response: &HttpResponse, redactor: &Redactor) -> Result<(), String> {
+        let Some(expect) = &self.params.expect else { return Ok(()) };
+        let body = response.body.as_bytes();
+        let missing = expect.contains.as_ref().filter(|text| !http_body::contains(body, text.as_bytes()));
+        let result = match missing {
+            Some(text) => Err(format!("the body does not contain `{text}`")),
+            None => http_body::check_json(body, &expect.json),
+        };
+        let truncation_note = if response.whole { "" } else { " (the answer broke off, or is longer than 64 KiB)" };
+        result.map_err(|text| redactor.clean(&format!("{text}{truncation_note}")))
+    }
+
+    /// Returns the URL that outputs are read from: that of `observe`, or the request's own if it is a GET.
+    fn outputs_url(&self) -> Option<&SecretText> {
+        match &self.params.observe {
+            Some(observe) => Some(&observe.url),
+            None => (self.params.is_get() && !self.params.outputs.is_empty()).then_some(&self.params.url),
+        }
+    }
+
+    /// Extracts the outputs for later steps.
+    fn extract_outputs(&self, response: &HttpResponse, redactor: &Redactor) -> Result<Outputs, String> {
+        if self.params.outputs.is_empty() {
+            return Ok(Outputs::new());
+        }
+        let value: Value =
+            serde_json::from_str(&response.body).map_err(|error| format!("the answer is not JSON: {error}"))?;
+        let extract = |(name, pointer): (&String, &String)| {
+            let text = match value.pointer(pointer) {
+                Some(Value::String(text)) => text.clone(),
+                Some(scalar @ (Value::Number(_) | Value::Bool(_))) => scalar.to_string(),
+                Some(_) => return Err(format!("{pointer} is no text and no number")),
+                None => return Err(format!("there is no {pointer} in the answer")),
+            };
+            if text.len() > MAX_OUTPUT_BYTES {
+                return Err(format!("{pointer} is longer than {MAX_OUTPUT_BYTES} bytes"));
+            }
+            if redactor.clean(&text) != text {
+                return Err(format!("{pointer} holds a secret, which is not handed on"));
+            }
+            Ok((name.clone(), text))
+        };
+        self.params.outputs.iter().map(extract).collect()
+    }
+
+    fn is_expected_status(&self, status: u16) -> bool {
+        if self.params.status.is_empty() { (200..300).contains(&status) } else { self.params.status.contains(&status) }
+    }
+
+    /// Maps the response to the outcome of the change.
+    fn classify_response(&self, response: &HttpResponse, redactor: &Redactor) -> Applied {
+        let text = describe_response(response, redactor);
+        match response.status {
+            status if self.is_expected_status(status) => match self.check_body(response, redactor) {
+                Ok(()) => Applied::Accepted { evidence: text },
+                // The server itself reports a failure, and repeating the request is harmless.
+                Err(reason) if self.params.observe.is_none() && self.params.is_idempotent() => {
+                    Applied::Refused { reason: format!("{reason}: {text}"), again: true }
+                }
+                Err(reason) => Applied::Unknown { reason: format!("{reason}: {text}") },
+            },
+            // RFC 6585: a 429 was not processed. A 503 gives no such guarantee, even with `Retry-After`: a proxy also
+            // sends it if the server behind it failed mid-request.
+            429 => Applied::Refused { reason: text, again: true },
+            // 408: the server timed out, possibly in the middle of the work.
+            408 => Applied::Unknown { reason: text },
+            // Many servers respond with 302 or 303 after executing a POST. The other redirects ask for the same request
+            // elsewhere, so this one was not executed.
+            302 | 303 => Applied::Unknown { reason: format!("redirects are not followed: {text}") },
+            300..=399 => Applied::Refused { reason: format!("redirects are not followed: {text}"), again: false },
+            400..=499 => Applied::Refused { reason: text, again: false },
+            _ => Applied::Unknown { reason: text },
+        }
+    }
+
+    /// Queries the `observe` URL to see whether the change was made. Returns `None` if there is no such URL.
+    async fn query_observe(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Option<Result<(bool, String), Failure>> {
+        self.params.observe.as_ref()?;
+        Some(self.query_outputs(context, deadline).await?.map(|(done, text, _)| (done, text)))
+    }
+
+    /// Queries the URL that outputs are read from. Returns `None` if there is none.
+    async fn query_outputs(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Option<Result<(bool, String, Result<Outputs, String>), Failure>> {
+        let url = self.outputs_url()?;
+        let mut redactor = Redactor::default();
+        let exchange = async {
+            let request = self.prepare(context, &Method::GET, url, &mut redactor)?;
+            send("http observe", deadline, request).await
+        };
+        Some(match exchange.await {
+            Err(failure) => Err(Failure { reason: redactor.clean(&failure.reason), ..failure }),
+            Ok(response) => {
+                let text = describe_response(&response, &redactor);
+                if response.is_success() || (self.params.observe.is_none() && self.is_expected_status(response.status))
+                {
+                    let is_done = match &self.params.observe {
+                        Some(observe) => response.body.contains(&observe.contains),
+                        None => self.check_body(&response, &redactor).is_ok(),
+                    };
+                    match is_done {
+                        // Treating a truncated response as "not done" would repeat the request (S8).
+                        false if !response.whole => Err(Failure::unknown(format!(
+                            "http observe: the answer broke off or is longer than {} KiB, and what came does not tell: {text}",
+                            MAX_BODY_BYTES / 1024
+                        ))),
+                        is_done => Ok((is_done, text, self.extract_outputs(&response, &redactor))),
+                    }
+                } else if matches!(response.status, 404 | 410) {
+                    Ok((false, text, Ok(Outputs::new())))
+                } else {
+                    Err(Failure::unknown(format!("http observe: {text}")))
+                }
+            }
+        })
+    }
+}
+
+/// Sleeps for the `Retry-After` of a 429 or 503, but not past `deadline`.
+async fn honour_retry_after(response: &HttpResponse, deadline: Instant) {
+    if let (429 | 503, Some(wait)) = (response.status, response.retry_after) {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        tokio::time::sleep(wait.min(remaining)).await;
+    }
+}
+
+/// Adds the headers that let a server reject an overtaken run or a duplicate. The step's own headers take precedence.
+fn add_fencing_headers(context: &ActionContext, headers: &mut HeaderMap) {
+    headers.insert("failoverd-epoch", HeaderValue::from(context.epoch.0));
+    let Some(run) = &context.run else { return };
+    if let Ok(value) = HeaderValue::from_str(run.as_str()) {
+        headers.insert("failoverd-run", value);
+    }
+    if let Ok(value) = HeaderValue::from_str(&format!("{run}/{}", context.step)) {
+        headers.insert("idempotency-key", value);
+    }
+}
+
+/// Formats the status and the start of the body. Secrets are redacted before truncation, so that no fragment of one
+/// remains.
+fn describe_response(response: &HttpResponse, redactor: &Redactor) -> String {
+    let body = one_line(&redactor.clean(&response.body));
+    let excerpt: String = body.chars().take(MAX_BODY_EXCERPT_CHARS).collect();
+    if excerpt.is_empty() {
+        format!("status {}", response.status)
+    } else {
+        format!("status {}: {excerpt}", response.status)
+    }
+}
+
+impl Action for Request {
+    /// Does not send the request itself, only that of `observe`.
+    async fn ready(&self, ready_context: &ReadyContext) -> Vec<Finding> {
+        let address = match self.params.url.read() {
+            Ok(address) => address,
+            Err(error) => return vec![Finding::not_ready("address", Aspect::Exists, error.to_string())],
+        };
+        let Ok(url) = url::Url::parse(&address) else {
+            return vec![Finding::not_ready("address", Aspect::Matches, "it is not a URL")];
+        };
+        let host = url.host_str().unwrap_or_default().trim_start_matches('[').trim_end_matches(']').to_owned();
+        let ports = [url.port_or_known_default().unwrap_or(443)];
+        let target = reachability::Target {
+            host: &host,
+            ports: &ports,
+            tls: if url.scheme() == "https" { |_| true } else { |_| false },
+            name: &host,
+            ca_file: self.params.ca_file.as_deref(),
+            certificate_left: ready_context.limits.certificate_left,
+        };
+        let mut findings =
+            reachability::check_serving(&target, call_deadline(&ready_context.context, READ_TIMEOUT)).await;
+        if self.params.observe.is_some() {
+            findings.push(Finding::from_observed(&ready_context.subject, self.observe(&ready_context.context).await));
+        }
+        findings
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        match self.query_observe(context, call_deadline(context, READ_TIMEOUT)).await {
+            None => Observed::Unobservable,
+            Some(Ok((true, evidence))) => Observed::Done { evidence },
+            Some(Ok((false, evidence))) => Observed::NotDone { evidence, before: Value::Null },
+            Some(Err(failure)) => failure.into_observed(),
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let mut redactor = Redactor::default();
+        let request = match self.prepare(context, &self.method, &self.params.url, &mut redactor) {
+            Ok(request) => self.with_body(request),
+            Err(failure) => return Ok(Failure { reason: redactor.clean(&failure.reason), ..failure }.into_not_sent()),
+        };
+        context.permit()?;
+        Ok(match send("http", deadline, request).await {
+            Ok(response) => {
+                honour_retry_after(&response, deadline).await;
+                self.classify_response(&response, &redactor)
+            }
+            Err(failure) => Failure { reason: redactor.clean(&failure.reason), ..failure }.into_applied(),
+        })
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.query_outputs(context, call_deadline(context, READ_TIMEOUT)).await {
+            // `verify` is called only after a response with an expected status.
+            None => Verified::yes("answered as expected; there is nothing to look at"),
+            Some(Ok((true, evidence, Ok(outputs)))) => Verified::Yes { evidence, outputs },
+            Some(Ok((true, evidence, Err(reason)))) => Verified::NotYet { evidence: format!("{reason}: {evidence}") },
+            Some(Ok((false, evidence, _))) => Verified::NotYet { evidence },
+            Some(Err(failure)) => failure.into_verified(),
+        }
+    }
+
+    async fn warm(&self) {
+        let _warmed = self.clients.http(self.params.ca_file.as_deref());
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_millis(500)
+    }
+}

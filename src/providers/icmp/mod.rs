@@ -1,0 +1,6 @@
+//! The ICMP echo (ping) probe.
+
+pub(crate) mod probe;
+mod settings;
+
+pub use settings::IcmpProbe;

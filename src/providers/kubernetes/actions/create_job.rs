@@ -1,0 +1,179 @@
+//! `kubernetes.create_job`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kube::api::DynamicObject;
+use kube::core::ApiResource;
+use serde_json::{Value, json};
+
+use crate::kubernetes::KubernetesCreateJob;
+use crate::kubernetes::api::cluster::{Cluster, ObjectRef, conditions, resource, value_at};
+use crate::kubernetes::api::markers;
+use crate::kubernetes::api::markers::{RUN, annotation};
+use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::failure::one_line;
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Outputs, Verified};
+
+/// Maximum length of the name prefix. A Job's name becomes a pod label, which is limited to 63 characters.
+const MAX_PREFIX_CHARS: usize = 50;
+
+/// Runs a CronJob's Job once per run.
+pub struct CreateJob {
+    cluster: Cluster,
+    cron_job: ObjectRef,
+}
+
+enum JobState {
+    Missing,
+    Running(String),
+    Complete,
+    Failed(String),
+}
+
+fn job_resource() -> ApiResource {
+    resource("batch", "v1", "Job", "jobs")
+}
+
+impl CreateJob {
+    /// Creates the action.
+    ///
+    /// # Errors
+    /// Fails if `cron_job` is not `namespace/name`.
+    pub fn new(params: KubernetesCreateJob, clients: Arc<Clients>) -> Result<Self, String> {
+        let cluster = Cluster::new(params.cluster(), clients);
+        Ok(Self { cluster, cron_job: ObjectRef::parse(&params.cron_job)? })
+    }
+
+    /// Returns the Job for this run and step. The deterministic name guarantees that there is only one.
+    fn job_ref(&self, context: &ActionContext) -> ObjectRef {
+        let prefix: String = self.cron_job.name.chars().take(MAX_PREFIX_CHARS).collect();
+        let name = format!("{}-{}", prefix.trim_end_matches(['-', '.']), markers::short_token(context));
+        ObjectRef { namespace: self.cron_job.namespace.clone(), name }
+    }
+
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<JobState, FencedReadError> {
+        let job_ref = self.job_ref(context);
+        let Some(job) = self.cluster.find(&job_resource(), &job_ref, deadline).await? else {
+            return Ok(JobState::Missing);
+        };
+        markers::check_epoch(context, &job)?;
+        let run = context.run.as_ref().map(|run| run.as_str());
+        if run.is_some() && annotation(&job.metadata, RUN) != run {
+            return Err(Failure::refused(format!("Job {job_ref} is there, and is not of this run")).into());
+        }
+        let find_condition = |condition_type: &str| {
+            conditions(&job).find(|[kind, status, ..]| *kind == condition_type && *status == "True")
+        };
+        if find_condition("Complete").is_some() {
+            return Ok(JobState::Complete);
+        }
+        if let Some([_, _, reason, message]) = find_condition("Failed") {
+            return Ok(JobState::Failed(format!(
+                "Job {job_ref} failed: {}",
+                one_line(&format!("{reason}: {message}"))
+            )));
+        }
+        let [active, failed] = ["active", "failed"]
+            .map(|count| crate::kubernetes::api::cluster::integer_at(&job, &format!("/status/{count}")));
+        Ok(JobState::Running(format!("Job {job_ref}: {active} pods active, {failed} failed")))
+    }
+
+    /// Fetches the CronJob, which was a beta resource before Kubernetes 1.21.
+    async fn fetch_cron_job(&self, deadline: Instant) -> Result<DynamicObject, Failure> {
+        let served = self.cluster.discover_resources("batch/v1", deadline).await?.unwrap_or_default();
+        let version = if served.iter().any(|resource| resource.name == "cronjobs") { "v1" } else { "v1beta1" };
+        let cron_jobs = resource("batch", version, "CronJob", "cronjobs");
+        self.cluster.get(&cron_jobs, &self.cron_job, deadline).await
+    }
+
+    /// Builds the Job. It has no owner reference and no TTL after finishing: if it were garbage-collected, recovery
+    /// after a crash would create it again.
+    fn build_job(&self, context: &ActionContext, cron_job: &DynamicObject) -> DynamicObject {
+        let job_ref = self.job_ref(context);
+        let template = value_at(cron_job, "/spec/jobTemplate");
+        let mut spec = template["spec"].clone();
+        if let Some(spec) = spec.as_object_mut() {
+            spec.remove("ttlSecondsAfterFinished");
+        }
+        let string_pairs = |key: &str| -> Vec<(String, String)> {
+            let pairs = template["metadata"][key].as_object().into_iter().flatten();
+            pairs.map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned())).collect()
+        };
+        let mut job = DynamicObject::new(&job_ref.name, &job_resource()).data(json!({ "spec": spec }));
+        job.metadata.namespace = job_ref.namespace;
+        job.metadata.labels = Some(string_pairs("labels").into_iter().collect());
+        let manual = ("cronjob.kubernetes.io/instantiate".to_owned(), "manual".to_owned());
+        let annotations = string_pairs("annotations").into_iter().chain([manual]).chain(markers::annotations(context));
+        job.metadata.annotations = Some(annotations.collect());
+        job
+    }
+}
+
+impl Action for CreateJob {
+    async fn warm(&self) {
+        self.cluster.warm().await;
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        match self.fetch_state(context, deadline).await {
+            Err(halt) => halt.into_observed(),
+            Ok(JobState::Complete) => {
+                Observed::Done { evidence: format!("Job {} has completed", self.job_ref(context)) }
+            }
+            Ok(JobState::Failed(reason)) => Observed::Impossible { reason },
+            Ok(JobState::Running(evidence)) => Observed::InProgress { evidence },
+            Ok(JobState::Missing) => match self.fetch_cron_job(deadline).await {
+                Err(failure) => failure.into_observed(),
+                Ok(_) => {
+                    let evidence = format!("Job {} is not there", self.job_ref(context));
+                    Observed::NotDone { evidence, before: Value::Null }
+                }
+            },
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let job_ref = self.job_ref(context);
+        match self.fetch_state(context, deadline).await {
+            Err(halt) => return Ok(halt.into_not_sent()),
+            Ok(JobState::Missing) => {}
+            Ok(_) => return Ok(Applied::Accepted { evidence: format!("Job {job_ref} is there already") }),
+        }
+        let cron_job = match self.fetch_cron_job(deadline).await {
+            Ok(cron_job) => cron_job,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let object = self.build_job(context, &cron_job);
+        Ok(match self.cluster.create(context, &job_resource(), &object, deadline).await? {
+            Ok(_) => Applied::Accepted { evidence: format!("Job {job_ref} was created") },
+            Err(failure) => failure.into_applied(),
+        })
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let job_ref = self.job_ref(context);
+        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            // A Job of this name that belongs to another run is a permanent failure.
+            Err(FencedReadError::Blind(failure)) if failure.kind == FailureKind::Refused => {
+                Verified::Failed { reason: failure.reason }
+            }
+            Err(halt) => halt.into_verified(),
+            Ok(JobState::Complete) => Verified::Yes {
+                evidence: format!("Job {job_ref} has completed"),
+                outputs: Outputs::from([("job".to_owned(), job_ref.name)]),
+            },
+            Ok(JobState::Failed(reason)) => Verified::Failed { reason },
+            Ok(JobState::Running(evidence)) => Verified::NotYet { evidence },
+            Ok(JobState::Missing) => Verified::NotYet { evidence: format!("Job {job_ref} is not there") },
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}

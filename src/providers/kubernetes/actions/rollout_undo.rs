@@ -1,0 +1,228 @@
+//! `kubernetes.rollout_undo`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kube::api::{DynamicObject, Patch, PatchParams};
+use serde_json::{Value, json};
+
+use crate::kubernetes::KubernetesRolloutUndo;
+use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS, ObjectRef, deployments, resource, value_at};
+use crate::kubernetes::api::conflict_retry::Versioned;
+use crate::kubernetes::api::markers;
+use crate::kubernetes::api::markers::annotation;
+use crate::kubernetes::rollout::{Rollout, rollout_status};
+use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Verified};
+
+/// The Deployment annotation that records which step rolled it back: `RUN/STEP`. The previous revision changes with
+/// each rollback, so there is no other way to detect one.
+const UNDO_ANNOTATION: &str = "failoverd/undo";
+
+/// The annotation in which Kubernetes stores the revision number.
+const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
+
+/// The label that Kubernetes adds to the template of each ReplicaSet.
+const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
+
+/// Rolls a Deployment back to an earlier revision.
+pub struct RolloutUndo {
+    cluster: Cluster,
+    object_ref: ObjectRef,
+    to_revision: Option<u64>,
+    wait: bool,
+}
+
+impl RolloutUndo {
+    /// Creates the action.
+    ///
+    /// # Errors
+    /// Fails if `deployment` is not `namespace/name`, or `to_revision` is 0.
+    pub fn new(params: KubernetesRolloutUndo, clients: Arc<Clients>) -> Result<Self, String> {
+        if params.to_revision == Some(0) {
+            return Err("`to_revision` is at least 1".into());
+        }
+        Ok(Self {
+            cluster: Cluster::new(params.cluster(), clients),
+            object_ref: ObjectRef::parse(&params.deployment)?,
+            to_revision: params.to_revision.map(u64::from),
+            wait: params.wait,
+        })
+    }
+
+    async fn fetch_deployment(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<DynamicObject, FencedReadError> {
+        let object = self.cluster.get(&deployments(), &self.object_ref, deadline).await?;
+        markers::check_epoch(context, &object)?;
+        if rollout_status(&object) == Rollout::Paused {
+            let reason =
+                format!("{0} is paused: kubectl rollout resume deployment/{1}", self.object_ref, self.object_ref.name);
+            return Err(Failure::refused(reason).into());
+        }
+        Ok(object)
+    }
+
+    /// True if this step has already rolled the Deployment back.
+    fn is_done(context: &ActionContext, object: &DynamicObject) -> bool {
+        annotation(&object.metadata, UNDO_ANNOTATION) == Some(&markers::token(context))
+    }
+
+    /// Returns the revision to roll back to, and its pod template.
+    async fn target_revision(&self, object: &DynamicObject, deadline: Instant) -> Result<(u64, Value), Failure> {
+        let replica_sets = resource("apps", "v1", "ReplicaSet", "replicasets");
+        let labels = selector(object)?;
+        let namespace = self.object_ref.namespace.as_deref();
+        let listed = self.cluster.list(&replica_sets, namespace, Some(&labels), MAX_LISTED_OBJECTS, deadline).await?;
+        let is_owned = |set: &&DynamicObject| {
+            let owners = set.metadata.owner_references.as_deref().unwrap_or_default();
+            owners.iter().any(|owner| Some(&owner.uid) == object.metadata.uid.as_ref())
+        };
+        let current = revision(object).ok_or_else(|| {
+            Failure::retryable(format!("{} has no revision yet: its controller has not seen it", self.object_ref))
+        })?;
+        let mut earlier: Vec<(u64, &DynamicObject)> = listed
+            .iter()
+            .filter(is_owned)
+            .filter_map(|set| revision(set).map(|number| (number, set)))
+            .filter(|(number, _)| *number < current)
+            .collect();
+        earlier.sort_by_key(|(number, _)| *number);
+        let target = match self.to_revision {
+            None => earlier.last(),
+            Some(requested) => earlier.iter().find(|(number, _)| *number == requested),
+        };
+        let Some((number, set)) = target else {
+            let available: Vec<String> = earlier.iter().map(|(number, _)| number.to_string()).collect();
+            let available = if available.is_empty() { "none".to_owned() } else { available.join(", ") };
+            let requested = self.to_revision.map_or_else(|| "an earlier one".to_owned(), |number| number.to_string());
+            return Err(Failure::refused(format!(
+                "{} is at revision {current}; {requested} cannot be had, earlier ones that are kept: {available}",
+                self.object_ref
+            )));
+        };
+        let mut template = value_at(set, "/spec/template").clone();
+        if let Some(labels) = template.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
+            labels.remove(TEMPLATE_HASH_LABEL);
+        }
+        Ok((*number, template))
+    }
+
+    async fn observe_state(&self, context: &ActionContext, deadline: Instant) -> Result<Observed, FencedReadError> {
+        let object = self.fetch_deployment(context, deadline).await?;
+        if Self::is_done(context, &object) {
+            return Ok(match rollout_status(&object) {
+                Rollout::Running(text) if self.wait => Observed::InProgress { evidence: text },
+                _ => Observed::Done { evidence: format!("{} was brought back by this step", self.object_ref) },
+            });
+        }
+        if let Some(requested) = self.to_revision.filter(|requested| revision(&object) == Some(*requested)) {
+            let evidence = format!("{} is at revision {requested}", self.object_ref);
+            return Ok(match rollout_status(&object) {
+                Rollout::Running(_) if self.wait => Observed::InProgress { evidence },
+                _ => Observed::Done { evidence },
+            });
+        }
+        let (number, _) = self.target_revision(&object, deadline).await?;
+        let current = revision(&object).unwrap_or(0);
+        let evidence = format!("{} is at revision {current}; {number} would be brought back", self.object_ref);
+        Ok(Observed::NotDone { evidence, before: Value::Null })
+    }
+
+    async fn roll_back(
+        &self,
+        context: &ActionContext,
+        deadline: Instant,
+    ) -> Result<Result<Applied, FencedReadError>, Denied> {
+        let prepared = async {
+            let object = self.fetch_deployment(context, deadline).await?;
+            if Self::is_done(context, &object)
+                || self.to_revision.is_some_and(|requested| revision(&object) == Some(requested))
+            {
+                return Ok(None);
+            }
+            let (number, mut template) = self.target_revision(&object, deadline).await?;
+            // Replace the whole template instead of merging into the current one.
+            template["$patch"] = "replace".into();
+            let metadata = markers::patch_metadata(context, &object, &[(UNDO_ANNOTATION, &markers::token(context))])?;
+            let patch = Patch::Strategic(json!({ "metadata": metadata, "spec": { "template": template } }));
+            Ok(Some((number, patch)))
+        };
+        let (number, patch) = match prepared.await {
+            Ok(Some(prepared)) => prepared,
+            Ok(None) => {
+                let evidence = format!("{} was brought back already", self.object_ref);
+                return Ok(Ok(Applied::Accepted { evidence }));
+            }
+            Err(halt) => return Ok(Err(halt)),
+        };
+        let params = PatchParams::default();
+        let patched = self.cluster.patch(context, &deployments(), &self.object_ref, &params, &patch, deadline).await?;
+        Ok(Ok(match patched {
+            Ok(_) => Applied::Accepted { evidence: format!("{} goes back to revision {number}", self.object_ref) },
+            Err(failure) => failure.into_applied(),
+        }))
+    }
+}
+
+fn revision(object: &DynamicObject) -> Option<u64> {
+    annotation(&object.metadata, REVISION_ANNOTATION)?.parse().ok()
+}
+
+/// Returns the label selector for a Deployment's ReplicaSets. Ignoring `matchExpressions` can only match too many,
+/// which the owner check filters out.
+fn selector(object: &DynamicObject) -> Result<String, Failure> {
+    let labels = value_at(object, "/spec/selector/matchLabels").as_object();
+    let pairs = labels.into_iter().flatten();
+    let terms: Vec<String> =
+        pairs.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect();
+    if terms.is_empty() {
+        return Err(Failure::refused(format!(
+            "{} selects its pods by no label that is matched",
+            ObjectRef::from_object(object)
+        )));
+    }
+    Ok(terms.join(","))
+}
+
+impl Versioned for RolloutUndo {
+    fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+}
+
+impl Action for RolloutUndo {
+    async fn warm(&self) {
+        self.cluster.warm().await;
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        self.observe_state(context, call_deadline(context, READ_TIMEOUT))
+            .await
+            .unwrap_or_else(FencedReadError::into_observed)
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        Ok(self
+            .roll_back(context, call_deadline(context, WRITE_TIMEOUT))
+            .await?
+            .unwrap_or_else(FencedReadError::into_not_sent))
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.observe_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(Observed::Done { evidence }) => Verified::yes(evidence),
+            Ok(Observed::InProgress { evidence } | Observed::NotDone { evidence, .. }) => Verified::NotYet { evidence },
+            Ok(_) => Verified::NotYet { evidence: format!("{} was not seen", self.object_ref) },
+            Err(halt) => halt.into_verified(),
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_millis(500)
+    }
+}

@@ -1,0 +1,198 @@
+//! `kubernetes.set_env`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kube::api::{DynamicObject, Patch, PatchParams};
+use serde_json::{Value, json};
+
+use crate::kubernetes::KubernetesSetEnv;
+use crate::kubernetes::api::cluster::{Cluster, ObjectRef, deployments, value_at};
+use crate::kubernetes::api::conflict_retry::Versioned;
+use crate::kubernetes::api::markers;
+use crate::kubernetes::rollout::{Rollout, rollout_status};
+use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Verified};
+
+/// Sets and removes environment variables of one container, and waits for the resulting rollout. It cannot be undone,
+/// because the previous values may be secret and must not be written to the journal.
+pub struct SetEnv {
+    cluster: Cluster,
+    object_ref: ObjectRef,
+    params: KubernetesSetEnv,
+}
+
+/// The state of a Deployment compared with the desired variables.
+struct EnvState {
+    /// The name of the target container.
+    container: String,
+    /// The variables that differ from the desired state.
+    differing: Vec<String>,
+    rollout: Rollout,
+    object: DynamicObject,
+}
+
+impl SetEnv {
+    /// Creates the action.
+    ///
+    /// # Errors
+    /// Fails if `deployment` is not `namespace/name`, or if no variable is given or one is both set and removed.
+    pub fn new(params: KubernetesSetEnv, clients: Arc<Clients>) -> Result<Self, String> {
+        if params.env.is_empty() && params.unset.is_empty() {
+            return Err("neither `env` nor `unset` names a variable".into());
+        }
+        if let Some(conflicting) = params.unset.iter().find(|name| params.env.contains_key(*name)) {
+            return Err(format!("`{conflicting}` is both set and removed"));
+        }
+        Ok(Self {
+            cluster: Cluster::new(params.cluster(), clients),
+            object_ref: ObjectRef::parse(&params.deployment)?,
+            params,
+        })
+    }
+
+    /// Returns the spec of the target container.
+    fn target_container<'o>(&self, object: &'o DynamicObject) -> Result<&'o Value, Failure> {
+        let containers =
+            value_at(object, "/spec/template/spec/containers").as_array().map(Vec::as_slice).unwrap_or_default();
+        let name = |container: &Value| container["name"].as_str().unwrap_or_default().to_owned();
+        let names = || containers.iter().map(name).collect::<Vec<_>>().join(", ");
+        match (&self.params.container, containers) {
+            (None, [only]) => Ok(only),
+            (None, _) => Err(Failure::refused(format!(
+                "{} has several containers: write `container` = one of {}",
+                self.object_ref,
+                names()
+            ))),
+            (Some(configured), _) => {
+                containers.iter().find(|container| name(container) == *configured).ok_or_else(|| {
+                    Failure::refused(format!("{} has no container {configured}, it has {}", self.object_ref, names()))
+                })
+            }
+        }
+    }
+
+    /// Reads the Deployment, and fails if it was written under a higher epoch than this run's.
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<EnvState, FencedReadError> {
+        let object = self.cluster.get(&deployments(), &self.object_ref, deadline).await?;
+        markers::check_epoch(context, &object)?;
+        let container = self.target_container(&object)?;
+        let rollout = rollout_status(&object);
+        if self.params.wait && rollout == Rollout::Paused {
+            let reason =
+                format!("{0} is paused: kubectl rollout resume deployment/{1}", self.object_ref, self.object_ref.name);
+            return Err(Failure::refused(reason).into());
+        }
+        let variables = container["env"].as_array().map(Vec::as_slice).unwrap_or_default();
+        // If a name occurs more than once, the last entry wins.
+        let lookup = |name: &str| variables.iter().rfind(|variable| variable["name"] == name);
+        let set = self.params.env.iter().filter(|(name, value)| {
+            !lookup(name).is_some_and(|variable| {
+                variable["value"].as_str().unwrap_or_default() == value.as_str() && variable["valueFrom"].is_null()
+            })
+        });
+        let unset = self.params.unset.iter().filter(|name| lookup(name).is_some());
+        let differing = set.map(|(name, _)| name).chain(unset).cloned().collect();
+        let container = container["name"].as_str().unwrap_or_default().to_owned();
+        Ok(EnvState { container, differing, rollout, object })
+    }
+
+    /// Builds a strategic merge patch, which merges containers and variables by name.
+    fn build_patch(&self, context: &ActionContext, state: &EnvState) -> Result<Patch<Value>, Failure> {
+        let set =
+            self.params.env.iter().map(|(name, value)| json!({ "name": name, "value": value, "valueFrom": null }));
+        let unset = self.params.unset.iter().map(|name| json!({ "name": name, "$patch": "delete" }));
+        let variables: Vec<Value> = set.chain(unset).collect();
+        let container = json!({ "name": state.container, "env": variables });
+        Ok(Patch::Strategic(json!({
+            "metadata": markers::patch_metadata(context, &state.object, &[])?,
+            "spec": { "template": { "spec": { "containers": [container] } } },
+        })))
+    }
+
+    fn evidence(&self, state: &EnvState) -> String {
+        let summary = if state.differing.is_empty() {
+            format!("{} has the variables", self.object_ref)
+        } else {
+            format!("{} has not yet: {}", self.object_ref, state.differing.join(", "))
+        };
+        match &state.rollout {
+            Rollout::Finished(text) | Rollout::Running(text) if self.params.wait => format!("{summary}; {text}"),
+            _ => summary,
+        }
+    }
+
+    fn is_rolled_out(&self, state: &EnvState) -> bool {
+        !self.params.wait || matches!(state.rollout, Rollout::Finished(_))
+    }
+}
+
+impl Versioned for SetEnv {
+    fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+}
+
+impl Action for SetEnv {
+    async fn warm(&self) {
+        self.cluster.warm().await;
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let state = match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(state) => state,
+            Err(halt) => return halt.into_observed(),
+        };
+        let evidence = self.evidence(&state);
+        if !state.differing.is_empty() {
+            Observed::NotDone { evidence, before: Value::Null }
+        } else if self.is_rolled_out(&state) {
+            Observed::Done { evidence }
+        } else {
+            Observed::InProgress { evidence }
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = match self.fetch_state(context, deadline).await {
+            Ok(state) => state,
+            Err(halt) => return Ok(halt.into_not_sent()),
+        };
+        if state.differing.is_empty() {
+            return Ok(Applied::Accepted { evidence: self.evidence(&state) });
+        }
+        let patch = match self.build_patch(context, &state) {
+            Ok(patch) => patch,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let params = PatchParams::default();
+        let patched = self.cluster.patch(context, &deployments(), &self.object_ref, &params, &patch, deadline).await?;
+        Ok(match patched {
+            Ok(_) => {
+                Applied::Accepted { evidence: format!("{}: changed {}", self.object_ref, state.differing.join(", ")) }
+            }
+            Err(failure) => failure.into_applied(),
+        })
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+            Err(halt) => halt.into_verified(),
+            Ok(state) if state.differing.is_empty() && self.is_rolled_out(&state) => {
+                Verified::yes(self.evidence(&state))
+            }
+            Ok(state) => Verified::NotYet { evidence: self.evidence(&state) },
+        }
+    }
+
+    fn is_paced(&self) -> bool {
+        true
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_millis(500)
+    }
+}

@@ -1,0 +1,81 @@
+//! Predicts how Flux handles a change that is not in Git.
+//! <https://fluxcd.io/flux/components/kustomize/kustomizations/#controlling-the-apply-behavior-of-resources>
+//! <https://fluxcd.io/flux/components/helm/helmreleases/#drift-detection>
+
+use std::collections::BTreeMap;
+
+use kube::ResourceExt as _;
+use kube::api::DynamicObject;
+use serde_json::Value;
+
+use super::drift::{Drift, covers, group_and_kind, matches_whole};
+use crate::kubernetes::api::cluster::{items, value_at};
+
+fn has_label_or_annotation(object: &DynamicObject, key: &str, value: &str) -> bool {
+    let mut marks = [object.labels(), object.annotations()].into_iter().filter_map(|marks| marks.get(key));
+    marks.any(|mark| mark.eq_ignore_ascii_case(value))
+}
+
+/// True if the object opts out of updates by its Kustomization.
+pub(crate) fn opts_out_of_kustomization(object: &DynamicObject) -> bool {
+    [("reconcile", "disabled"), ("ssa", "IfNotPresent"), ("ssa", "Ignore")]
+        .iter()
+        .any(|(key, value)| has_label_or_annotation(object, &format!("kustomize.toolkit.fluxcd.io/{key}"), value))
+}
+
+/// Predicts what a HelmRelease does when this field of the object's `spec` differs from the release.
+pub(crate) fn helm_drift(release: &DynamicObject, object: &DynamicObject, field: &str) -> Drift {
+    let is_ignored = |rule: &Value| {
+        selects(&rule["target"], object)
+            && items(&rule["paths"]).iter().filter_map(Value::as_str).any(|path| covers(path, &["spec", field]))
+    };
+    let is_kept = value_at(release, "/spec/driftDetection/mode") != "enabled"
+        || has_label_or_annotation(object, "helm.toolkit.fluxcd.io/driftDetection", "disabled")
+        || items(value_at(release, "/spec/driftDetection/ignore")).iter().any(is_ignored);
+    if is_kept { Drift::Kept } else { Drift::Reverted }
+}
+
+/// True if the target selects the object. Its values are regular expressions, and a missing one matches everything.
+fn selects(target: &Value, object: &DynamicObject) -> bool {
+    let text = |key: &str| target[key].as_str().filter(|text| !text.is_empty());
+    let (group, kind) = group_and_kind(object);
+    let (name, namespace) = (object.name_any(), object.namespace().unwrap_or_default());
+    [("group", group), ("kind", kind), ("name", &name), ("namespace", &namespace)]
+        .iter()
+        .all(|(key, value)| text(key).is_none_or(|pattern| matches_whole(pattern, value)))
+        && text("labelSelector").is_none_or(|selector| matches_selector(selector, object.labels()))
+        && text("annotationSelector").is_none_or(|selector| matches_selector(selector, object.annotations()))
+}
+
+/// Supports only `key=value` and `key` terms. Any other term does not match, so that readiness warns.
+fn matches_selector(selector: &str, pairs: &BTreeMap<String, String>) -> bool {
+    selector.split(',').all(|term| match term.split_once('=') {
+        Some((key, value)) => {
+            pairs.get(key.trim()).is_some_and(|actual| actual == value.trim_start_matches('=').trim())
+        }
+        None => pairs.contains_key(term.trim()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::drift::tests::{deployment, with_spec};
+    use super::*;
+
+    #[test]
+    fn ignore_rule_applies_only_to_its_target() {
+        for (target, expected) in [
+            (json!(null), Drift::Kept),
+            (json!({ "kind": "(Deployment|StatefulSet)", "name": "a.*", "labelSelector": "app=api" }), Drift::Kept),
+            (json!({ "kind": "StatefulSet" }), Drift::Reverted),
+            (json!({ "name": "ap" }), Drift::Reverted),
+            (json!({ "labelSelector": "app=web" }), Drift::Reverted),
+        ] {
+            let ignore = json!([{ "paths": ["/spec/replicas"], "target": target }]);
+            let release = with_spec(json!({ "driftDetection": { "mode": "enabled", "ignore": ignore } }));
+            assert_eq!(helm_drift(&release, &deployment(), "replicas"), expected, "{target}");
+        }
+    }
+}

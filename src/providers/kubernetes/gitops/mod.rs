@@ -1,0 +1,5 @@
+//! Predicts whether Argo CD or Flux would revert a change.
+
+pub(super) mod argo_cd;
+pub(super) mod drift;
+pub(super) mod flux;

@@ -1,0 +1,223 @@
+//! Probes a Kubernetes API server, a Deployment or nodes.
+//!
+//! The API server is the target only for `readyz`. For the other checks it is just the source of information: if it
+//! does not respond or denies access, the target's health is unknown.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Instant;
+
+use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
+
+use super::probe_session::{ListRequest, Session, path_segment};
+use super::{KubernetesProbe, NodesReady};
+use crate::sdk::prober::classify::ProbeError;
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
+use crate::sdk::traits::Probe;
+use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+
+/// Maximum number of nodes that are checked.
+const MAX_NODES: usize = 2000;
+
+/// A node that is not Ready this soon after its creation is still starting.
+const NODE_STARTUP_GRACE: SignedDuration = SignedDuration::from_mins(10);
+
+/// The highest available replica count observed for a Deployment, capped by the counts that it has requested since.
+#[derive(Default)]
+struct AvailablePeak(AtomicI64);
+
+impl AvailablePeak {
+    fn update(&self, available: i64, desired: i64) -> i64 {
+        let peak = self.0.load(Ordering::Relaxed).max(available).min(desired);
+        self.0.store(peak, Ordering::Relaxed);
+        peak
+    }
+}
+
+/// See [`KubernetesProbe`].
+pub struct Kubernetes {
+    session: Session,
+    target: Target,
+}
+
+/// The target of the probe.
+enum Target {
+    Readyz { max_latency: Option<HumanDuration> },
+    Deployment { name: String, path: String, peak: AvailablePeak },
+    Nodes(NodesReady),
+}
+
+impl Kubernetes {
+    /// Creates the probe without reading the kubeconfig.
+    ///
+    /// # Errors
+    /// Names the invalid parameter.
+    pub fn new(config: &KubernetesProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+        let target = match (config.readyz, &config.deployment, &config.nodes_ready) {
+            (true, None, None) => Target::Readyz { max_latency: config.max_latency },
+            (false, Some(name), None) => {
+                Target::Deployment { path: deployment_path(name)?, name: name.clone(), peak: AvailablePeak::default() }
+            }
+            (false, None, Some(nodes)) => Target::Nodes(nodes.clone()),
+            _ => {
+                let message = "exactly one of `readyz`, `deployment` and `nodes_ready` has to be there";
+                return Err(ProbeBuildError::new("kubernetes", message));
+            }
+        };
+        Ok(Self { session: Session::new(config.cluster(), context), target })
+    }
+
+    async fn check_deployment(
+        &self,
+        name: &str,
+        path: &str,
+        peak: &AvailablePeak,
+    ) -> Result<Option<Cause>, ProbeError> {
+        let deployment = self.session.get_json(path, "`get` on deployments.apps", self.session.deadline()).await?;
+        evaluate_deployment(name, &deployment, peak)
+    }
+
+    async fn check_nodes(&self, required: &NodesReady) -> Result<(), ProbeError> {
+        let list = ListRequest {
+            path: "/api/v1/nodes",
+            selector: required.selector.as_deref(),
+            // Node objects are large because they list their images.
+            page_size: 100,
+            max_items: MAX_NODES,
+            permission: "`list` on nodes",
+        };
+        let (mut total, mut ready, mut starting) = (0_u32, 0_u32, 0_u32);
+        let mut unready = Vec::new();
+        let count = |node: Value| {
+            total += 1;
+            if condition_status(&node, "Ready") == Some("True") {
+                ready += 1;
+                return;
+            }
+            starting += u32::from(is_starting(&node));
+            if unready.len() < 5 {
+                unready.push(node.pointer("/metadata/name").and_then(Value::as_str).unwrap_or("?").to_owned());
+            }
+        };
+        self.session.list(&list, self.session.deadline(), count).await?;
+        if total == 0 {
+            return Err(ProbeError::target(CauseKind::NotFound, "there is no such node"));
+        }
+        let enough = match (required.at_least, required.share) {
+            (Some(minimum), _) => ready >= minimum,
+            (None, Some(share)) => ready > 0 && f64::from(ready) / f64::from(total - starting) >= share,
+            (None, None) => true,
+        };
+        if enough {
+            return Ok(());
+        }
+        let message = format!("{ready} of {total} nodes are Ready; not so {}", unready.join(", "));
+        Err(ProbeError::target(CauseKind::Unhealthy, message))
+    }
+
+    async fn check(&self, started: Instant) -> Observation {
+        match &self.target {
+            Target::Readyz { max_latency } => match self.session.readyz(*max_latency).await {
+                Ok(latency) => Observation::up(latency),
+                Err(fault) => fault.into(),
+            },
+            Target::Deployment { name, path, peak } => {
+                to_observation(self.check_deployment(name, path, peak).await, started.elapsed())
+            }
+            Target::Nodes(required) => {
+                to_observation(self.check_nodes(required).await.map(|()| None), started.elapsed())
+            }
+        }
+    }
+}
+
+impl Probe for Kubernetes {
+    async fn attempt(&self) -> Observation {
+        self.check(Instant::now()).await
+    }
+}
+
+fn deployment_path(name: &str) -> Result<String, ProbeBuildError> {
+    let parts =
+        name.split_once('/').and_then(|(namespace, name)| Some((path_segment(namespace)?, path_segment(name)?)));
+    let (namespace, name) = parts
+        .ok_or_else(|| ProbeBuildError::new("deployment", format!("`{name}` is not of the form namespace/name")))?;
+    Ok(format!("/apis/apps/v1/namespaces/{namespace}/deployments/{name}"))
+}
+
+/// Returns the status of one of an object's conditions.
+fn condition_status<'o>(object: &'o Value, kind: &str) -> Option<&'o str> {
+    let conditions = object.pointer("/status/conditions")?.as_array()?;
+    conditions.iter().find(|condition| condition["type"] == kind)?["status"].as_str()
+}
+
+/// A new node reports `False` until its network is up. One that stopped reporting is `Unknown`.
+fn is_starting(node: &Value) -> bool {
+    let created = node["metadata"]["creationTimestamp"].as_str().and_then(|message| message.parse::<Timestamp>().ok());
+    condition_status(node, "Ready") != Some("Unknown")
+        && created.is_some_and(|created| Timestamp::now().duration_since(created) < NODE_STARTUP_GRACE)
+}
+
+/// The condition `Available` alone does not show an outage. It compares with the requested number, so it is false while
+/// a healthy Deployment grows, and can be true without a pod if `maxUnavailable` allows that.
+/// <https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#deployment-status>
+fn evaluate_deployment(name: &str, deployment: &Value, peak: &AvailablePeak) -> Result<Option<Cause>, ProbeError> {
+    // Go omits a zero count from the status, but not from the spec.
+    let desired = deployment.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
+    let available = deployment.pointer("/status/availableReplicas").and_then(Value::as_i64).unwrap_or(0);
+    let peak = peak.update(available, desired);
+    let message = format!("{available} of {desired} replicas of {name} are available");
+    if available == 0 && desired > 0 {
+        return Err(ProbeError::target(CauseKind::Unhealthy, message));
+    }
+    if available.saturating_mul(2) < peak && condition_status(deployment, "Available") != Some("True") {
+        return Err(ProbeError::target(CauseKind::Unhealthy, format!("{message}, down from {peak}")));
+    }
+    Ok((available < desired).then(|| Cause::new(CauseKind::Unhealthy, message)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn deployment_is_down_only_when_it_has_lost_its_pods() {
+        let peak = AvailablePeak::default();
+        for (step, status, desired, available, expected) in [
+            ("first seen while it grows", "False", 4, 1, "degraded"),
+            ("healthy", "True", 4, 4, "up"),
+            ("one pod restarts, maxUnavailable 0", "False", 4, 3, "degraded"),
+            ("grows", "False", 10, 4, "degraded"),
+            ("has grown", "True", 10, 10, "up"),
+            ("loses half", "False", 10, 5, "degraded"),
+            ("loses most", "False", 10, 4, "down"),
+            ("its strategy allows that", "True", 10, 4, "degraded"),
+            ("shrinks", "True", 2, 2, "up"),
+            ("grows again", "False", 10, 2, "degraded"),
+            ("no pod, maxUnavailable 1", "True", 1, 0, "down"),
+            ("stopped", "True", 0, 0, "up"),
+        ] {
+            let deployment = json!({
+                "spec": { "replicas": desired },
+                "status": { "availableReplicas": available, "conditions": [{ "type": "Available", "status": status }] },
+            });
+            let actual = match evaluate_deployment("shop/api", &deployment, &peak) {
+                Ok(None) => "up",
+                Ok(Some(_)) => "degraded",
+                Err(fault) if fault.ours => "unknown",
+                Err(_) => "down",
+            };
+            assert_eq!(actual, expected, "{step}");
+        }
+    }
+
+    #[test]
+    fn deployment_name_cannot_escape_path() {
+        assert!(deployment_path("shop/api").is_ok());
+        for name in ["shop", "shop/", "/api", "shop/../secrets", "shop/api?x", "shop/.."] {
+            assert!(deployment_path(name).is_err(), "{name}");
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! The HorizontalPodAutoscaler of a workload, and its size in another cluster.
+//! <https://kubernetes.io/docs/tasks/run-application/horizontal-pod-autoscale/>
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures::future::BoxFuture;
+use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::core::ApiResource;
+use serde_json::json;
+
+use super::keda::WithKeda;
+use super::scale::Scale;
+use crate::kubernetes::api::cluster::{MAX_LISTED_OBJECTS, ObjectRef, resource, value_at};
+use crate::kubernetes::api::conflict_retry::RetryOnConflict;
+use crate::kubernetes::api::markers;
+use crate::kubernetes::gitops::drift;
+use crate::kubernetes::pods::controller;
+use crate::kubernetes::{KubernetesScale, access_review};
+use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, WithAutoscalerLimits};
+use crate::sdk::action::capacity_mirror::Scaling;
+use crate::sdk::action::count::Like;
+use crate::sdk::action::phases::FencedReadError;
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::{ActionContext, AnyAction, Denied};
+use kernel::model::{Aspect, Finding};
+
+/// The annotation that saves an autoscaler's original limits.
+pub(crate) const LIMITS_ANNOTATION: &str = "failoverd/limits";
+
+impl Scaling for KubernetesScale {
+    fn action(&self, count: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+        let scale = || Scale::new(self, count, clients);
+        let mut action: Box<dyn AnyAction> = Box::new(RetryOnConflict(scale()?));
+        if count == 0 && !self.exact {
+            return Ok(action);
+        }
+        if !self.keep_limits {
+            action = Box::new(WithAutoscalerLimits { action, autoscaler: Hpa(scale()?), count, exact: self.exact });
+        }
+        Ok(Box::new(RetryOnConflict(WithKeda { action, scale: scale()? })))
+    }
+
+    fn source(&self, like: &Like) -> String {
+        let source = self.source_workload(like);
+        let (kind, object_ref) = source.workload();
+        let file = self.kubeconfig.as_ref().map(|path| format!(" of {}", path.display())).unwrap_or_default();
+        format!("{} {object_ref} in {}{file}", kind.kind, like.like)
+    }
+
+    fn wanted_there<'a>(
+        &'a self,
+        like: &'a Like,
+        clients: &'a Arc<Clients>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<i32, Failure>> {
+        Box::pin(async move {
+            let source = Scale::new(&self.source_workload(like), 0, clients).map_err(Failure::refused)?;
+            Ok(replica_count(&source.cluster.get(&source.kind, &source.object_ref, deadline).await?, "/spec/replicas"))
+        })
+    }
+}
+
+/// Reads a replica count. Kubernetes defaults it to 1.
+fn replica_count(object: &DynamicObject, pointer: &str) -> i32 {
+    value_at(object, pointer).as_i64().and_then(|count| count.try_into().ok()).unwrap_or(1)
+}
+
+/// Uses version 1, which old and new clusters serve and which preserves the fields of later versions.
+fn hpa_resource() -> ApiResource {
+    resource("autoscaling", "v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers")
+}
+
+fn bounds(autoscaler: &DynamicObject) -> Bounds {
+    Bounds { min: replica_count(autoscaler, "/spec/minReplicas"), max: replica_count(autoscaler, "/spec/maxReplicas") }
+}
+
+/// Finds the workload's autoscaler. One that KEDA owns is ignored, because the ScaledObject controls its limits.
+async fn find_autoscaler(scale: &Scale, deadline: Instant) -> Result<Option<DynamicObject>, Failure> {
+    let Scale { cluster, kind, object_ref, .. } = scale;
+    let hpas = match cluster
+        .list(&hpa_resource(), object_ref.namespace.as_deref(), None, MAX_LISTED_OBJECTS, deadline)
+        .await
+    {
+        // The API group is disabled.
+        Err(failure) if failure.kind == crate::sdk::clients::FailureKind::Missing => return Ok(None),
+        hpas => hpas?,
+    };
+    Ok(hpas.into_iter().find(|hpa| {
+        let target = value_at(hpa, "/spec/scaleTargetRef");
+        target["kind"] == *kind.kind
+            && target["name"] == *object_ref.name
+            && !matches!(controller(hpa), Some(("ScaledObject", _)))
+    }))
+}
+
+/// Returns the reason why an autoscaler with these limits would undo the step, if it would.
+pub(crate) async fn limits_conflict(scale: &Scale, (min, max): (i64, i64), deadline: Instant) -> Option<String> {
+    let count = scale.replicas;
+    if count > max || (scale.exact && count < min) {
+        return Some(format!("it would set {count} replicas back to its limits of {min}-{max}: remove `keep_limits`"));
+    }
+    if !scale.exact || scale.keep_limits || count <= min {
+        return None;
+    }
+    let workload = scale.cluster.get(&scale.kind, &scale.object_ref, deadline).await.ok()?;
+    (count > replica_count(&workload, "/spec/replicas").into())
+        .then(|| format!("it would scale in to {min}, because `exact` does not raise its minimum: remove `exact`"))
+}
+
+/// Checks whether the autoscaler would undo a step that does not raise its minimum.
+pub(crate) async fn check_autoscaler(scale: &Scale, deadline: Instant) -> Option<Finding> {
+    // An autoscaler is inactive while its workload has no replicas.
+    if scale.replicas == 0 || !(scale.keep_limits || scale.exact) {
+        return None;
+    }
+    // Without `keep_limits`, a failure is reported with the limits. With it, the permission is optional.
+    let autoscaler = find_autoscaler(scale, deadline).await.ok()??;
+    let Bounds { min, max } = bounds(&autoscaler);
+    let (min, max, count) = (i64::from(min), i64::from(max), scale.replicas);
+    let limits = if scale.keep_limits { (min, max) } else { (min.min(count), max.max(count)) };
+    let subject = format!("HorizontalPodAutoscaler {}", ObjectRef::from_object(&autoscaler));
+    Some(Finding::from_problem(subject, Aspect::Serves, limits_conflict(scale, limits, deadline).await))
+}
+
+struct Hpa(Scale);
+
+impl Autoscaler for Hpa {
+    type Handle = DynamicObject;
+    const LEAST: i32 = 1;
+
+    async fn find(&self, deadline: Instant) -> Result<Option<AutoscalerState<DynamicObject>>, Failure> {
+        Ok(find_autoscaler(&self.0, deadline).await?.map(|hpa| AutoscalerState {
+            name: format!("HorizontalPodAutoscaler {}", ObjectRef::from_object(&hpa)),
+            bounds: bounds(&hpa),
+            scales_in: true,
+            note: markers::annotation(&hpa.metadata, LIMITS_ANNOTATION).map(str::to_owned),
+            handle: hpa,
+        }))
+    }
+
+    async fn set(
+        &self,
+        context: &ActionContext,
+        hpa: &DynamicObject,
+        to: Bounds,
+        note: &str,
+        deadline: Instant,
+    ) -> Result<Result<(), Failure>, Denied> {
+        let metadata = match markers::check_epoch(context, hpa)
+            .and_then(|()| Ok(markers::patch_metadata(context, hpa, &[(LIMITS_ANNOTATION, note)])?))
+        {
+            Ok(metadata) => metadata,
+            Err(FencedReadError::Blind(failure)) => return Ok(Err(failure)),
+            Err(FencedReadError::Overtaken(reason)) => return Ok(Err(Failure::refused(reason))),
+        };
+        let patch =
+            Patch::Merge(json!({ "metadata": metadata, "spec": { "minReplicas": to.min, "maxReplicas": to.max } }));
+        Ok(self
+            .0
+            .cluster
+            .patch(context, &hpa_resource(), &ObjectRef::from_object(hpa), &PatchParams::default(), &patch, deadline)
+            .await?
+            .map(drop))
+    }
+
+    async fn rivals(&self, hpa: &DynamicObject, deadline: Instant) -> Vec<Finding> {
+        let Scale { cluster, replicas, exact, .. } = &self.0;
+        let Bounds { min, max } = bounds(hpa);
+        let changes = [("minReplicas", *exact || *replicas > min.into()), ("maxReplicas", *replicas > max.into())];
+        let fields: Vec<&str> = changes.iter().filter(|(_, changes)| *changes).map(|(field, _)| *field).collect();
+        let permission = access_review::check_patch_permission(cluster, &hpa_resource(), hpa, deadline).await;
+        std::iter::once(permission).chain(drift::check_revert(cluster, hpa, &fields, deadline).await).collect()
+    }
+}

@@ -1,0 +1,137 @@
+//! JSON requests to notification providers, with bounded size and time and redacted one-line errors.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use reqwest::Method;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use serde_json::Value;
+
+use super::DELIVERY_TIMEOUT;
+use crate::sdk::clients::{Clients, Redactor};
+use crate::sdk::config::SecretText;
+use crate::sdk::failure::one_line;
+use crate::sdk::net::http;
+use crate::sdk::net::http::HttpResponse;
+
+/// Maximum size of a response. A page of incidents includes all their updates.
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
+/// Maximum length of an error response in a message.
+const MAX_ERROR_CHARS: usize = 200;
+
+/// One delivery, with its deadline and the secrets to redact from its errors.
+pub(crate) struct Delivery<'a> {
+    provider: &'static str,
+    clients: &'a Arc<Clients>,
+    redactor: Redactor,
+    deadline: Instant,
+}
+
+/// An HTTP request to a provider.
+pub(crate) struct ProviderRequest<'a> {
+    pub(crate) method: Method,
+    pub(crate) url: &'a str,
+    pub(crate) headers: &'a [(&'a str, String)],
+    pub(crate) body: Option<Vec<u8>>,
+}
+
+impl<'a> Delivery<'a> {
+    /// Starts a delivery. `provider` is the prefix of its errors.
+    pub(crate) fn new(provider: &'static str, clients: &'a Arc<Clients>) -> Self {
+        Self { provider, clients, redactor: Redactor::default(), deadline: Instant::now() + DELIVERY_TIMEOUT }
+    }
+
+    /// Reads a secret and redacts it from all later errors.
+    pub(crate) fn read_secret(&mut self, text: &SecretText) -> Result<String, String> {
+        let value = text.read().map_err(|error| error.to_string())?;
+        if matches!(text, SecretText::Reference(_)) {
+            self.redactor.hide(&value);
+        }
+        Ok(value)
+    }
+
+    /// Reads a URL that may hold a secret, and redacts it from all later errors.
+    pub(crate) fn read_url(&mut self, text: &SecretText) -> Result<String, String> {
+        let value = text.read().map_err(|error| error.to_string())?;
+        if matches!(text, SecretText::Reference(_)) {
+            self.redactor.hide_url(&value);
+        }
+        Ok(value)
+    }
+
+    /// Sends a request and returns the response, whatever its status.
+    ///
+    /// # Errors
+    /// Returns a redacted reason if there is no response.
+    pub(crate) async fn send(&self, call: ProviderRequest<'_>) -> Result<HttpResponse, String> {
+        let mut headers = HeaderMap::new();
+        if call.body.is_some() {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        for (name, value) in call.headers {
+            let invalid_header = || format!("the header {name} has characters that it must not have");
+            let mut value = HeaderValue::from_str(value).map_err(|_| invalid_header())?;
+            value.set_sensitive(true);
+            headers.insert(HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid_header())?, value);
+        }
+        let client = self.clients.http(None).map_err(|failure| failure.reason)?;
+        let request = client.request(call.method, call.url).headers(headers).body(call.body.unwrap_or_default());
+        let result = http::send_with_limit(self.provider, self.deadline, request, MAX_RESPONSE_BYTES)
+            .await
+            .map(|(response, _)| response);
+        result.map_err(|failure| self.redactor.clean(&failure.reason))
+    }
+
+    /// Sends a request and expects a 2xx status.
+    ///
+    /// # Errors
+    /// Returns the status and the provider's message on one line.
+    pub(crate) async fn send_ok(&self, call: ProviderRequest<'_>) -> Result<HttpResponse, String> {
+        let response = self.send(call).await?;
+        if response.is_success() { Ok(response) } else { Err(self.format_rejection(&response)) }
+    }
+
+    /// POSTs JSON and expects a 2xx status.
+    ///
+    /// # Errors
+    /// See [`Delivery::send_ok`].
+    pub(crate) async fn post(
+        &self,
+        url: &str,
+        headers: &[(&str, String)],
+        body: &Value,
+    ) -> Result<HttpResponse, String> {
+        self.send_ok(ProviderRequest { method: Method::POST, url, headers, body: Some(body.to_string().into_bytes()) })
+            .await
+    }
+
+    /// Formats a provider's error response.
+    pub(crate) fn format_rejection(&self, response: &HttpResponse) -> String {
+        let message: String = one_line(&self.redactor.clean(&response.body)).chars().take(MAX_ERROR_CHARS).collect();
+        format!("{}: status {}: {message}", self.provider, response.status)
+    }
+}
+
+/// Truncates `text` to at most `max_chars` characters, ending with an ellipsis if it was cut.
+pub(crate) fn truncate(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
+        None => text.to_owned(),
+        Some(_) => text.chars().take(max_chars.saturating_sub(1)).chain(['…']).collect(),
+    }
+}
+
+/// Returns the configured or default base URL without a trailing slash.
+pub(crate) fn base_url<'a>(configured: Option<&'a str>, default_url: &'a str) -> &'a str {
+    configured.unwrap_or(default_url).trim_end_matches('/')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn truncates_at_character_boundary() {
+        assert_eq!(truncate("übung", 5), "übung");
+        assert_eq!(truncate("übungen", 5), "übun…");
+    }
+}

@@ -1,0 +1,64 @@
+//! Notification receivers.
+//!
+//! This module formats and delivers notices. Each kind of receiver has one file with its parameters; to add a kind, add
+//! its file and a line to the list in `receivers/registry.rs`. The engine decides who is notified and when, and the
+//! outbox in `state` stores notices until they are delivered.
+//!
+//! A delivery needs no permit: a duplicate notice, even from two daemons, is better than none.
+
+mod delivery;
+mod lifecycle;
+pub mod parameters;
+pub mod receivers;
+pub mod templating;
+
+use std::time::Duration;
+
+pub use lifecycle::{WaitReason, dedicated_alert};
+pub use receivers::registry::{KINDS, NotifyFrom, NotifyRoute, build};
+pub use templating::templates::{AudienceTemplates, Template, Templates};
+
+/// Timeout of one delivery, unless the caller sets a shorter one.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// An error building a receiver. `check` reports it before a notice can be lost.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BuildError {
+    /// The receiver has no kind, or more than one.
+    #[error("a route has exactly one of {}", KINDS.join(", "))]
+    NotOne,
+    /// The parameters contradict each other.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+#[doc(hidden)]
+#[cfg(any(test, feature = "test-support"))]
+pub mod sample {
+    //! Sample notices for tests.
+
+    use kernel::model::{Importance, Notice, NoticeKind, Severity, WallTime};
+
+    /// Returns a paging notice of the incident `INC-1`.
+    pub fn page(kind: NoticeKind, severity: &str) -> Notice {
+        Notice {
+            kind,
+            importance: Importance::Page,
+            at: WallTime(1_785_381_164_000),
+            scenario: Some("outage".into()),
+            severity: Some(Severity(severity.into())),
+            incident: Some("INC-1".into()),
+            run: None,
+            subject: format!("{severity} outage"),
+            body: "first bad observation".into(),
+            approval: None,
+            routes: None,
+            situation: None,
+        }
+    }
+
+    /// Returns an informational notice of the incident `INC-1`.
+    pub fn info(kind: NoticeKind) -> Notice {
+        Notice { importance: Importance::Info, ..page(kind, "P0") }
+    }
+}

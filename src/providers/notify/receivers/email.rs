@@ -1,0 +1,436 @@
+//! Email through an SMTP server.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use lettre::address::Envelope;
+use lettre::message::header::{ContentTransferEncoding, ContentType, HeaderName, HeaderValue};
+use lettre::message::{Mailbox, Message};
+use lettre::transport::smtp::PoolConfig;
+use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
+use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::notify::lifecycle::kind_name;
+use crate::notify::parameters::{NotifierContext, ReceiverParameters};
+use crate::notify::templating::notifier::render_notice;
+use crate::notify::templating::renderer::Renderer;
+use crate::sdk::clients::Redactor;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::text_file;
+use crate::sdk::config::validators::{validate_file, validate_not_empty};
+use crate::sdk::config::{SecretText, secret_validators};
+use crate::sdk::failure::one_line;
+use crate::sdk::host::watched_files::{Fingerprint, Watched};
+use crate::sdk::net::tls::authority_files;
+use crate::sdk::traits::{AnyNotifier, Notifier};
+use kernel::model::{Audience, Importance, Notice, NoticeKind};
+
+/// Email, sent through an SMTP server.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NotifyEmail {
+    /// Host name of the SMTP server. It must match the server's certificate.
+    pub host: String,
+    /// Port of the server (default: 587 for `starttls`, 465 for `tls`, 25 for `none`).
+    #[serde(default)]
+    pub port: Option<u16>,
+    /// Encryption of the connection to the server.
+    #[serde(default)]
+    pub security: EmailSecurity,
+    /// Certificate authorities that verify the server's certificate, PEM (default: the system's authorities).
+    #[serde(default)]
+    pub ca_file: Option<PathBuf>,
+    /// User name for the login. It requires `password`.
+    #[serde(default)]
+    pub username: Option<SecretText>,
+    /// Password for the login. Write a reference to it.
+    #[serde(default)]
+    pub password: Option<SecretText>,
+    /// Sender, for example `failoverd@shop.example` or `Shop <failoverd@shop.example>`.
+    pub from: String,
+    /// Recipients.
+    pub to: Vec<String>,
+}
+
+impl NotifyEmail {
+    /// Returns the configured port, or the default for the encryption mode.
+    pub fn port(&self) -> u16 {
+        self.port.unwrap_or(match self.security {
+            EmailSecurity::Starttls => 587,
+            EmailSecurity::Tls => 465,
+            EmailSecurity::None => 25,
+        })
+    }
+}
+
+/// Encryption of the connection to the SMTP server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum EmailSecurity {
+    /// STARTTLS, which the server must offer (default).
+    #[default]
+    Starttls,
+    /// TLS from the start of the connection.
+    Tls,
+    /// No encryption: for a server on this machine.
+    None,
+}
+
+impl ReceiverParameters for NotifyEmail {
+    const ABOUT: &'static str = "Email.";
+
+    fn says_itself(&self) -> bool {
+        true
+    }
+
+    fn check(&self, path: &Path, report: &mut Report<'_>, _audience: Audience) -> Option<String> {
+        validate_not_empty(report, &path.key("host"), &self.host);
+        let is_address = |text: &str| text.parse::<lettre::message::Mailbox>().is_ok();
+        let fix = "write `name@host`, or `Somebody <name@host>`";
+        if !is_address(&self.from) {
+            report.error("bad_address", &path.key("from"), format!("`{}` is no address of mail", self.from), fix);
+        }
+        for (index, to) in self.to.iter().enumerate().filter(|(_, to)| !is_address(to)) {
+            report.error("bad_address", &path.key("to").index(index), format!("`{to}` is no address of mail"), fix);
+        }
+        if self.to.is_empty() {
+            report.error("empty", &path.key("to"), "nobody would be told", "name at least one recipient");
+        }
+        validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
+        if let Some(password) = &self.password {
+            secret_validators::validate_secret(report, &path.key("password"), password);
+        }
+        match (&self.username, &self.password) {
+            (Some(_), None) => report.error("missing_key", path, "`password` is missing", "add it, by reference"),
+            (None, Some(_)) => report.error("missing_key", path, "`username` is missing", "add it"),
+            (Some(_), Some(_)) if self.security == EmailSecurity::None => report.error(
+                "password_in_the_open",
+                &path.key("security"),
+                "the password would go over the network as it is",
+                "write `starttls` or `tls`, or leave `username` and `password` out",
+            ),
+            _ => {}
+        }
+        Some(self.host.clone())
+    }
+
+    fn build(self, route: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Email::new(self, route.daemon, route.words.clone()).map(|route| Box::new(route) as _)
+    }
+}
+
+/// Timeout of one SMTP command. The caller bounds the whole delivery.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
+/// Maximum length of a server error in a message.
+const MAX_ERROR_CHARS: usize = 200;
+/// Maximum number of successful per-recipient deliveries that are remembered.
+const MAX_REMEMBERED_DELIVERIES: usize = 200;
+
+type Transport = AsyncSmtpTransport<Tokio1Executor>;
+
+/// Sends each notice as a plain-text email. All notices of an incident form one thread: they share a subject and refer
+/// to the ID of the opening message. Each recipient is sent to separately, so a permanently rejected address does not
+/// affect the others; it is logged.
+pub struct Email {
+    params: NotifyEmail,
+    from: Mailbox,
+    to: Vec<Mailbox>,
+    daemon: String,
+    /// The daemon's identifier in message IDs.
+    daemon_id: String,
+    renderer: Renderer,
+    /// The transport and its login. It is rebuilt when the password or the CA changes.
+    transport: Watched<(Login, Transport)>,
+    /// The (message ID, address) pairs already delivered, so that a retry skips them.
+    delivered: Mutex<VecDeque<(String, String)>>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Login(Option<(String, String)>);
+
+impl Email {
+    /// Creates the notifier.
+    ///
+    /// # Errors
+    /// Fails if an address is invalid or there is no recipient.
+    pub fn new(params: NotifyEmail, daemon: &str, renderer: Renderer) -> Result<Self, String> {
+        let parse_address = |text: &str| text.parse::<Mailbox>().map_err(|_| format!("`{text}` is no address of mail"));
+        let from = parse_address(&params.from)?;
+        let to = params.to.iter().map(|to| parse_address(to)).collect::<Result<Vec<_>, _>>()?;
+        if to.is_empty() {
+            return Err("email needs at least one recipient in `to`".into());
+        }
+        let (transport, delivered) = (Watched::default(), Mutex::default());
+        // Recipients can read hidden headers too, so a public audience gets only a hash of the daemon's name.
+        let daemon_id = match renderer.audience().is_public() {
+            true => Sha256::digest(daemon).iter().take(6).map(|byte| format!("{byte:02x}")).collect(),
+            false => daemon.to_owned(),
+        };
+        Ok(Self { params, from, to, daemon: daemon.to_owned(), daemon_id, renderer, transport, delivered })
+    }
+
+    fn login(&self, redactor: &mut Redactor) -> Result<Login, String> {
+        let (Some(username), Some(password)) = (&self.params.username, &self.params.password) else {
+            return Ok(Login(None));
+        };
+        let username = username.read().map_err(|error| error.to_string())?;
+        let password = password.read().map_err(|error| error.to_string())?;
+        redactor.hide(&password);
+        Ok(Login(Some((username, password))))
+    }
+
+    fn transport(&self, login: Login) -> Result<Transport, String> {
+        if let Some((_, transport)) = self.transport.current().filter(|(cached, _)| *cached == login) {
+            return Ok(transport);
+        }
+        let files = Fingerprint::new(authority_files(self.params.ca_file.as_deref()));
+        let built = self.build_transport(&login).map(|transport| (files, (login, transport)));
+        self.transport.update(built).map(|(_, transport)| transport)
+    }
+
+    fn build_transport(&self, login: &Login) -> Result<Transport, String> {
+        let params = &self.params;
+        let tls = match params.security {
+            EmailSecurity::Starttls => Tls::Required(self.tls_parameters()?),
+            EmailSecurity::Tls => Tls::Wrapper(self.tls_parameters()?),
+            EmailSecurity::None => Tls::None,
+        };
+        let mut builder = Transport::builder_dangerous(&params.host)
+            .port(params.port())
+            .tls(tls)
+            .timeout(Some(COMMAND_TIMEOUT))
+            .pool_config(PoolConfig::new().max_size(1).idle_timeout(Duration::from_secs(30)));
+        let host = rustix::system::uname();
+        let is_fqdn = host.nodename().to_bytes().contains(&b'.');
+        if self.renderer.audience().is_public() || !is_fqdn {
+            // The greeting defaults to the host name. Servers copy it into each message, and many reject a name without
+            // a domain, which is usual in containers.
+            builder = builder.hello_name(ClientId::Domain(self.from.email.domain().to_owned()));
+        }
+        if let Login(Some((username, password))) = login {
+            builder = builder.credentials(Credentials::new(username.clone(), password.clone()));
+        }
+        Ok(builder.build())
+    }
+
+    fn tls_parameters(&self) -> Result<TlsParameters, String> {
+        let mut builder = TlsParameters::builder(self.params.host.clone());
+        if let Some(file) = &self.params.ca_file {
+            let display_path = file.display();
+            let pem = text_file::read(file)
+                .map(String::into_bytes)
+                .map_err(|error| format!("email: ca_file {display_path}: {error}"))?;
+            let certificate = Certificate::from_pem(&pem)
+                .map_err(|_| format!("email: ca_file {display_path}: holds no certificate in PEM"))?;
+            builder = builder.certificate_store(CertificateStore::None).add_root_certificate(certificate);
+        }
+        builder.build().map_err(|error| format!("email: tls: {}", format_error_chain(&error)))
+    }
+
+    /// Returns the ID of the first message in an incident's thread. It is derived, so it is known even if that message
+    /// was never sent.
+    fn thread_root_id(&self, notice: &Notice) -> Option<String> {
+        let incident = notice.incident.as_ref()?;
+        Some(format!("<{incident}.{}@{}>", self.daemon_id, self.from.email.domain()))
+    }
+
+    /// Returns a message ID that is stable across retries, so that duplicates are merged.
+    fn message_id(&self, notice: &Notice) -> String {
+        if let Some(root) = self.thread_root_id(notice).filter(|_| notice.kind == NoticeKind::IncidentOpened) {
+            return root;
+        }
+        let incident = notice.incident.as_ref().map_or("", |incident| incident.as_str());
+        let text = format!("{}\n{incident}\n{}\n{}\n{}", self.daemon, kind_name(notice), notice.at, notice.subject);
+        let hash: String = Sha256::digest(text).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
+        format!("<{hash}.{}@{}>", self.daemon_id, self.from.email.domain())
+    }
+
+    /// Returns the subject and body. Mail clients group by subject, so it is the same for the whole thread and the news
+    /// comes first in the body.
+    fn subject_and_body(&self, notice: &Notice) -> (String, String) {
+        let rendered = if self.renderer.is_passthrough() {
+            notice.clone()
+        } else {
+            render_notice(&self.renderer, &self.daemon, notice)
+        };
+        let internal = self.renderer.audience() == Audience::Internal && !self.renderer.has_subject(notice.kind);
+        let subject = match (&notice.incident, &notice.scenario, &notice.severity) {
+            (Some(incident), Some(scenario), Some(severity)) if internal => {
+                format!("{severity} {scenario} ({incident})")
+            }
+            (Some(incident), ..) if !internal => format!("{} ({incident})", rendered.subject),
+            _ => rendered.subject.clone(),
+        };
+        let reply = notice.incident.is_some() && notice.kind != NoticeKind::IncidentOpened;
+        let subject = if reply { format!("Re: {subject}") } else { subject };
+        let body = match internal {
+            true => format!("{}\n\n{}\n\n-- \n{} by failoverd", rendered.subject, rendered.body, self.daemon),
+            false => rendered.body,
+        };
+        (subject, body)
+    }
+
+    /// Builds the email for a notice.
+    pub fn message(&self, notice: &Notice) -> Result<Vec<u8>, String> {
+        let (subject, body) = self.subject_and_body(notice);
+        let id = self.message_id(notice);
+        let mut builder = Message::builder().from(self.from.clone()).subject(subject).message_id(Some(id.clone()));
+        for to in &self.to {
+            builder = builder.to(to.clone());
+        }
+        if let Some(root) = self.thread_root_id(notice).filter(|root| *root != id) {
+            builder = builder.in_reply_to(root.clone()).references(root);
+        }
+        if notice.importance == Importance::Page {
+            builder = builder.raw_header(header("X-Priority", "1")?).raw_header(header("Importance", "high")?);
+        }
+        // RFC 3834: suppresses automatic replies.
+        builder = builder.raw_header(header("Auto-Submitted", "auto-generated")?);
+        let builder = builder.header(ContentType::TEXT_PLAIN).header(ContentTransferEncoding::QuotedPrintable);
+        let message = builder.body(body).map_err(|error| format!("email: {error}"))?;
+        Ok(message.formatted())
+    }
+
+    fn is_delivered(&self, id: &str, to: &str) -> bool {
+        let delivered = self.delivered.lock().unwrap_or_else(PoisonError::into_inner);
+        delivered.iter().any(|(cached, recipient)| cached == id && recipient == to)
+    }
+
+    fn record_delivery(&self, id: &str, to: &str) {
+        let mut delivered = self.delivered.lock().unwrap_or_else(PoisonError::into_inner);
+        if delivered.len() >= MAX_REMEMBERED_DELIVERIES {
+            delivered.pop_front();
+        }
+        delivered.push_back((id.to_owned(), to.to_owned()));
+    }
+}
+
+fn header(name: &'static str, value: &str) -> Result<HeaderValue, String> {
+    let name = HeaderName::new_from_ascii(name.to_owned()).map_err(|error| error.to_string())?;
+    Ok(HeaderValue::new(name, value.to_owned()))
+}
+
+/// Formats an error and its causes on one line.
+fn format_error_chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(inner) = source {
+        let cause = inner.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+        source = inner.source();
+    }
+    one_line(&text).chars().take(MAX_ERROR_CHARS).collect()
+}
+
+impl Notifier for Email {
+    fn follows_incidents(&self) -> bool {
+        true
+    }
+
+    async fn warm(&self) {
+        let mut redactor = Redactor::default();
+        let _warmed = self.login(&mut redactor).and_then(|login| self.transport(login)).map(drop);
+    }
+
+    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+        let mut redactor = Redactor::default();
+        let transport = self.transport(self.login(&mut redactor)?)?;
+        let (id, message) = (self.message_id(notice), self.message(notice)?);
+        let (mut rejected, mut retryable_error, mut delivered) = (BTreeSet::new(), None, 0);
+        for to in &self.to {
+            let address = to.email.to_string();
+            if self.is_delivered(&id, &address) {
+                delivered += 1;
+                continue;
+            }
+            let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.email.clone()]);
+            let envelope = envelope.map_err(|error| format!("email: {error}"))?;
+            match transport.send_raw(&envelope, &message).await {
+                Ok(_) => {
+                    delivered += 1;
+                    self.record_delivery(&id, &address);
+                }
+                Err(error) => {
+                    let reason = redactor.clean(&format!("email to {address}: {}", format_error_chain(&error)));
+                    if error.is_permanent() && error.status().is_some_and(is_recipient_error) {
+                        rejected.insert(reason);
+                        continue;
+                    }
+                    let is_per_recipient = error.is_transient() && error.status().is_some_and(is_recipient_error);
+                    retryable_error = Some(reason);
+                    // A server-wide error would delay every other recipient just as long.
+                    if !is_per_recipient {
+                        break;
+                    }
+                }
+            }
+        }
+        match (retryable_error, rejected.is_empty(), delivered) {
+            (Some(retryable_error), ..) => Err(retryable_error),
+            (None, true, _) => Ok(()),
+            (None, false, 0) => Err(rejected.into_iter().collect::<Vec<_>>().join("; ")),
+            (None, false, _) => {
+                for reason in rejected {
+                    tracing::error!(subject = %notice.subject, %reason, "undelivered: a recipient was refused for good");
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Returns true if the code rejects one mailbox (450 to 453, 550 to 553; RFC 5321) and not the sender.
+fn is_recipient_error(code: lettre::transport::smtp::response::Code) -> bool {
+    matches!(u16::from(code), 450..=453 | 550..=553)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::notify::Templates;
+    use crate::notify::sample;
+
+    fn email() -> Email {
+        let table =
+            serde_json::json!({ "host": "mail", "from": "Shop <failoverd@shop.example>", "to": ["a@shop.example"] });
+        Email::new(serde_json::from_value(table).unwrap(), "shop", Renderer::default()).unwrap()
+    }
+
+    #[test]
+    fn incident_notices_form_one_thread() {
+        let email = email();
+        let text = |kind| String::from_utf8(email.message(&sample::page(kind, "P0")).unwrap()).unwrap();
+        let (opened, stopped) = (text(NoticeKind::IncidentOpened), text(NoticeKind::RunParked));
+        assert!(opened.contains("Message-ID: <INC-1.shop@shop.example>\r\n"), "{opened}");
+        assert!(opened.contains("Subject: P0 outage (INC-1)\r\n") && !opened.contains("References:"), "{opened}");
+        assert!(stopped.contains("References: <INC-1.shop@shop.example>\r\n"), "{stopped}");
+        assert!(stopped.contains("Subject: Re: P0 outage (INC-1)\r\n"), "{stopped}");
+        assert_eq!(
+            text(NoticeKind::RunParked).lines().find(|line| line.starts_with("Message-ID")),
+            stopped.lines().find(|line| line.starts_with("Message-ID"))
+        );
+    }
+
+    #[test]
+    fn customer_email_has_no_internal_names() {
+        let mut email = email();
+        email.renderer = Renderer::new(Audience::Customers, &Templates::default());
+        let mut notice = sample::page(NoticeKind::IncidentOpened, "P0");
+        notice.subject = "P0 outage: db.internal is down".into();
+        let text = String::from_utf8(email.message(&notice).unwrap()).unwrap();
+        assert!(text.contains("Subject: Service disruption (INC-1)") && text.contains("looking into it"), "{text}");
+        for internal_name in ["db.internal", "outage", "P0", "first bad"] {
+            assert!(!text.contains(internal_name), "{internal_name}: {text}");
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The configuration of a receiver, and the list of all receiver kinds.
+
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Requirements;
+use crate::notify::parameters::{NotifierContext, ReceiverParameters};
+use crate::notify::templating::notifier::TemplatedNotifier;
+use crate::notify::templating::renderer::Renderer;
+use crate::notify::{BuildError, Templates};
+use crate::sdk::clients::Clients;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::traits::AnyNotifier;
+use kernel::model::Audience;
+
+/// Declares the receiver type with its common fields and one optional field per kind.
+macro_rules! route {
+    (
+        $(#[$about:meta])* pub struct NotifyRoute { $($own:tt)* }
+        $( $kind:ident: $parameters:ident, )+
+    ) => {
+        $(#[$about])*
+        pub struct NotifyRoute {
+            $($own)*
+            $(
+                #[serde(default)]
+                #[schemars(extend("description" = <super::$kind::$parameters as ReceiverParameters>::ABOUT))]
+                #[allow(missing_docs, reason = "the kind says at its own place what it is")]
+                pub $kind: Option<super::$kind::$parameters>,
+            )+
+        }
+
+        /// The receiver kinds, as spelled in the configuration.
+        pub const KINDS: &[&str] = &[$( stringify!($kind), )+];
+
+        impl NotifyRoute {
+            /// Returns the kinds that are configured. A valid receiver has exactly one.
+            pub fn kinds(&self) -> Vec<&'static str> {
+                [$( self.$kind.as_ref().map(|_| stringify!($kind)), )+].into_iter().flatten().collect()
+            }
+
+            /// Returns true if the receiver pages on-call staff.
+            pub fn pages(&self) -> bool {
+                $( (self.$kind.is_some() && super::$kind::$parameters::PAGES) )||+
+            }
+
+            /// Returns the permissions required for delivery.
+            pub fn needs(&self) -> Vec<Requirements> {
+                [$( self.$kind.as_ref().map(ReceiverParameters::needs), )+].into_iter().flatten().collect()
+            }
+
+            /// Validates the parameters at `at`. Returns the service that delivery depends on, or `None` if the
+            /// receiver pages no one.
+            pub fn check(&self, at: &Path, report: &mut Report<'_>) -> Option<String> {
+                let mut through = None;
+                $(
+                    if let Some(parameters) = &self.$kind {
+                        through = parameters.check(&at.key(stringify!($kind)), report, self.audience());
+                    }
+                )+
+                // A public audience is never paged.
+                through.filter(|_| !self.audience().is_public())
+            }
+
+            /// Returns true if the notifier renders notices for its audience itself.
+            fn says_itself(&self) -> bool {
+                [$( self.$kind.as_ref().is_some_and(ReceiverParameters::says_itself), )+].contains(&true)
+            }
+
+            fn built(&self, route: &NotifierContext<'_>) -> Vec<Result<Box<dyn AnyNotifier>, String>> {
+                [$( self.$kind.clone().map(|parameters| parameters.build(route)), )+].into_iter().flatten().collect()
+            }
+        }
+    };
+}
+
+route! {
+/// A route for notifications. It has exactly one of `sns`, `webhook`, `slack`, `pagerduty`, `opsgenie`, `alertmanager`,
+/// `statuspage`, `email`, `s3`, `teams`, `jsm` and `eventbridge`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NotifyRoute {
+    /// Which notices the route gets. `page` (default): only what needs a person now. `info`: everything.
+    #[serde(default)]
+    pub from: Option<NotifyFrom>,
+    /// The one person who reads this route and may approve. Each request for approval carries a signed link (see
+    /// `[links]`), and whoever has the link can answer as this person.
+    #[serde(default)]
+    pub approver: Option<String>,
+    /// Who reads the route. This determines what they are told, and in which words (default `internal`; for a status
+    /// page `status-page`).
+    #[serde(default)]
+    pub audience: Option<Audience>,
+    /// Route that is used in addition if this one has failed several times. `failoverd notices` lists what was not
+    /// delivered.
+    #[serde(default)]
+    pub fallback: Option<String>,
+        /// With `s3`: store the report of each incident when it closes, as Markdown, HTML and JSON, instead of notices.
+        #[serde(default)]
+        pub reports: bool,
+        /// ARN of a role that failoverd assumes for the AWS calls of this route (default: its own credentials).
+        #[serde(default)]
+        pub role_arn: Option<String>,
+        /// External ID that the role asks for.
+        #[serde(default)]
+        pub external_id: Option<String>,
+        /// Profile of the shared AWS configuration files to use. With `role_arn`, it is the profile that assumes the role.
+        #[serde(default)]
+        pub profile: Option<String>,
+}
+sns: NotifySns,
+webhook: NotifyWebhook,
+slack: NotifySlack,
+pagerduty: NotifyPagerduty,
+opsgenie: NotifyOpsgenie,
+alertmanager: NotifyAlertmanager,
+statuspage: NotifyStatuspage,
+email: NotifyEmail,
+s3: NotifyS3,
+    teams: NotifyTeams,
+    jsm: NotifyJsm,
+    eventbridge: NotifyEventbridge,
+}
+
+impl NotifyRoute {
+    /// Returns the AWS identity of the receiver, or `None` for the daemon's own.
+    pub fn role(&self) -> Option<kernel::model::AwsRole> {
+        crate::sdk::config::values::aws_identity::from_keys([&self.role_arn, &self.external_id, &self.profile])
+    }
+
+    /// Returns true if the provider's alerts can be acknowledged, after which they stop paging.
+    pub fn supports_acknowledgement(&self) -> bool {
+        self.pagerduty.is_some() || self.opsgenie.is_some() || self.jsm.is_some()
+    }
+
+    /// Returns the receiver's audience.
+    pub fn audience(&self) -> Audience {
+        let default_audience = if self.statuspage.is_some() { Audience::StatusPage } else { Audience::Internal };
+        self.audience.unwrap_or(default_audience)
+    }
+}
+
+/// Minimum importance of a notice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum NotifyFrom {
+    /// Every notice.
+    Info,
+    /// Only what needs a person now.
+    Page,
+}
+
+/// Builds the notifier of a receiver, with the templates for its audience. Performs no I/O.
+///
+/// # Errors
+/// Returns [`BuildError`] if the configuration is invalid.
+pub fn build(
+    route: &NotifyRoute,
+    daemon: &str,
+    templates: &Templates,
+    clients: &Arc<Clients>,
+) -> Result<Box<dyn AnyNotifier>, BuildError> {
+    let renderer = Renderer::new(route.audience(), templates);
+    let clients = &Arc::new(clients.acting_as(route.role().as_ref()));
+    let mut built = route.built(&NotifierContext { daemon, words: &renderer, clients });
+    match (built.pop(), built.is_empty()) {
+        (Some(notifier), true) if renderer.is_passthrough() || route.says_itself() => {
+            notifier.map_err(BuildError::Invalid)
+        }
+        (Some(notifier), true) => {
+            Ok(Box::new(TemplatedNotifier::new(renderer, daemon, notifier.map_err(BuildError::Invalid)?)))
+        }
+        _ => Err(BuildError::NotOne),
+    }
+}

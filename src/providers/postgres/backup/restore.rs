@@ -1,0 +1,367 @@
+//! `postgres.restore`.
+//!
+//! Makes three changes in order: it writes this step's progress marker, runs `pg_restore` or `psql`, and marks the
+//! restore as finished. After a crash at any point, the marker determines what to do: see [`RestoreState`]. The objects
+//! of a plain dump cannot be dropped automatically, so `psql` finishes the marker itself, inside the restore's
+//! transaction.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::restore_marker::RestoreMarker;
+use crate::postgres::client::dump::{Dump, DumpFormat, Unpacked, unpack};
+use crate::postgres::client::programs::{Program, Target};
+use crate::postgres::client::{Session, connect};
+use crate::postgres::{PostgresRestore, quote_identifier, quote_literal};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, fenced_message, run_blocking, single_output};
+use crate::sdk::clients::Failure;
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Outputs, Verified};
+
+/// Counts the user tables.
+const USER_TABLES_QUERY: &str = "SELECT count(*)::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+    WHERE c.relkind IN ('r', 'p') AND n.nspname NOT IN ('pg_catalog', 'information_schema') \
+    AND n.nspname NOT LIKE 'pg\\_toast%' AND n.nspname NOT LIKE 'pg\\_temp%' AND NOT EXISTS \
+    (SELECT 1 FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')";
+
+/// Restores a dump.
+pub(crate) struct Restore {
+    params: PostgresRestore,
+}
+
+/// The state of the restore according to this step's marker.
+enum RestoreState {
+    /// The restore has not started. The target has this many user tables.
+    NotStarted { tables: u64 },
+    /// The restore started but did not finish, so any tables are its own. `last_error` describes the last attempt.
+    Interrupted { last_error: String, tables: u64 },
+    /// A session of the restore is still active.
+    Running { sessions: u64 },
+    /// The restore succeeded.
+    Finished { at: String, tables: u64 },
+}
+
+/// Returns the `psql` arguments for one transaction that stops at the first error and ignores `.psqlrc`.
+/// <https://www.postgresql.org/docs/current/app-psql.html>
+fn psql_arguments() -> Vec<OsString> {
+    ["--no-psqlrc", "--quiet", "--output=/dev/null", "--single-transaction", "--set=ON_ERROR_STOP=1"]
+        .map(Into::into)
+        .into()
+}
+
+impl Restore {
+    pub(crate) fn new(params: PostgresRestore) -> Result<Self, String> {
+        let is_valid = |name: &String| crate::postgres::settings::is_table_name(name);
+        match params.tables.iter().find(|name| !is_valid(name)) {
+            Some(name) => Err(format!("`{name}` is not the name of a table")),
+            None if params.jobs == Some(0) => Err("`jobs` must be at least 1".into()),
+            None => Ok(Self { params }),
+        }
+    }
+
+    /// Returns the key that identifies this run and step in the target database.
+    fn marker_key(context: &ActionContext) -> String {
+        let run = context.run.as_ref().map_or("dry-run", |run| run.as_str());
+        format!("{run}/{}", context.step)
+    }
+
+    /// Returns the `application_name` of the restore's sessions. PostgreSQL truncates it to 63 bytes.
+    fn session_name(context: &ActionContext) -> String {
+        let key: String = Self::marker_key(context).chars().filter(char::is_ascii_graphic).collect();
+        format!("failoverd {key}").chars().take(63).collect()
+    }
+
+    async fn connect(&self, context: &ActionContext) -> Result<Session, Failure> {
+        connect(&self.params.url, self.params.ca_file.as_deref(), call_deadline(context, READ_TIMEOUT)).await
+    }
+
+    async fn fetch_state(&self, context: &ActionContext, session: &Session) -> Result<RestoreState, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
+            return Err(Failure::refused("in recovery: a standby takes no restore"));
+        }
+        let count = |text: String| text.parse().map_err(|_| Failure::unknown("postgres: a count that is not a number"));
+        let tables: u64 = count(session.query_value(USER_TABLES_QUERY, deadline).await?)?;
+        let (comment, _) = fetch_comment(session, deadline).await?;
+        let Some(marker) = RestoreMarker::parse(&comment, &Self::marker_key(context)) else {
+            return Ok(RestoreState::NotStarted { tables });
+        };
+        if marker.epoch > context.epoch.0 {
+            return Err(Failure::refused(fenced_message("this restore", marker.epoch, context.epoch.0)));
+        }
+        if let Some(at) = marker.finished_at {
+            return Ok(RestoreState::Finished { at, tables });
+        }
+        let name = quote_literal(&Self::session_name(context));
+        let sql = format!("SELECT count(*)::text FROM pg_stat_activity WHERE application_name = {name}");
+        match count(session.query_value(&sql, deadline).await?)? {
+            0 => Ok(RestoreState::Interrupted { last_error: marker.last_error, tables }),
+            sessions => Ok(RestoreState::Running { sessions }),
+        }
+    }
+
+    /// Inspects the dump, and fails if its format does not support the step's options.
+    fn inspect_dump(&self) -> Result<Dump, Failure> {
+        let (params, dump) = (&self.params, Dump::detect_file(&self.params.dump)?);
+        if dump.form == DumpFormat::Plain && (params.clean || params.no_owner || !params.tables.is_empty()) {
+            return Err(Failure::refused(format!(
+                "the dump {} is a plain one, of which `clean`, `no_owner` and `tables` can leave out or drop nothing: make \
+                 it with `pg_dump --format=custom`, or restore all of it into an empty database",
+                params.dump.display()
+            )));
+        }
+        Ok(dump)
+    }
+
+    /// Checks that the restore may start. Returns true if it must drop objects first: with `clean`, or after its own
+    /// earlier attempt.
+    fn check_can_start(&self, form: DumpFormat, state: &RestoreState) -> Result<bool, Failure> {
+        match state {
+            RestoreState::NotStarted { tables: 0 } => Ok(self.params.clean),
+            RestoreState::NotStarted { .. } if self.params.clean => Ok(true),
+            RestoreState::NotStarted { tables } => Err(Failure::refused(format!(
+                "restore target exists already: it has {tables} tables; restore into an empty database{}",
+                if form == DumpFormat::Custom {
+                    ", or say `clean = true` to drop what the dump holds first"
+                } else {
+                    ""
+                }
+            ))),
+            // A failed plain restore is rolled back, unless the dump has large objects, which commit the transaction
+            // midway.
+            RestoreState::Interrupted { tables: 1.., last_error } if form == DumpFormat::Plain => {
+                Err(Failure::refused(format!(
+                    "a part of the dump was restored, and a plain one cannot be restored over it: empty the database, then \
+                 try again{}{last_error}",
+                    if last_error.is_empty() { "" } else { "; the last try: " }
+                )))
+            }
+            RestoreState::Interrupted { .. } => Ok(true),
+            RestoreState::Running { sessions } => {
+                Err(Failure::retryable(format!("{sessions} sessions of an earlier restore are still at work")))
+            }
+            RestoreState::Finished { at, .. } => Err(Failure::retryable(format!("it ended at {at} already"))),
+        }
+    }
+
+    /// Decompresses the dump. Neither program reads a compressed file, and `pg_restore` needs a file for parallel jobs.
+    async fn decompress(&self, context: &ActionContext) -> Result<Unpacked, Failure> {
+        let (path, deadline) = (self.params.dump.clone(), call_deadline(context, Duration::MAX));
+        run_blocking(deadline, move || unpack(&path, deadline)).await?
+    }
+
+    fn program(
+        &self,
+        context: &ActionContext,
+        target: &Target,
+        form: DumpFormat,
+        clean: bool,
+        dump: PathBuf,
+    ) -> Program {
+        let (name, mut arguments) = match form {
+            DumpFormat::Custom => ("pg_restore", self.pg_restore_arguments(clean)),
+            DumpFormat::Plain => ("psql", psql_arguments()),
+        };
+        arguments.extend(["--no-password".into(), "--dbname".into(), target.url.clone().into()]);
+        match form {
+            DumpFormat::Custom => arguments.extend(["--".into(), dump.into_os_string()]),
+            DumpFormat::Plain => {
+                let finish_sql = RestoreMarker::finish_statement(&Self::marker_key(context), context.epoch.0);
+                arguments.extend(["--file".into(), dump.into_os_string(), "--command".into(), finish_sql.into()]);
+            }
+        }
+        let mut environment = target.environment();
+        environment.push(("PGAPPNAME", Self::session_name(context)));
+        Program { path: self.params.bin_directory.join(name), arguments, environment, owner: None }
+    }
+
+    fn pg_restore_arguments(&self, clean: bool) -> Vec<OsString> {
+        let mut arguments: Vec<OsString> = vec!["--exit-on-error".into()];
+        if clean {
+            arguments.extend(["--clean", "--if-exists"].map(Into::into));
+        }
+        match self.params.jobs {
+            Some(jobs) => arguments.extend(["--jobs".into(), jobs.to_string().into()]),
+            None => arguments.push("--single-transaction".into()),
+        }
+        if self.params.no_owner {
+            arguments.extend(["--no-owner", "--no-privileges"].map(Into::into));
+        }
+        for name in &self.params.tables {
+            // `pg_restore` takes literal names here, not patterns, and takes the schema separately.
+            if let Some((schema, table)) = name.split_once('.') {
+                arguments.extend(["--schema".into(), schema.into(), "--table".into(), table.into()]);
+            } else {
+                arguments.extend(["--table".into(), name.into()]);
+            }
+        }
+        arguments
+    }
+
+    /// Writes this step's marker.
+    async fn write_marker(
+        &self,
+        context: &ActionContext,
+        session: &Session,
+        finished: bool,
+        last_error: &str,
+    ) -> Result<Result<(), Failure>, Denied> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let statement = match self.marker_statement(context, session, finished, last_error).await {
+            Ok(statement) => statement,
+            Err(failure) => return Ok(Err(Failure { kind: failure.kind.before_sending(), ..failure })),
+        };
+        context.permit()?;
+        Ok(session.run(&statement, deadline).await.map(drop))
+    }
+
+    async fn marker_statement(
+        &self,
+        context: &ActionContext,
+        session: &Session,
+        finished: bool,
+        last_error: &str,
+    ) -> Result<String, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let (comment, database) = fetch_comment(session, deadline).await?;
+        let finished = match finished {
+            true => Some(session.query_value("SELECT date_trunc('second', now())::text", deadline).await?),
+            false => None,
+        };
+        let marker = RestoreMarker { epoch: context.epoch.0, finished_at: finished, last_error: last_error.to_owned() };
+        let text = quote_literal(&marker.merge_into(&comment, &Self::marker_key(context)));
+        Ok(format!("COMMENT ON DATABASE {} IS {text}", quote_identifier(&database)))
+    }
+
+    /// Records the result in a new session, because the restore may have taken hours.
+    async fn record_result(&self, context: &ActionContext, result: Result<(), &str>) -> Result<(), Failure> {
+        let refused = |denied: Denied| Failure::unknown(format!("restored, and not written down: {denied}"));
+        let session = self.connect(context).await?;
+        let marker = RestoreMarker::parse(
+            &fetch_comment(&session, call_deadline(context, READ_TIMEOUT)).await?.0,
+            &Self::marker_key(context),
+        );
+        if marker.is_none_or(|marker| marker.epoch != context.epoch.0) {
+            return Err(Failure::unknown("the line of this restore in the comment of the database is another one"));
+        }
+        self.write_marker(context, &session, result.is_ok(), result.err().unwrap_or_default()).await.map_err(refused)?
+    }
+
+    /// True if the marker shows a finished restore; false if it does not or cannot be read.
+    async fn has_finished(&self, context: &ActionContext) -> bool {
+        let fetch = async { self.fetch_state(context, &self.connect(context).await?).await };
+        matches!(fetch.await, Ok(RestoreState::Finished { .. }))
+    }
+
+    async fn restore(&self, context: &ActionContext) -> Result<Applied, Denied> {
+        let prepared = async {
+            let dump = self.inspect_dump()?;
+            let target = Target::read(&self.params.url)?;
+            let session = self.connect(context).await?;
+            let clean = self.check_can_start(dump.form, &self.fetch_state(context, &session).await?)?;
+            let unpacked = if dump.is_packed { Some(self.decompress(context).await?) } else { None };
+            Ok((target, session, (dump.form, clean), unpacked))
+        };
+        let (target, session, (form, clean), unpacked) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(failure) => return Ok(Failure::into_not_sent(failure)),
+        };
+        if let Err(failure) = self.write_marker(context, &session, false, "").await? {
+            return Ok(failure.into_applied());
+        }
+        drop(session);
+        context.permit()?;
+        // Reserve some time to record the result.
+        let remaining = context.remaining();
+        let deadline = call_deadline(context, remaining.saturating_sub((remaining / 10).min(Duration::from_secs(5))));
+        let dump = unpacked.as_ref().map_or_else(|| self.params.dump.clone(), |unpacked| unpacked.0.clone());
+        let process = match self.program(context, &target, form, clean, dump).run(deadline, Some(&target)).await {
+            Ok(process) => process,
+            Err(failure) => return Ok(failure.into_applied()),
+        };
+        if form == DumpFormat::Plain && self.has_finished(context).await {
+            // This also covers a psql that lost its connection after the commit.
+            return Ok(Applied::Accepted { evidence: format!("{}, and the restore is written down", process.how) });
+        }
+        if !process.well {
+            let reason = format!("{}: {}", process.how, process.said);
+            // If recording fails too, the outcome still carries the reason.
+            let _ = self.record_result(context, Err(&reason)).await;
+            return Ok(match self.params.jobs.filter(|_| form == DumpFormat::Custom) {
+                None => Applied::Refused { reason, again: false },
+                // A parallel restore is not one transaction, so it may be partly applied.
+                Some(_) => Applied::Unknown { reason },
+            });
+        }
+        Ok(match self.record_result(context, Ok(())).await {
+            Ok(()) => Applied::Accepted { evidence: format!("{}, without an error", process.how) },
+            Err(failure) => Applied::Unknown { reason: failure.reason },
+        })
+    }
+}
+
+/// Returns the database's comment and name.
+async fn fetch_comment(session: &Session, deadline: Instant) -> Result<(String, String), Failure> {
+    let sql = "SELECT coalesce(shobj_description(oid, 'pg_database'), ''), datname FROM pg_database \
+               WHERE datname = current_database()";
+    let mut row = session.query_row(sql, deadline).await?.into_iter().flatten();
+    match (row.next(), row.next()) {
+        (Some(comment), Some(database)) => Ok((comment, database)),
+        _ => Err(Failure::unknown("postgres: the comment of the database is not told")),
+    }
+}
+
+impl Action for Restore {
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let fetch = async {
+            let state = self.fetch_state(context, &self.connect(context).await?).await?;
+            if let RestoreState::NotStarted { .. } | RestoreState::Interrupted { .. } = state {
+                self.check_can_start(self.inspect_dump()?.form, &state)?;
+            }
+            Ok::<_, Failure>(state)
+        };
+        let before = Value::Null;
+        match fetch.await {
+            Ok(RestoreState::Finished { at, .. }) => Observed::Done { evidence: format!("restored; it ended at {at}") },
+            Ok(RestoreState::Running { sessions }) => Observed::Unknown {
+                reason: format!(
+                    "{sessions} sessions of an earlier restore are still at work, and nobody waits for them"
+                ),
+            },
+            Ok(RestoreState::Interrupted { last_error, .. }) if last_error.is_empty() => {
+                Observed::NotDone { evidence: "it was begun and did not end".into(), before }
+            }
+            Ok(RestoreState::Interrupted { last_error, .. }) => Observed::NotDone { evidence: last_error, before },
+            Ok(RestoreState::NotStarted { tables }) => {
+                Observed::NotDone { evidence: format!("not restored; the target has {tables} tables"), before }
+            }
+            Err(failure) => failure.into_observed(),
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        self.restore(context).await
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let fetch = async { self.fetch_state(context, &self.connect(context).await?).await };
+        match fetch.await {
+            Ok(RestoreState::Finished { at, tables }) => {
+                let outputs: Outputs = single_output("tables", &tables.to_string());
+                Verified::Yes { evidence: format!("restored without an error at {at}; {tables} tables"), outputs }
+            }
+            Ok(RestoreState::Running { sessions }) => {
+                Verified::NotYet { evidence: format!("{sessions} sessions at work") }
+            }
+            Ok(_) => Verified::NotYet { evidence: "the database's comment does not say that it ended".into() },
+            Err(failure) => failure.into_verified(),
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}

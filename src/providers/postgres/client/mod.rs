@@ -1,0 +1,243 @@
+//! Connects to a single PostgreSQL server and classifies its errors.
+
+pub mod conninfo;
+pub mod dump;
+pub(crate) mod passfile;
+pub mod programs;
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use futures::TryStreamExt;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::task::JoinHandle;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::tls::MakeTlsConnect;
+use tokio_postgres::{CancelToken, NoTls, SimpleQueryMessage};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use crate::sdk::clients::CONNECT_TIMEOUT;
+use crate::sdk::config::SecretText;
+use crate::sdk::failure::{Failure, FailureKind, find_cause, format_error_chain};
+use crate::sdk::net::dial::dial;
+use crate::sdk::net::tls::{TrustStore, VerifyMode};
+use conninfo::{Address, ServerEndpoint};
+
+/// A connection. Dropping it closes it.
+pub struct Session {
+    client: tokio_postgres::Client,
+    cancel: CancelToken,
+    address: Address,
+    driver: JoinHandle<()>,
+}
+
+/// The first row and the row counts of a statement's result.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueryResult {
+    /// The first row, as strings.
+    pub first: Option<Vec<Option<String>>>,
+    /// The number of rows returned.
+    pub returned: u64,
+    /// The number of rows returned or changed, as reported by the server.
+    pub counted: u64,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.driver.abort();
+    }
+}
+
+/// Connects to the server that `url` names. See [`conninfo`] for the syntax.
+///
+/// # Errors
+/// Returns a [`Failure`] that is never `Unknown`, since no statement was sent. It does not contain the URL.
+pub async fn connect(url: &SecretText, ca_file: Option<&Path>, deadline: Instant) -> Result<Session, Failure> {
+    let text = url.read().map_err(|error| Failure::new(FailureKind::Denied, error.to_string()))?;
+    let address =
+        Address::parse(&text, ca_file).map_err(|reason| Failure::refused(format!("postgres: the address {reason}")))?;
+    let timed_out = |_| Failure::retryable("postgres: cannot connect in time");
+    let (client, driver) = tokio::time::timeout_at(deadline.into(), open(&address)).await.map_err(timed_out)??;
+    Ok(Session { cancel: client.cancel_token(), client, address, driver })
+}
+
+/// Builds the TLS connector. If TLS is disabled, no CA certificates are loaded.
+fn tls_connector(address: &Address) -> Result<MakeRustlsConnect, Failure> {
+    let check = address.tls.unwrap_or(VerifyMode::Nothing);
+    Ok(MakeRustlsConnect::new((*TrustStore::default().config(check, address.ca_file.as_deref())?).clone()))
+}
+
+async fn open(address: &Address) -> Result<(tokio_postgres::Client, JoinHandle<()>), Failure> {
+    let connect_failed = |error: std::io::Error| Failure::retryable(format!("postgres: cannot connect: {error}"));
+    match &address.place {
+        ServerEndpoint::Tcp { host, address: dial_address, port } => {
+            let stream = dial(dial_address, *port, CONNECT_TIMEOUT).await.map_err(connect_failed)?;
+            log_in(address, stream, tls_connector(address)?, host).await
+        }
+        ServerEndpoint::Unix(path) => {
+            log_in(address, UnixStream::connect(path).await.map_err(connect_failed)?, NoTls, "").await
+        }
+    }
+}
+
+async fn log_in<S, T>(
+    address: &Address,
+    stream: S,
+    mut tls: T,
+    host: &str,
+) -> Result<(tokio_postgres::Client, JoinHandle<()>), Failure>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    T: MakeTlsConnect<S>,
+    T::Stream: Send + 'static,
+{
+    let tls =
+        tls.make_tls_connect(host).map_err(|_| Failure::refused("postgres: the host is no name for a certificate"))?;
+    let (client, connection) =
+        address.config.connect_raw(stream, tls).await.map_err(|error| classify_connect_error(&error))?;
+    let driver = tokio::spawn(async move {
+        // The next query reports a closed connection.
+        let _ = connection.await;
+    });
+    Ok((client, driver))
+}
+
+impl Session {
+    /// Runs one statement and returns its first row as strings.
+    ///
+    /// # Errors
+    /// Returns [`Failure`], which is `Unknown` after a timeout or a broken connection.
+    pub async fn query_row(&self, sql: &str, deadline: Instant) -> Result<Vec<Option<String>>, Failure> {
+        let messages = tokio::time::timeout_at(deadline.into(), self.client.simple_query(sql))
+            .await
+            .map_err(|_| Failure::unknown("postgres: no answer in time"))?
+            .map_err(|error| classify(&error))?;
+        messages
+            .iter()
+            .find_map(|message| match message {
+                SimpleQueryMessage::Row(row) => {
+                    Some((0..row.len()).map(|column| row.try_get(column).ok().flatten().map(str::to_owned)).collect())
+                }
+                _ => None,
+            })
+            .ok_or_else(|| Failure::unknown("postgres: an answer without a row"))
+    }
+
+    /// Returns the first column of the first row.
+    ///
+    /// # Errors
+    /// See [`Session::query_row`]. A null value is `Unknown`.
+    pub async fn query_value(&self, sql: &str, deadline: Instant) -> Result<String, Failure> {
+        let row = self.query_row(sql, deadline).await?;
+        row.into_iter().next().flatten().ok_or_else(|| Failure::unknown("postgres: null where a value was expected"))
+    }
+
+    /// Runs one or more statements and returns the result of the last. Rows after the first are counted but not
+    /// retained.
+    ///
+    /// # Errors
+    /// See [`Session::query_row`].
+    pub async fn run(&self, sql: &str, deadline: Instant) -> Result<QueryResult, Failure> {
+        let query = async {
+            let mut stream = std::pin::pin!(self.client.simple_query_raw(sql).await?);
+            let (mut result, mut current) = (QueryResult::default(), QueryResult::default());
+            while let Some(message) = stream.try_next().await? {
+                match message {
+                    SimpleQueryMessage::Row(row) => {
+                        current.returned += 1;
+                        if current.first.is_none() {
+                            let text = |column| row.try_get(column).ok().flatten().map(str::to_owned);
+                            current.first = Some((0..row.len()).map(text).collect());
+                        }
+                    }
+                    SimpleQueryMessage::CommandComplete(count) => {
+                        current.counted = count;
+                        result = std::mem::take(&mut current);
+                    }
+                    _ => {}
+                }
+            }
+            Ok(result)
+        };
+        tokio::time::timeout_at(deadline.into(), query)
+            .await
+            .map_err(|_| Failure::unknown("postgres: no answer in time"))?
+            .map_err(|error| classify(&error))
+    }
+
+    /// Prepares a statement without running it and returns its number of parameters. The server rejects a string with
+    /// several statements.
+    ///
+    /// # Errors
+    /// See [`Session::query_row`]. Nothing was changed.
+    pub async fn parse(&self, statement: &str, deadline: Instant) -> Result<usize, Failure> {
+        let parsed = tokio::time::timeout_at(deadline.into(), self.client.prepare(statement)).await;
+        parsed
+            .map_err(|_| Failure::retryable("postgres: no answer in time"))?
+            .map(|statement| statement.params().len())
+            .map_err(|error| classify(&error))
+    }
+
+    /// Asks the server to cancel this connection's current statement. A commit that waits for a synchronous standby
+    /// then returns, committed on this server.
+    pub async fn cancel(&self, timeout: Duration) {
+        // Best effort: if this fails, the server ends the wait when it notices the closed connection.
+        let request = async {
+            match &self.address.place {
+                ServerEndpoint::Tcp { host, address, port } => {
+                    let stream = dial(address, *port, timeout).await.ok()?;
+                    let tls =
+                        MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls_connector(&self.address).ok()?, host)
+                            .ok()?;
+                    self.cancel.cancel_query_raw(stream, tls).await.ok()
+                }
+                ServerEndpoint::Unix(path) => {
+                    self.cancel.cancel_query_raw(UnixStream::connect(path).await.ok()?, NoTls).await.ok()
+                }
+            }
+        };
+        let _ = tokio::time::timeout(timeout, request).await;
+    }
+}
+
+/// Returns true if the client itself aborted the login because of its credentials (a missing or wrong password, or a
+/// method that requires one). The error kinds are private, so only the message identifies them.
+pub fn is_credentials_error(error: &tokio_postgres::Error) -> bool {
+    let text = error.to_string();
+    text.starts_with("invalid configuration") || text.starts_with("authentication error")
+}
+
+fn classify_connect_error(error: &tokio_postgres::Error) -> Failure {
+    if error.code().is_none() && is_credentials_error(error) {
+        return Failure::new(FailureKind::Denied, format!("postgres: cannot log in: {}", format_error_chain(error)));
+    }
+    if let Some(tls @ rustls::Error::InvalidCertificate(_)) = find_cause::<rustls::Error>(error) {
+        return Failure::refused(format!("postgres: TLS: {tls}"));
+    }
+    let kind = match error.code() {
+        None => FailureKind::Again,
+        Some(code) if code.code().starts_with("28") => FailureKind::Denied,
+        Some(code) if code.code().starts_with("53") || code.code().starts_with("57") => FailureKind::Again,
+        Some(_) => FailureKind::Refused,
+    };
+    Failure::new(kind, format!("postgres: cannot connect: {}", format_error_chain(error)))
+}
+
+/// Classifies a statement error by its possible effect on the server.
+/// <https://www.postgresql.org/docs/current/errcodes-appendix.html>
+fn classify(error: &tokio_postgres::Error) -> Failure {
+    let kind = match error.code() {
+        // The connection broke, or the response was unreadable.
+        None => FailureKind::Unknown,
+        Some(code) if *code == SqlState::INSUFFICIENT_PRIVILEGE => FailureKind::Denied,
+        Some(code) => match code.code().get(..2) {
+            // Connection, operator intervention (shutdown, crash), system and internal errors.
+            Some("08" | "57" | "58" | "XX") => FailureKind::Unknown,
+            // Insufficient resources, or object not in prerequisite state.
+            Some("53" | "55") => FailureKind::Again,
+            _ => FailureKind::Refused,
+        },
+    };
+    Failure::new(kind, format!("postgres: {}", format_error_chain(error))).with_code(error.code().map(SqlState::code))
+}

@@ -1,0 +1,276 @@
+//! Runs PostgreSQL's programs (`pg_rewind`, `pg_restore`, `pg_ctl`) without a shell and with bounded time and output.
+//! On timeout the whole process group is killed.
+
+use std::ffi::OsString;
+use std::os::unix::process::ExitStatusExt;
+use std::path::PathBuf;
+use std::process::{ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::process::Command;
+
+use super::conninfo::{Address, ServerEndpoint};
+use crate::sdk::clients::Redactor;
+use crate::sdk::config::SecretText;
+use crate::sdk::failure::{Failure, one_line};
+
+/// Number of output bytes that are retained, from the end, where errors appear.
+const TAIL_BYTES: usize = 8 << 10;
+
+/// Time to keep reading output after the program exits. A child process may hold the pipe open.
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A program with its arguments, environment and user.
+pub struct Program {
+    /// The absolute path.
+    pub path: PathBuf,
+    /// The arguments. They must not contain secrets, since every local user can see them.
+    pub arguments: Vec<OsString>,
+    /// Variables added to a minimal environment.
+    pub environment: Vec<(&'static str, String)>,
+    /// The UID and GID to run as, or `None` for the daemon's own.
+    pub owner: Option<(u32, u32)>,
+}
+
+/// The result of a finished program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProcessOutput {
+    /// True if the exit status was zero.
+    pub well: bool,
+    /// The end of stdout and stderr, on one line and without secrets.
+    pub said: String,
+    /// The raw end of stdout. Not for display.
+    pub output: String,
+    /// A description of the exit code or signal.
+    pub how: String,
+}
+
+/// The server that a program connects to.
+pub struct Target {
+    /// The URL without its password, safe to pass as an argument.
+    pub url: String,
+    /// The password, for `PGPASSWORD`.
+    pub password: Option<String>,
+    /// The server's endpoint.
+    pub place: ServerEndpoint,
+    redactor: Redactor,
+}
+
+impl Target {
+    /// Reads and parses a `postgresql://…` URL.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] that is never `Unknown` and does not contain the URL.
+    pub fn read(text: &SecretText) -> Result<Self, Failure> {
+        let refused = |reason: &str| Failure::refused(format!("postgres: the address {reason}"));
+        let text = text.read().map_err(|error| Failure::refused(error.to_string()))?;
+        let endpoint = Address::parse(&text, None).map_err(refused)?.place;
+        let mut url = url::Url::parse(text.trim())
+            .ok()
+            .filter(|url| matches!(url.scheme(), "postgresql" | "postgres"))
+            .ok_or_else(|| refused("is not of the form postgresql://…, which this action needs"))?;
+        let mut redactor = Redactor::default();
+        let decode = |text: &str| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned();
+        let mut password = url.password().map(decode);
+        let mut forwarded = Vec::new();
+        for pair in url.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+            match pair.split_once('=').unwrap_or((pair, "")) {
+                ("password", value) => password = Some(decode(value)),
+                ("sslpassword", _) => return Err(refused("holds `sslpassword`; keep the key without one")),
+                // failoverd sets its own application name, by which it finds the program's sessions.
+                ("application_name", _) => {}
+                _ => forwarded.push(pair.to_owned()),
+            }
+        }
+        if url.password().is_some() && url.set_password(None).is_err() {
+            return Err(refused("has a password and no host"));
+        }
+        url.set_query((!forwarded.is_empty()).then(|| forwarded.join("&")).as_deref());
+        redactor.hide(&text);
+        if let Some(password) = &password {
+            redactor.hide(password);
+        }
+        Ok(Self { url: url.into(), password, place: endpoint, redactor })
+    }
+
+    /// Returns the environment variables that a program needs to log in.
+    pub fn environment(&self) -> Vec<(&'static str, String)> {
+        let password = self.password.iter().map(|password| ("PGPASSWORD", password.clone()));
+        password.chain([("PGCONNECT_TIMEOUT", "10".to_owned())]).collect()
+    }
+
+    /// Returns true if the target is this host and port.
+    pub fn is_at(&self, other_host: &str, other_port: &str) -> bool {
+        match &self.place {
+            ServerEndpoint::Tcp { host, address, port } => {
+                (other_host == host || other_host == address) && other_port == port.to_string()
+            }
+            ServerEndpoint::Unix(path) => path.parent().is_some_and(|dir| dir.as_os_str() == other_host),
+        }
+    }
+
+    /// Returns `text` with the password redacted.
+    pub fn clean(&self, text: &str) -> String {
+        self.redactor.clean(text)
+    }
+}
+
+/// Kills the process group on drop, unless the program has been waited for.
+struct ProcessGroupGuard(Option<Pid>);
+
+impl Drop for ProcessGroupGuard {
+    fn drop(&mut self) {
+        if let Some(pid) = self.0 {
+            let _killed = rustix::process::kill_process_group(pid, Signal::KILL);
+        }
+    }
+}
+
+impl Program {
+    /// Runs the program to completion. At `deadline` its whole process group is killed.
+    ///
+    /// # Errors
+    /// Returns `Refused` if it could not be started, and `Unknown` if it timed out.
+    pub async fn run(self, deadline: Instant, target: Option<&Target>) -> Result<ProcessOutput, Failure> {
+        let name = self.path.file_name().unwrap_or(self.path.as_os_str()).to_string_lossy().into_owned();
+        let mut command = Command::new(&self.path);
+        command
+            .args(&self.arguments)
+            .env_clear()
+            .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
+            .env("LC_ALL", "C")
+            .envs(self.environment)
+            .current_dir("/")
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0);
+        let own_ids = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+        if let Some((user, group)) = self.owner.filter(|owner| *owner != own_ids) {
+            // Setting the UID also drops the supplementary groups.
+            command.uid(user).gid(group);
+        }
+        let mut child = command
+            .spawn()
+            .map_err(|error| Failure::refused(format!("cannot start {}: {error}", self.path.display())))?;
+        let mut group = ProcessGroupGuard(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+        let readers = (read_tail(child.stdout.take()), read_tail(child.stderr.take()));
+        let (out, err) = (tokio::spawn(readers.0), tokio::spawn(readers.1));
+        let status = match tokio::time::timeout_at(deadline.into(), child.wait()).await {
+            Ok(Ok(status)) => status,
+            Ok(Err(error)) => return Err(Failure::unknown(format!("{name}: {error}"))),
+            Err(_) => return Err(Failure::unknown(format!("{name} did not end in time, and was killed"))),
+        };
+        group.0 = None;
+        let (out, err) = (join_output(out).await, join_output(err).await);
+        // Put stderr last, since only the end of the text is retained.
+        let summary = summarize_tail(&format!("{out} {err}"));
+        let summary = target.map_or(summary.clone(), |target| target.clean(&summary));
+        Ok(ProcessOutput { well: status.success(), said: summary, output: out, how: describe_status(&name, status) })
+    }
+}
+
+/// Returns the end of `text` as one line.
+fn summarize_tail(text: &str) -> String {
+    const MAX_CHARS: usize = 280;
+    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let skipped = line.chars().count().saturating_sub(MAX_CHARS);
+    let end: String = line.chars().skip(skipped).collect();
+    one_line(&if skipped > 0 { format!("…{end}") } else { end })
+}
+
+fn describe_status(name: &str, status: ExitStatus) -> String {
+    match (status.code(), status.signal()) {
+        (Some(code), _) => format!("{name} ended with {code}"),
+        (None, Some(signal)) => format!("{name} was ended by signal {signal}"),
+        (None, None) => format!("{name} ended"),
+    }
+}
+
+/// Drains the stream so that the program never blocks on a full pipe, and returns the end of the output.
+async fn read_tail(stream: Option<impl AsyncRead + Unpin>) -> String {
+    let Some(mut stream) = stream else { return String::new() };
+    let (mut retained, mut buffer) = (Vec::new(), [0; 4096]);
+    while let Ok(length @ 1..) = stream.read(&mut buffer).await {
+        retained.extend_from_slice(&buffer[..length]);
+        if retained.len() > 2 * TAIL_BYTES {
+            retained.drain(..retained.len() - TAIL_BYTES);
+        }
+    }
+    String::from_utf8_lossy(&retained).into_owned()
+}
+
+async fn join_output(mut reader: tokio::task::JoinHandle<String>) -> String {
+    match tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT, &mut reader).await {
+        Ok(reader) => reader.unwrap_or_default(),
+        Err(_) => {
+            reader.abort();
+            String::new()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shell(script: &str) -> Program {
+        let arguments = vec!["-c".into(), script.into()];
+        Program { path: "/bin/sh".into(), arguments, environment: Vec::new(), owner: None }
+    }
+
+    fn test_deadline() -> Instant {
+        Instant::now() + Duration::from_secs(20)
+    }
+
+    #[test]
+    fn password_is_removed_from_url() {
+        for text in ["postgresql://u:can%40ry@h:1/d?connect_timeout=5", "postgres://u@h:1/d?password=can%40ry"] {
+            let target = Target::read(&SecretText::Plain(text.into())).expect("an address");
+            assert_eq!(target.password.as_deref(), Some("can@ry"));
+            assert!(!target.url.contains("ry"), "{}", target.url);
+            assert!(target.is_at("h", "1") && !target.is_at("h", "2"));
+            assert_eq!(target.clean("it was can@ry"), "it was [redacted]");
+        }
+        for text in ["host=h password=canary", "postgresql://a,b/canary", "postgresql://h/d?sslpassword=canary"] {
+            let failure = Target::read(&SecretText::Plain(text.into())).err().expect("refused");
+            assert!(!failure.reason.contains("canary"), "{failure}");
+        }
+    }
+
+    #[tokio::test]
+    async fn captures_output_tail_and_exit_status() {
+        let output = shell("yes filler | head -c 300000; echo last words >&2; exit 3").run(test_deadline(), None).await;
+        let output = output.expect("it ran");
+        assert!(!output.well && output.said.ends_with("last words") && output.said.len() < 320, "{output:?}");
+        assert_eq!(output.how, "sh ended with 3");
+        let failure =
+            Program { path: "/no/such".into(), ..shell("") }.run(test_deadline(), None).await.expect_err("nothing");
+        assert!(failure.reason.contains("cannot start /no/such"), "{failure}");
+    }
+
+    #[tokio::test]
+    async fn timeout_kills_process_group() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("pid");
+        let script = format!("sleep 600 & echo $! > {}; wait", file.display());
+        let run = shell(&script).run(Instant::now() + Duration::from_millis(1500), None);
+        let failure = run.await.expect_err("it hangs");
+        assert_eq!(failure.kind, crate::sdk::clients::FailureKind::Unknown);
+        let pid: i32 = std::fs::read_to_string(&file).expect("it began").trim().parse().expect("a number");
+        let deadline = test_deadline();
+        while std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z ")) {
+            assert!(Instant::now() < deadline, "what it started lives on");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn inherited_pipe_does_not_block() {
+        let started = Instant::now();
+        let output = shell("sleep 8 & exit 0").run(test_deadline(), None).await.expect("it ran");
+        assert!(output.well && started.elapsed() < Duration::from_secs(6));
+    }
+}

@@ -1,0 +1,168 @@
+//! Stores the epoch that last changed a server on the server itself, as `failoverd.epoch_7 = 'RUN-…'` in
+//! `postgresql.auto.conf`. Unlike a table, that file is also writable on a standby. No reload is needed, because
+//! `pg_file_settings` reads the file.
+//!
+//! Each epoch has its own setting and the highest one counts, so a late writer can add its own but cannot remove a
+//! newer one. A change runs in the same statement that checks the settings, so the server itself rejects a call that
+//! was delayed after its permit.
+//!
+//! Limits: only a superuser may read or write these settings, and a server with `allow_alter_system = off` rejects
+//! them. The change then proceeds unguarded, and its evidence says so. `ALTER SYSTEM` cannot be conditional: one that
+//! is in flight is executed, but the calls that put it into effect (the reload, the termination of sessions) are
+//! rejected.
+
+use std::time::Instant;
+
+use super::quote_literal;
+use crate::postgres::client::Session;
+use crate::sdk::action::phases::{FencedReadError, fenced_message};
+use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::traits::{ActionContext, Denied};
+use kernel::model::Applied;
+
+/// Selects the highest recorded epoch, or 0 if there is none.
+const NEWEST_EPOCH_QUERY: &str = "SELECT coalesce(max(substring(name from '^failoverd\\.epoch_([0-9]{1,18})$')::bigint), 0) AS newest \
+                      FROM pg_file_settings";
+
+/// The prefix of the result that the server returns instead of making the change.
+const OVERTAKEN_PREFIX: &str = "overtaken by ";
+
+/// Maximum number of older epoch settings that are removed at once.
+const MAX_CLEANUP_EPOCHS: usize = 10;
+
+/// The state of epoch fencing on a server.
+pub(crate) enum EpochGuard {
+    /// This run's epoch is recorded, and the next call is conditional on it.
+    Active,
+    /// The epoch cannot be recorded, for this reason.
+    Unavailable(String),
+}
+
+/// The reason why a change was abandoned.
+pub(crate) enum GuardError {
+    /// Reading or recording the epoch failed, or a newer epoch exists.
+    Halted(FencedReadError),
+    /// The permit was refused.
+    Denied(Denied),
+}
+
+impl GuardError {
+    /// Converts the error into the outcome of an action that has changed nothing yet.
+    pub(crate) fn not_sent(self) -> Result<Applied, Denied> {
+        match self {
+            Self::Halted(halt) => Ok(halt.into_not_sent()),
+            Self::Denied(denied) => Err(denied),
+        }
+    }
+}
+
+impl From<Failure> for GuardError {
+    fn from(failure: Failure) -> Self {
+        Self::Halted(FencedReadError::Blind(failure))
+    }
+}
+
+/// Fails if a higher epoch has changed the server. A role that may not read the settings goes unguarded.
+pub(crate) async fn check(
+    context: &ActionContext,
+    session: &Session,
+    deadline: Instant,
+) -> Result<EpochGuard, FencedReadError> {
+    match session.query_value(&format!("SELECT newest::text FROM ({NEWEST_EPOCH_QUERY}) AS marks"), deadline).await {
+        Ok(newest) => check_not_overtaken(context, &newest).map(|()| EpochGuard::Active),
+        Err(failure) if failure.kind == FailureKind::Denied => Ok(EpochGuard::Unavailable(failure.reason)),
+        Err(failure) => Err(failure.into()),
+    }
+}
+
+/// Records this run's epoch, unless a higher one exists.
+pub(crate) async fn record(
+    context: &ActionContext,
+    session: &Session,
+    deadline: Instant,
+) -> Result<EpochGuard, GuardError> {
+    let name = format!("failoverd.epoch_{}", context.epoch);
+    let run = quote_literal(context.run.as_ref().map_or("none", |run| run.as_str()));
+    // Before PostgreSQL 17, `ALTER SYSTEM` accepts only a setting that the session knows, hence the `SET`. It is sent
+    // with the read, because every round trip delays the failover.
+    let sql = format!(
+        "SET {name} = {run}; SELECT coalesce(max(epoch), 0)::text, \
+         coalesce(string_agg(epoch::text, ' ') FILTER (WHERE epoch < {}), '') FROM (SELECT DISTINCT \
+         substring(name from '^failoverd\\.epoch_([0-9]{{1,18}})$')::bigint AS epoch FROM pg_file_settings) AS marks",
+        context.epoch
+    );
+    let row = match session.run(&sql, deadline).await {
+        Ok(result) => result.first.unwrap_or_default(),
+        Err(failure) if failure.kind == FailureKind::Denied => return Ok(EpochGuard::Unavailable(failure.reason)),
+        Err(failure) => return Err(failure.into()),
+    };
+    let mut columns = row.into_iter().flatten();
+    check_not_overtaken(context, &columns.next().unwrap_or_default()).map_err(GuardError::Halted)?;
+    context.permit().map_err(GuardError::Denied)?;
+    match session.run(&format!("ALTER SYSTEM SET {name} = {run}"), deadline).await {
+        Ok(_) => {}
+        // `Refused` means `allow_alter_system = off` (PostgreSQL 17 or later), used where another tool manages the
+        // settings.
+        Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => {
+            return Ok(EpochGuard::Unavailable(failure.reason));
+        }
+        Err(failure) => return Err(failure.into()),
+    }
+    // Remove older settings so that they do not accumulate with each run.
+    let older = columns.next().unwrap_or_default();
+    for epoch in older.split_ascii_whitespace().take(MAX_CLEANUP_EPOCHS).filter_map(|text| text.parse::<u64>().ok()) {
+        session.run(&format!("SET failoverd.epoch_{epoch} = ''"), deadline).await?;
+        context.permit().map_err(GuardError::Denied)?;
+        session.run(&format!("ALTER SYSTEM RESET failoverd.epoch_{epoch}"), deadline).await?;
+    }
+    Ok(EpochGuard::Active)
+}
+
+/// Fails if the highest recorded epoch is above this run's.
+fn check_not_overtaken(context: &ActionContext, newest: &str) -> Result<(), FencedReadError> {
+    let newest = newest.parse().map_err(|_| Failure::unknown("postgres: an epoch that is not a number"))?;
+    // A dry run has no epoch of its own yet.
+    if context.run.is_some() && newest > context.epoch.0 {
+        return Err(FencedReadError::Overtaken(fenced_message("the server", newest, context.epoch.0)));
+    }
+    Ok(())
+}
+
+impl EpochGuard {
+    /// Evaluates the mutating `expression` in the same statement that checks the epochs, and returns its value as a
+    /// string. The permit is checked immediately before.
+    pub(crate) async fn call_guarded(
+        &self,
+        context: &ActionContext,
+        session: &Session,
+        expression: &str,
+        deadline: Instant,
+    ) -> Result<String, GuardError> {
+        let sql = match self {
+            Self::Active => format!(
+                "SELECT CASE WHEN newest > {} THEN '{OVERTAKEN_PREFIX}' || newest ELSE ({expression})::text END \
+                 FROM ({NEWEST_EPOCH_QUERY}) AS marks",
+                context.epoch
+            ),
+            Self::Unavailable(_) => format!("SELECT ({expression})::text"),
+        };
+        context.permit().map_err(GuardError::Denied)?;
+        let result = session.query_value(&sql, deadline).await?;
+        match result.strip_prefix(OVERTAKEN_PREFIX).and_then(|newest| newest.parse().ok()) {
+            Some(newest) => Err(GuardError::Halted(FencedReadError::Overtaken(fenced_message(
+                "the server",
+                newest,
+                context.epoch.0,
+            )))),
+            None => Ok(result),
+        }
+    }
+
+    /// Returns the note to append to the evidence, which is empty if the guard is active.
+    pub(crate) fn evidence_suffix(&self) -> String {
+        match self {
+            Self::Active => String::new(),
+            Self::Unavailable(reason) => format!("; an older epoch is not kept away: {reason}"),
+        }
+    }
+}

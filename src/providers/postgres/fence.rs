@@ -1,0 +1,233 @@
+//! `postgres.fence`.
+//!
+//! Makes three changes in order: it writes the setting, reloads the configuration, and terminates the older sessions.
+//! Each is idempotent, and after a crash at any point an observation shows what remains.
+
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::epoch::GuardError;
+use super::{PostgresFence, check_cluster, epoch, fence_privilege};
+use crate::postgres::client::{Session, connect};
+use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::Failure;
+use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use kernel::model::{Applied, Finding, Observed, Verified};
+
+/// The SQLSTATE of a write in a read-only transaction.
+const READ_ONLY_SQL_TRANSACTION: &str = "25006";
+
+/// Selects the client sessions that may still write. A session whose details are hidden counts as one.
+const OLDER_SESSIONS: &str = "FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND (backend_type IS NULL OR \
+     (backend_type = 'client backend' AND (backend_start IS NULL OR backend_start < pg_conf_load_time())))";
+
+/// Makes a primary refuse writes.
+pub(crate) struct Fence {
+    params: PostgresFence,
+}
+
+/// The progress of the fence.
+struct FenceState {
+    /// True if the server-wide read-only setting is loaded.
+    read_only: bool,
+    /// The number of sessions that predate the setting and may still write.
+    older_sessions: u64,
+    /// The number of prepared transactions, which any session may still commit.
+    prepared: u64,
+}
+
+impl FenceState {
+    fn is_fenced(&self) -> bool {
+        self.read_only && self.older_sessions == 0
+    }
+
+    fn describe(&self) -> String {
+        let setting = if self.read_only { "on" } else { "off" };
+        let mut text = format!(
+            "default_transaction_read_only is {setting} for the server; {} older sessions of clients",
+            self.older_sessions
+        );
+        if self.prepared > 0 {
+            text.push_str(&format!("; {} prepared transactions can still be committed", self.prepared));
+        }
+        text
+    }
+}
+
+impl Fence {
+    pub(crate) fn new(params: PostgresFence) -> Self {
+        Self { params }
+    }
+
+    /// Opens a new session for each check, because an existing one retains its old setting.
+    async fn connect(&self, deadline: Instant) -> Result<Session, Failure> {
+        let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
+        check_cluster(&session, self.params.system_identifier.as_deref(), deadline).await?;
+        Ok(session)
+    }
+
+    async fn fetch_state(&self, session: &Session, deadline: Instant) -> Result<FenceState, Failure> {
+        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
+            return Err(Failure::refused(
+                "in recovery: it is a standby and not the old primary, and fenced it would refuse writes after its promotion",
+            ));
+        }
+        self.check_no_overrides(session, deadline).await?;
+        let sql = "SELECT (setting = 'on' AND source IN ('configuration file', 'command line'))::text \
+                   FROM pg_settings WHERE name = 'default_transaction_read_only'";
+        let read_only = session.query_value(sql, deadline).await? == "true";
+        let sessions = query_count(session, &format!("SELECT count(*)::text {OLDER_SESSIONS}"), deadline).await?;
+        let prepared = query_count(session, "SELECT count(*)::text FROM pg_prepared_xacts", deadline).await?;
+        Ok(FenceState { read_only, older_sessions: sessions, prepared })
+    }
+
+    /// Fails if a role or database overrides the setting, since the fence would not apply to it.
+    async fn check_no_overrides(&self, session: &Session, deadline: Instant) -> Result<(), Failure> {
+        let sql = "SELECT coalesce(string_agg(coalesce('role ' || r.rolname, '') || \
+                   coalesce(' database ' || d.datname, ''), ', '), '') \
+                   FROM pg_db_role_setting s LEFT JOIN pg_roles r ON r.oid = s.setrole \
+                   LEFT JOIN pg_database d ON d.oid = s.setdatabase \
+                   WHERE EXISTS (SELECT 1 FROM unnest(s.setconfig) c \
+                   WHERE c ~* '^(default_transaction_read_only|transaction_read_only)=')";
+        match session.query_value(sql, deadline).await?.trim() {
+            "" => Ok(()),
+            overrides => Err(Failure::refused(format!(
+                "default_transaction_read_only is set of its own for {overrides}, which the fence would not hold; \
+                 reset it there (ALTER ROLE/DATABASE … RESET default_transaction_read_only)"
+            ))),
+        }
+    }
+
+    /// Applies the remaining changes. Returns the number of terminated sessions and the epoch guard's note. Sets
+    /// `changed` once anything may have been modified.
+    async fn apply_fence(&self, context: &ActionContext, changed: &mut bool) -> Result<(u64, String), GuardError> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let session = self.connect(deadline).await?;
+        let state = self.fetch_state(&session, deadline).await?;
+        let guard = epoch::record(context, &session, deadline).await?;
+        if !state.read_only {
+            context.permit().map_err(GuardError::Denied)?;
+            *changed = true;
+            session.run("ALTER SYSTEM SET default_transaction_read_only = on", deadline).await?;
+            guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
+        }
+        drop(session);
+        // If sessions were terminated before the reload took effect, clients would reconnect and write.
+        let session = self.wait_for_reload(deadline).await?;
+        *changed = true;
+        let terminated = format!(
+            "SELECT count(*) FILTER (WHERE ended) FROM (SELECT pg_terminate_backend(pid) AS ended {OLDER_SESSIONS}) AS sessions"
+        );
+        let terminated = guard.call_guarded(context, &session, &terminated, deadline).await?;
+        let terminated = terminated.parse().map_err(|_| Failure::unknown("postgres: a count that is not a number"))?;
+        Ok((terminated, guard.evidence_suffix()))
+    }
+
+    /// Returns a session that started after the server loaded the setting.
+    async fn wait_for_reload(&self, deadline: Instant) -> Result<Session, Failure> {
+        loop {
+            let session = self.connect(deadline).await?;
+            if self.fetch_state(&session, deadline).await?.read_only {
+                return Ok(session);
+            }
+            if Instant::now() + Duration::from_millis(100) >= deadline {
+                return Err(Failure::unknown("the server has not read its new setting in time"));
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Attempts a write and returns the server's rejection message.
+    async fn prove_write_rejected(&self, deadline: Instant) -> Result<String, Failure> {
+        let session = self.connect(deadline).await?;
+        session.run("BEGIN", deadline).await?;
+        match session.run("CREATE TABLE failoverd_fence_proof ()", deadline).await {
+            Err(failure) if failure.code.as_deref() == Some(READ_ONLY_SQL_TRANSACTION) => Ok(failure.reason),
+            Err(failure) => Err(failure),
+            // The transaction is never committed, because the session is dropped.
+            Ok(_) => Err(Failure::retryable("a write was taken all the same (and rolled back)")),
+        }
+    }
+
+    /// Removes the fence, however much of it was applied.
+    async fn remove_fence(&self, context: &ActionContext) -> Result<(), GuardError> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let session = self.connect(deadline).await?;
+        let guard = epoch::record(context, &session, deadline).await?;
+        context.permit().map_err(GuardError::Denied)?;
+        session.run("ALTER SYSTEM RESET default_transaction_read_only", deadline).await?;
+        guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
+        Ok(())
+    }
+}
+
+async fn query_count(session: &Session, sql: &str, deadline: Instant) -> Result<u64, Failure> {
+    let text = session.query_value(sql, deadline).await?;
+    text.parse().map_err(|_| Failure::unknown("postgres: a count that is not a number"))
+}
+
+impl Action for Fence {
+    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        let observed = match async { fence_privilege::check(&self.connect(deadline).await?, deadline).await }.await {
+            Ok(()) => self.observe(&context.context).await,
+            Err(failure) => failure.into_observed(),
+        };
+        vec![Finding::from_observed(&context.subject, observed)]
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let fetch = async {
+            let session = self.connect(deadline).await?;
+            let state = self.fetch_state(&session, deadline).await?;
+            if !state.is_fenced() {
+                epoch::check(context, &session, deadline).await?;
+            }
+            Ok::<_, FencedReadError>(state)
+        };
+        match fetch.await {
+            Ok(state) if state.is_fenced() => Observed::Done { evidence: state.describe() },
+            Ok(state) => {
+                Observed::NotDone { evidence: state.describe(), before: json!({ "read_only": state.read_only }) }
+            }
+            Err(halt) => halt.into_observed(),
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let mut changed = false;
+        match self.apply_fence(context, &mut changed).await {
+            Ok((terminated, guard_note)) => {
+                Ok(Applied::Accepted { evidence: format!("it was set; {terminated} sessions were ended{guard_note}") })
+            }
+            Err(error) if !changed => error.not_sent(),
+            // The fence may be partly applied. An unknown outcome lets it be observed and undone.
+            Err(GuardError::Denied(denied)) => Ok(Applied::Unknown { reason: denied.to_string() }),
+            Err(GuardError::Halted(FencedReadError::Blind(failure))) => Ok(Applied::Unknown { reason: failure.reason }),
+            Err(GuardError::Halted(FencedReadError::Overtaken(reason))) => Ok(Applied::Unknown { reason }),
+        }
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let fetch = async {
+            let state = self.fetch_state(&self.connect(deadline).await?, deadline).await?;
+            if !state.is_fenced() {
+                return Ok(Verified::NotYet { evidence: state.describe() });
+            }
+            let rejection = self.prove_write_rejected(deadline).await?;
+            Ok::<_, Failure>(Verified::yes(format!("a write was refused: {rejection}; {}", state.describe())))
+        };
+        fetch.await.unwrap_or_else(Failure::into_verified)
+    }
+
+    async fn compensate(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        match self.remove_fence(context).await {
+            Ok(()) => Ok(Applied::Accepted { evidence: "the fence was lifted: new sessions may write".into() }),
+            Err(GuardError::Halted(FencedReadError::Blind(failure))) => Ok(failure.into_applied()),
+            Err(error) => error.not_sent(),
+        }
+    }
+}

@@ -1,0 +1,483 @@
+//! `postgres.follow`.
+//!
+//! Rewinds the data directory, starts the server, and corrects its settings, in that order, so that an observation
+//! shows what remains after a crash at any point. The rewind writes `standby.signal` last, and is skipped if that file
+//! exists. A server is never started without `standby.signal`, because it would be a second primary.
+
+mod config_backup;
+mod data_dir;
+mod divergence;
+mod primary;
+
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use self::config_backup::ConfigBackup;
+use self::data_dir::{DataDir, DirState, ServerProcess};
+use self::divergence::detect_divergence;
+use self::primary::PrimaryState;
+use super::{OnDiverged, PostgresFollow, quote_literal};
+use crate::postgres::client::programs::{ProcessOutput, Program, Target};
+use crate::postgres::client::{Session, connect};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
+use crate::sdk::clients::Failure;
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Verified};
+
+/// Maximum time that an observation waits for the standby to reach the position that the new primary had at its start.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time allowed for a newly started server to begin streaming, or to show that it cannot.
+const FIRST_STREAM_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// Timeout for starting the server, which replays the WAL left by the rewind.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Rejoins an old primary as a standby.
+pub(crate) struct Follow {
+    params: PostgresFollow,
+    data_dir: DataDir,
+}
+
+/// The state of the running standby.
+struct StandbyState {
+    /// True if it streams from the new primary, on its timeline, and has reached its recent position.
+    is_streaming: bool,
+    /// True if it uses the configured slot and would accept writes after a promotion.
+    is_configured: bool,
+    evidence: String,
+}
+
+/// The reason why the rejoin cannot continue.
+enum FollowError {
+    Failed(Failure),
+    Denied(Denied),
+    /// A permanent error, such as a failed program, that needs an operator.
+    Refused(String),
+}
+
+impl From<Failure> for FollowError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+impl Follow {
+    pub(crate) fn new(params: PostgresFollow) -> Self {
+        Self { data_dir: DataDir::new(&params.data_directory), params }
+    }
+
+    async fn standby_state(
+        &self,
+        target: &Target,
+        primary: &PrimaryState,
+        session: &Session,
+        deadline: Instant,
+    ) -> Result<StandbyState, Failure> {
+        let slot = quote_literal(self.params.slot.as_deref().unwrap_or_default());
+        let sql = format!(
+            "SELECT (current_setting('primary_slot_name') = {slot} AND NOT EXISTS (SELECT 1 FROM pg_settings WHERE \
+             name = 'default_transaction_read_only' AND setting = 'on' AND source = 'configuration file') \
+             AND NOT EXISTS (SELECT 1 FROM pg_replication_slots WHERE {}))::text",
+            stale_slot_condition(primary)
+        );
+        let is_configured = session.query_value(&sql, deadline).await? == "true"
+            && blocking_standby_names(session, deadline).await?.is_none();
+        let sql = "SELECT coalesce(status, ''), coalesce(sender_host, ''), coalesce(sender_port::text, ''), \
+                   coalesce(slot_name, ''), coalesce(received_tli::text, '') FROM pg_stat_wal_receiver";
+        let Some(row) = session.run(sql, deadline).await?.first else {
+            let evidence = "in recovery; receives nothing yet".into();
+            return Ok(StandbyState { is_streaming: false, is_configured, evidence });
+        };
+        let row: Vec<String> = row.into_iter().flatten().collect();
+        let [status, host, port, slot, timeline] = row.as_slice() else {
+            return Err(Failure::unknown("postgres: the receiver of WAL is not told whole"));
+        };
+        let slot = if slot.is_empty() { String::new() } else { format!(" through the slot {slot}") };
+        let mut evidence = format!("in recovery; {status} from {host}:{port}{slot} on timeline {timeline}");
+        let mut is_streaming = status == "streaming" && target.is_at(host, port);
+        if is_streaming && *timeline != primary.timeline {
+            (is_streaming, evidence) = (false, format!("{evidence}; the source is on {}", primary.timeline));
+        }
+        if is_streaming && !self.wait_for_catch_up(primary, session, deadline).await? {
+            (is_streaming, evidence) = (false, format!("{evidence}; it has not received yet what the source had"));
+        }
+        let inactive = session.run(INACTIVE_SLOTS_QUERY, deadline).await?.first.into_iter().flatten().flatten().next();
+        if let Some(slots) = inactive.filter(|slots| !slots.is_empty()) {
+            evidence =
+                format!("{evidence}; nobody reads its slots {slots}, which hold back its log: drop what is not needed");
+        }
+        Ok(StandbyState { is_streaming, is_configured, evidence })
+    }
+
+    /// True if the standby reaches the source's recorded position in time.
+    async fn wait_for_catch_up(
+        &self,
+        primary: &PrimaryState,
+        session: &Session,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let sql = "SELECT (greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'::pg_lsn)::text";
+        let wait_until = deadline.min(Instant::now() + CATCH_UP_TIMEOUT);
+        loop {
+            let position: u64 = session.query_value(sql, deadline).await?.parse().unwrap_or_default();
+            if position >= primary.position || Instant::now() >= wait_until {
+                return Ok(position >= primary.position);
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    async fn fetch_state(&self, context: &ActionContext) -> Result<StandbyState, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let target = Target::read(&self.params.source)?;
+        let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
+        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? != "true" {
+            return Err(Failure::refused("it takes writes: it runs as a primary; stop it first"));
+        }
+        let primary = PrimaryState::fetch(&self.params, deadline).await?;
+        self.standby_state(&target, &primary, &session, deadline).await
+    }
+
+    /// Checks that the new primary accepts writes, belongs to the same cluster, and has the slot.
+    async fn check_source(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let session = connect(&self.params.source, self.params.ca_file.as_deref(), deadline).await?;
+        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
+            return Err(Failure::refused("the source is in recovery: it is no primary to follow"));
+        }
+        let source_id =
+            session.query_value("SELECT system_identifier::text FROM pg_control_system()", deadline).await?;
+        let control = self.control_data(owner, deadline).await?;
+        let local_id = self.data_dir.parse_system_identifier(&control.output).ok_or_else(|| {
+            Failure::refused(format!(
+                "the system identifier of the data directory is not known: {}: {}",
+                control.how, control.said
+            ))
+        })?;
+        if local_id != source_id {
+            return Err(Failure::refused(format!(
+                "another cluster: the system identifier of the source is {source_id}, that of the data directory {local_id}"
+            )));
+        }
+        let Some(slot) = &self.params.slot else { return Ok(()) };
+        let sql = format!(
+            "SELECT count(*)::text FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name = {}",
+            quote_literal(slot)
+        );
+        match session.query_value(&sql, deadline).await?.as_str() {
+            "1" => Ok(()),
+            _ => Err(Failure::refused(format!(
+                "the source has no slot {slot}; make it with SELECT pg_create_physical_replication_slot('{slot}', true)"
+            ))),
+        }
+    }
+
+    fn program(&self, name: &str, owner: (u32, u32)) -> Program {
+        Program {
+            path: self.params.bin_directory.join(name),
+            arguments: Vec::new(),
+            environment: Vec::new(),
+            owner: Some(owner),
+        }
+    }
+
+    /// Checks that the rejoin is possible, and returns the state of the data directory. For a stopped server, also
+    /// checks the source.
+    async fn precheck(&self, context: &ActionContext) -> Result<DirState, Failure> {
+        let layout = self.data_dir.state()?;
+        match self.data_dir.process() {
+            ServerProcess::Primary { pid } => Err(Failure::refused(format!(
+                "the old server runs (process {pid} of {}), and is no standby: stop it first",
+                self.data_dir.path().display()
+            ))),
+            ServerProcess::Standby { .. } => Ok(layout),
+            ServerProcess::None => {
+                if let DirState::Present { owner } = layout {
+                    self.check_source(context, owner).await?;
+                }
+                Ok(layout)
+            }
+        }
+    }
+
+    /// Performs all remaining work.
+    async fn rejoin(&self, context: &ActionContext) -> Result<String, FollowError> {
+        let target = Target::read(&self.params.source)?;
+        let layout = self.precheck(context).await?;
+        let mut evidence = String::from("it runs");
+        if let ServerProcess::None = self.data_dir.process() {
+            evidence = match layout {
+                // The rewind writes the signal file last. A second rewind would refuse a directory that is already a
+                // standby.
+                DirState::Present { .. } if self.data_dir.has_standby_signal() => "it was rewound already".into(),
+                DirState::Present { owner } if self.has_twin_timeline(context, owner).await? => {
+                    let reason = "it and the source are primaries on timelines of the same number";
+                    format!("{reason}: {}", self.replace_data(context, &target, owner).await?)
+                }
+                DirState::Present { owner } => self.rewind(context, &target, owner).await?,
+                DirState::Swapping { .. } => self.swap(context).await?,
+            };
+            ConfigBackup::new(self.data_dir.path()).restore(layout.owner()).await?;
+            self.start(context, layout.owner()).await?;
+        }
+        if let Some(reason) = self.wait_for_streaming(context).await? {
+            self.stop(context, layout.owner()).await?;
+            evidence = format!("{reason}: {}", self.replace_data(context, &target, layout.owner()).await?);
+            ConfigBackup::new(self.data_dir.path()).restore(layout.owner()).await?;
+            self.start(context, layout.owner()).await?;
+        }
+        if let Some(names) = self.fix_settings(context, &target).await? {
+            evidence = format!(
+                "{evidence}; synchronous_standby_names was '{names}' and is cleared: no such standby follows it"
+            );
+        }
+        Ok(evidence)
+    }
+
+    /// Waits until the running standby streams. Returns the reason if it turns out that it never will.
+    async fn wait_for_streaming(&self, context: &ActionContext) -> Result<Option<String>, Failure> {
+        let deadline = call_deadline(context, FIRST_STREAM_TIMEOUT);
+        loop {
+            let reason = detect_divergence(&self.params, call_deadline(context, READ_TIMEOUT)).await?;
+            if reason.is_some() || Instant::now() >= deadline || self.fetch_state(context).await?.is_streaming {
+                return Ok(reason);
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+
+    /// Stops a standby that has to be replaced.
+    async fn stop(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), FollowError> {
+        let mut program = self.program("pg_ctl", owner);
+        program.arguments = ["stop", "-w", "-m", "fast", "-D"].map(Into::into).into();
+        program.arguments.push(self.data_dir.path().into());
+        context.permit().map_err(FollowError::Denied)?;
+        let process = program.run(call_deadline(context, START_TIMEOUT), None).await?;
+        if process.well { Ok(()) } else { Err(Failure::unknown(format!("{}: {}", process.how, process.said)).into()) }
+    }
+
+    /// Replaces the stopped server's data with a new copy of the source. The old data is retained.
+    async fn replace_data(
+        &self,
+        context: &ActionContext,
+        target: &Target,
+        owner: (u32, u32),
+    ) -> Result<String, FollowError> {
+        ConfigBackup::new(self.data_dir.path()).save().await?;
+        self.base_backup(context, target, owner).await?;
+        self.swap(context).await
+    }
+
+    /// Runs `pg_controldata` on the data directory.
+    async fn control_data(&self, owner: (u32, u32), deadline: Instant) -> Result<ProcessOutput, Failure> {
+        let mut control = self.program("pg_controldata", owner);
+        control.arguments = vec!["-D".into(), self.data_dir.path().into()];
+        control.run(deadline, None).await
+    }
+
+    /// True if the stopped primary's timeline has the same number as the source's. `pg_rewind` would wrongly conclude
+    /// that no rewind is needed.
+    async fn has_twin_timeline(&self, context: &ActionContext, owner: (u32, u32)) -> Result<bool, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let control = self.control_data(owner, deadline).await?;
+        Ok(self.data_dir.parse_timeline(&control.output)
+            == Some(PrimaryState::fetch(&self.params, deadline).await?.timeline))
+    }
+
+    async fn rewind(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> Result<String, FollowError> {
+        let mut program = self.program("pg_rewind", owner);
+        program.arguments = vec!["--target-pgdata".into(), self.data_dir.path().into(), "--source-server".into()];
+        program.arguments.extend([target.url.clone().into(), "--write-recovery-conf".into()]);
+        if let Some(dir) = &self.params.config_directory {
+            let mut option = std::ffi::OsString::from("--config-file=");
+            option.push(dir.join("postgresql.conf"));
+            program.arguments.push(option);
+        }
+        program.environment = target.environment();
+        context.permit().map_err(FollowError::Denied)?;
+        let deadline = call_deadline(context, context.remaining());
+        let source = connect(&self.params.source, self.params.ca_file.as_deref(), deadline).await?;
+        let checkpointed = primary::ensure_checkpoint(context, &source, deadline).await.map_err(FollowError::Denied)?;
+        checkpointed.map_err(|failure| Failure { kind: failure.kind.before_sending(), ..failure })?;
+        ConfigBackup::new(self.data_dir.path()).save().await?;
+        context.permit().map_err(FollowError::Denied)?;
+        let process = program.run(call_deadline(context, context.remaining()), Some(target)).await?;
+        if process.well && self.data_dir.has_standby_signal() {
+            return Ok(process.said);
+        }
+        let reason = format!("{}: {}", process.how, process.said);
+        match self.params.on_diverged {
+            OnDiverged::Refuse => Err(FollowError::Refused(format!(
+                "it cannot be rewound; `on_diverged = \"base_backup\"` would make a new copy in its place: {reason}"
+            ))),
+            OnDiverged::BaseBackup => self.replace_data(context, target, owner).await,
+        }
+    }
+
+    /// Makes a base backup of the new primary next to the data directory.
+    async fn base_backup(
+        &self,
+        context: &ActionContext,
+        target: &Target,
+        owner: (u32, u32),
+    ) -> Result<(), FollowError> {
+        context.permit().map_err(FollowError::Denied)?;
+        let dir = self.data_dir.create_copy_dir(owner).await?;
+        let mut program = self.program("pg_basebackup", owner);
+        program.arguments = ["--write-recovery-conf", "--wal-method=stream", "--checkpoint=fast", "--no-password"]
+            .map(Into::into)
+            .into();
+        program.arguments.extend(["--pgdata".into(), dir.into(), "--dbname".into(), target.url.clone().into()]);
+        if let Some(slot) = &self.params.slot {
+            program.arguments.extend(["--slot".into(), slot.into()]);
+        }
+        program.environment = target.environment();
+        context.permit().map_err(FollowError::Denied)?;
+        let process = program.run(call_deadline(context, context.remaining()), Some(target)).await?;
+        if !process.well {
+            return Err(FollowError::Refused(format!("{}: {}", process.how, process.said)));
+        }
+        Ok(self.data_dir.mark_copy_ready().await?)
+    }
+
+    /// Replaces the data directory with the copy. The old directory is retained.
+    async fn swap(&self, context: &ActionContext) -> Result<String, FollowError> {
+        context.permit().map_err(FollowError::Denied)?;
+        let old_dir = self.data_dir.swap().await?;
+        Ok(format!("a new copy of the source is in its place; what was there is in {}", old_dir.display()))
+    }
+
+    async fn start(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), FollowError> {
+        if !self.data_dir.has_standby_signal() {
+            return Err(FollowError::Refused("it has no standby.signal, and would start as a primary".into()));
+        }
+        let program = match self.params.start.split_first() {
+            Some((path, arguments)) => Program {
+                path: path.into(),
+                arguments: arguments.iter().map(Into::into).collect(),
+                environment: Vec::new(),
+                owner: None,
+            },
+            None => {
+                let dir = self.params.config_directory.as_deref().unwrap_or(self.data_dir.path());
+                let seconds = START_TIMEOUT.min(context.remaining() / 2).as_secs().max(1).to_string();
+                let log = self.data_dir.path().join("failoverd-start.log");
+                let mut program = self.program("pg_ctl", owner);
+                program.arguments = vec!["start".into(), "-w".into(), "-t".into(), seconds.into(), "-D".into()];
+                program.arguments.extend([dir.into(), "-l".into(), log.into()]);
+                program
+            }
+        };
+        context.permit().map_err(FollowError::Denied)?;
+        let process = program.run(call_deadline(context, START_TIMEOUT), None).await?;
+        if process.well {
+            return Ok(());
+        }
+        // The server may still be starting.
+        Err(Failure::unknown(format!("{}: {}", process.how, process.said)).into())
+    }
+
+    /// Corrects the standby's settings, and returns the `synchronous_standby_names` that it cleared. The rewind copies
+    /// the new primary's settings, including the slot from its time as a standby. Also, after a future promotion, an
+    /// old fence would still apply, and commits would wait for the standby that is now the primary.
+    async fn fix_settings(&self, context: &ActionContext, target: &Target) -> Result<Option<String>, FollowError> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
+        let primary = PrimaryState::fetch(&self.params, deadline).await?;
+        if self.standby_state(target, &primary, &session, deadline).await?.is_configured {
+            return Ok(None);
+        }
+        // This slot served the standby that is now the primary, and would retain WAL forever.
+        let sql = format!(
+            "SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots WHERE {}",
+            stale_slot_condition(&primary)
+        );
+        context.permit().map_err(FollowError::Denied)?;
+        session.run(&sql, deadline).await?;
+        let slot = match &self.params.slot {
+            Some(slot) => format!("ALTER SYSTEM SET primary_slot_name = {}", quote_literal(slot)),
+            None => "ALTER SYSTEM SET primary_slot_name = ''".to_owned(),
+        };
+        let names = blocking_standby_names(&session, deadline).await?;
+        let clear = names.as_ref().map(|_| "ALTER SYSTEM SET synchronous_standby_names = ''");
+        let statements = [slot.as_str(), "ALTER SYSTEM RESET default_transaction_read_only", "SELECT pg_reload_conf()"];
+        for sql in clear.into_iter().chain(statements) {
+            context.permit().map_err(FollowError::Denied)?;
+            session.run(sql, deadline).await?;
+        }
+        Ok(names)
+    }
+}
+
+/// Returns the standby's `synchronous_standby_names` if every commit would hang after its promotion.
+async fn blocking_standby_names(session: &Session, deadline: Instant) -> Result<Option<String>, Failure> {
+    let sql = "SELECT current_setting('synchronous_standby_names'), \
+               (SELECT coalesce(string_agg(application_name, ','), '') FROM pg_stat_replication)";
+    let mut row = session.query_row(sql, deadline).await?.into_iter().map(Option::unwrap_or_default);
+    let (names, followers) = (row.next().unwrap_or_default(), row.next().unwrap_or_default());
+    Ok(super::standby::commit_hang_reason(&names, &followers).map(|_| names))
+}
+
+/// Selects the inactive slots that retain WAL.
+const INACTIVE_SLOTS_QUERY: &str = "SELECT coalesce(string_agg(slot_name, ', '), '') FROM pg_replication_slots \
+                            WHERE NOT active AND restart_lsn IS NOT NULL";
+
+/// Returns the SQL condition for the local slot that the new primary used while it was this server's standby.
+fn stale_slot_condition(primary: &PrimaryState) -> String {
+    format!("NOT active AND slot_type = 'physical' AND slot_name = {}", quote_literal(&primary.former_slot))
+}
+
+impl Action for Follow {
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let not_done = |evidence: String| Observed::NotDone { evidence, before: Value::Null };
+        if let Err(failure) = self.precheck(context).await {
+            return failure.into_observed();
+        }
+        let ServerProcess::Standby { pid } = self.data_dir.process() else {
+            return not_done("the server is stopped".into());
+        };
+        match self.fetch_state(context).await {
+            Ok(StandbyState { is_streaming: true, is_configured: true, evidence }) => Observed::Done { evidence },
+            Ok(StandbyState { is_configured: false, evidence, .. }) => {
+                not_done(format!("{evidence}; its settings are not as they should be"))
+            }
+            Ok(StandbyState { evidence, .. }) => {
+                match detect_divergence(&self.params, call_deadline(context, READ_TIMEOUT)).await {
+                    Ok(Some(reason)) => not_done(format!("{evidence}; {reason}")),
+                    Ok(None) => Observed::InProgress { evidence },
+                    Err(failure) => failure.into_observed(),
+                }
+            }
+            Err(Failure { kind: crate::sdk::clients::FailureKind::Refused, reason, .. }) => {
+                Observed::Impossible { reason }
+            }
+            // The server may still be starting.
+            Err(failure) => {
+                Observed::Unknown { reason: format!("the server runs (process {pid}): {}", failure.reason) }
+            }
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        match self.rejoin(context).await {
+            Ok(evidence) => Ok(Applied::Accepted { evidence }),
+            Err(FollowError::Denied(denied)) => Err(denied),
+            Err(FollowError::Refused(reason)) => Ok(Applied::Refused { reason, again: false }),
+            Err(FollowError::Failed(failure)) => Ok(failure.into_applied()),
+        }
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.fetch_state(context).await {
+            Ok(StandbyState { is_streaming: true, is_configured: true, evidence }) => Verified::yes(evidence),
+            Ok(StandbyState { evidence, .. }) => Verified::NotYet { evidence },
+            Err(failure) => failure.into_verified(),
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}

@@ -1,0 +1,75 @@
+//! Reads the state of the new primary that a standby is to follow.
+
+use std::time::{Duration, Instant};
+
+use crate::postgres::PostgresFollow;
+use crate::postgres::client::{Session, connect};
+use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::traits::{ActionContext, Denied};
+
+/// Interval for polling the control file when the role may not request a checkpoint.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The WAL state of the new primary.
+pub(super) struct PrimaryState {
+    /// The timeline, formatted as in `pg_stat_wal_receiver`.
+    pub timeline: String,
+    /// The current WAL position, in bytes.
+    pub position: u64,
+    /// The slot that it used while it was a standby, or empty if it had none.
+    pub former_slot: String,
+}
+
+impl PrimaryState {
+    /// Reads the state from the source server.
+    pub async fn fetch(params: &PostgresFollow, deadline: Instant) -> Result<Self, Failure> {
+        let session = connect(&params.source, params.ca_file.as_deref(), deadline).await?;
+        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
+            return Err(Failure::refused("the source is in recovery: it is no primary to follow"));
+        }
+        let sql = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int::text, \
+                   (pg_current_wal_lsn() - '0/0'::pg_lsn)::text, current_setting('primary_slot_name')";
+        let row: Vec<String> = session.query_row(sql, deadline).await?.into_iter().flatten().collect();
+        let [timeline, position, former_slot] = row.as_slice() else {
+            return Err(Failure::unknown("postgres: the source does not tell how far its log is"));
+        };
+        let position = position.parse().map_err(|_| Failure::unknown("postgres: a position that is no number"))?;
+        Ok(Self { timeline: timeline.clone(), position, former_slot: former_slot.clone() })
+    }
+}
+
+/// Ensures that the source has had a checkpoint since its promotion. `pg_rewind` reads the source's timeline from its
+/// control file, which shows the old timeline until the first checkpoint finishes, possibly minutes later. It would
+/// then find no divergence, and the old primary would never stream again.
+/// <https://www.postgresql.org/docs/current/app-pgrewind.html> (Warnings)
+pub(super) async fn ensure_checkpoint(
+    context: &ActionContext,
+    session: &Session,
+    deadline: Instant,
+) -> Result<Result<(), Failure>, Denied> {
+    context.permit()?;
+    match session.run("CHECKPOINT", deadline).await {
+        Ok(_) => return Ok(Ok(())),
+        // CHECKPOINT needs `pg_checkpoint` (PostgreSQL 15 or later) or a superuser. Without it, wait for the automatic
+        // one.
+        Err(failure) if failure.kind == FailureKind::Denied => {}
+        Err(failure) => return Ok(Err(failure)),
+    }
+    Ok(wait_for_checkpoint(session, deadline).await)
+}
+
+/// Waits for a checkpoint on the current timeline.
+async fn wait_for_checkpoint(session: &Session, deadline: Instant) -> Result<(), Failure> {
+    let sql = "SELECT (timeline_id = ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int)::text \
+               FROM pg_control_checkpoint()";
+    while session.query_value(sql, deadline).await? != "true" {
+        if Instant::now() + POLL_INTERVAL >= deadline {
+            return Err(Failure::retryable(
+                "the source has had no checkpoint since it was promoted, without which nothing can be rewound; grant \
+                 pg_checkpoint to our role there",
+            ));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,303 @@
+//! Probes a PostgreSQL server: its availability, role and replication lag.
+//!
+//! A server that rejects the probe's own credentials or settings is alive; `probe_errors` classifies such errors.
+
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures::TryStreamExt;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UnixStream;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::tls::MakeTlsConnect;
+use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::PostgresProbe;
+use super::probe_errors::{Phase, classify_error};
+use super::replication::facts::{FACTS_QUERY, ROLE_QUERY};
+use super::replication::wal_senders::WalSenderCache;
+use super::replication::{aurora, facts, timeline};
+use crate::postgres::client::conninfo::{Address, ServerEndpoint};
+use crate::sdk::config::SecretText;
+use crate::sdk::net::tls::VerifyMode;
+use crate::sdk::prober::classify::{ProbeError, classify_io};
+use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
+use crate::sdk::prober::dial::dial;
+use crate::sdk::prober::stage::{Stage, in_stage};
+use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
+use crate::sdk::traits::Probe;
+use kernel::model::{Cause, CauseKind, Facts, Fork, HumanDuration, Observation, Role};
+
+/// A commit that has waited this long is unlikely to finish soon on its own.
+const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);
+
+/// See [`PostgresProbe`].
+pub struct Postgres {
+    url: SecretText,
+    expect: Option<Role>,
+    query: Option<String>,
+    max_lag: Option<HumanDuration>,
+    max_lag_bytes: Option<u64>,
+    ca_file: Option<PathBuf>,
+    clients: ProbeClients,
+    timeout: Duration,
+    pool: ConnectionCache<Session>,
+    senders: WalSenderCache,
+}
+
+struct Session {
+    client: Client,
+    cluster: Option<String>,
+    /// The start of the server's timeline, cached for each `history` that it reports.
+    fork: Mutex<Option<(Option<String>, Option<Fork>)>>,
+}
+
+impl Session {
+    async fn cached_fork(&self, history: Option<&String>) -> Result<Option<Fork>, ProbeError> {
+        let cached = self.fork.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some((_, fork)) = cached.filter(|(cached_history, _)| cached_history.as_ref() == history) {
+            return Ok(fork);
+        }
+        let fork = self.read_fork(history).await?;
+        *self.fork.lock().unwrap_or_else(PoisonError::into_inner) = Some((history.cloned(), fork.clone()));
+        Ok(fork)
+    }
+
+    async fn read_fork(&self, history: Option<&String>) -> Result<Option<Fork>, ProbeError> {
+        // Timeline 1 has no parent.
+        if history.is_some_and(|history| history == "1")
+            || optional_value(&self.client, timeline::CAN_READ_HISTORY_QUERY)
+                .await?
+                .is_none_or(|allowed| allowed != "true")
+        {
+            return Ok(None);
+        }
+        let number = match history {
+            Some(history) => Some(history.clone()),
+            None => optional_value(&self.client, timeline::CONTROL_FILE_TIMELINE_QUERY).await?,
+        };
+        let Some(number) = number.and_then(|number| u32::from_str_radix(&number, 16).ok()) else { return Ok(None) };
+        let file = optional_value(&self.client, &timeline::history_query(number)).await?;
+        Ok(file.and_then(|file| timeline::parse_fork(number, &file)))
+    }
+}
+
+impl Postgres {
+    /// Creates the probe. A URL given by reference is validated only when it is used.
+    ///
+    /// # Errors
+    /// Names the invalid parameter.
+    pub fn new(config: &PostgresProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+        if let SecretText::Plain(text) = &config.url {
+            Address::parse(text, config.ca_file.as_deref()).map_err(|reason| ProbeBuildError::new("url", reason))?;
+        }
+        if let Some(path) = config.ca_file.as_deref() {
+            context.clients.trust.config(VerifyMode::Chain, Some(path))?;
+        }
+        Ok(Self {
+            url: config.url.clone(),
+            expect: config.expect,
+            query: config.query.clone(),
+            max_lag: config.max_lag,
+            max_lag_bytes: config.max_lag_bytes,
+            ca_file: config.ca_file.clone(),
+            clients: context.clients.clone(),
+            timeout: context.timeout,
+            pool: ConnectionCache::new(context.nudge.clone()),
+            senders: WalSenderCache::default(),
+        })
+    }
+
+    async fn connect(&self) -> Result<CachedConnection<Session>, ProbeError> {
+        let text = read_secret(&self.url).await?;
+        let credentials = |reason: String| ProbeError::local(CauseKind::LocalCredentials, reason);
+        let target = Address::parse(&text, self.ca_file.as_deref())
+            .map_err(|reason| credentials(format!("the url {reason}")))?;
+        match &target.place {
+            ServerEndpoint::Tcp { host, address, port } => {
+                let stream = dial(&self.clients.names, address, *port).await?;
+                match target.tls {
+                    Some(check) => {
+                        let tls = self
+                            .clients
+                            .trust
+                            .config(check, target.ca_file.as_deref())
+                            .map_err(|error| credentials(error.to_string()))?;
+                        self.log_in(&target.config, stream, MakeRustlsConnect::new((*tls).clone()), host).await
+                    }
+                    None => self.log_in(&target.config, stream, NoTls, host).await,
+                }
+            }
+            ServerEndpoint::Unix(path) => {
+                let stream = UnixStream::connect(path).await.map_err(|error| classify_io(&error))?;
+                self.log_in(&target.config, stream, NoTls, "").await
+            }
+        }
+    }
+
+    async fn log_in<S, T>(
+        &self,
+        config: &tokio_postgres::Config,
+        stream: S,
+        mut tls: T,
+        host: &str,
+    ) -> Result<CachedConnection<Session>, ProbeError>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        T: MakeTlsConnect<S>,
+        T::Stream: Send + 'static,
+    {
+        let tls = tls
+            .make_tls_connect(host)
+            .map_err(|_| ProbeError::target(CauseKind::Tls, "the host is not a server name"))?;
+        let connected = in_stage(Stage::Handshake, config.connect_raw(stream, tls)).await;
+        let (client, connection) = connected.map_err(|error| classify_error(&error, Phase::Login))?;
+        let driver = async move {
+            // A connection error surfaces in the query that it interrupts.
+            let _ = connection.await;
+        };
+        let mut pooled = self.pool.adopt(Session { client, cluster: None, fork: Mutex::default() }, driver);
+        pooled.client.cluster =
+            optional_value(&pooled.client.client, "SELECT system_identifier FROM pg_control_system()").await?;
+        Ok(pooled)
+    }
+
+    /// Reads the role and lag, then runs the configured query.
+    async fn run_checks(&self, session: &Session) -> Result<Facts, ProbeError> {
+        let mut facts = self.read_replication(session).await?;
+        facts.cluster.clone_from(&session.cluster);
+        if facts.offset.is_some() {
+            facts.fork = session.cached_fork(facts.history.as_ref()).await?;
+        }
+        if let Some(query) = &self.query {
+            // A query that outlives its attempt would pile up on the server, one per interval. `SET LOCAL` in the same
+            // message expires with it, even behind a pooler.
+            let limit = self.timeout.as_millis().clamp(1, i32::MAX as u128);
+            let bounded = format!("SET LOCAL statement_timeout = {limit}; {query}");
+            first_row(&session.client, &bounded).await.map_err(|error| classify_error(&error, Phase::Query))?;
+        }
+        Ok(facts)
+    }
+
+    /// Reads the server's role and replication state.
+    async fn read_replication(&self, session: &Session) -> Result<Facts, ProbeError> {
+        let row = match first_row(&session.client, FACTS_QUERY).await {
+            // Aurora has no WAL positions: a reader fails with 0A000, a writer with 55000.
+            Err(error)
+                if [SqlState::FEATURE_NOT_SUPPORTED, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE]
+                    .iter()
+                    .any(|code| error.code() == Some(code)) =>
+            {
+                let row = first_row(&session.client, ROLE_QUERY)
+                    .await
+                    .map_err(|error| classify_error(&error, Phase::Query))?;
+                let mut facts = facts::parse_role(row.as_ref().and_then(|row| row.get(0)))?;
+                if facts.role == Some(Role::Replica) {
+                    // Outside a global database, or without the permission, the lag stays unknown.
+                    let row = first_row(&session.client, aurora::LAG_QUERY).await.ok().flatten();
+                    facts.lag = row.and_then(|row| aurora::parse_lag(row.get(0)?));
+                }
+                return Ok(facts);
+            }
+            row => row,
+        };
+        let row = row.map_err(|error| {
+            if let Some(db_error) =
+                error.as_db_error().filter(|db_error| *db_error.code() == SqlState::INSUFFICIENT_PRIVILEGE)
+            {
+                let text = format!("{}; grant pg_monitor to our role", db_error.message());
+                return ProbeError::local(CauseKind::AuthenticationFailed, text);
+            }
+            classify_error(&error, Phase::Query)
+        })?;
+        let row = row.ok_or_else(|| ProbeError::target(CauseKind::Protocol, "the look at the role gave no row"))?;
+        facts::parse_row(&row, &self.senders)
+    }
+
+    async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
+        if let Some(pooled) = self.pool.take() {
+            match self.run_checks(&pooled.client).await {
+                // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
+                Err(fault) if fault.is_connection_reset() => {}
+                result => {
+                    self.pool.put_back(pooled);
+                    return result;
+                }
+            }
+        }
+        let pooled = self.connect().await?;
+        let result = self.run_checks(&pooled.client).await;
+        if result.is_ok() {
+            self.pool.put_back(pooled);
+        }
+        result
+    }
+
+    fn evaluate(&self, facts: &Facts) -> Result<(), ProbeError> {
+        crate::sdk::prober::check_role(self.expect, facts.role)?;
+        // Unknown lag is not high lag: a standby whose primary has just died must not be reported down. The policy
+        // separately refuses to promote on unknown lag (S5).
+        let Some(lag) = facts.lag else { return Ok(()) };
+        if let Some(HumanDuration(limit)) = self.max_lag
+            && lag.time > limit
+        {
+            let text = format!("{} behind, more than {}", HumanDuration(lag.time), HumanDuration(limit));
+            return Err(ProbeError::target(CauseKind::LagTooHigh, text));
+        }
+        match (self.max_lag_bytes, lag.bytes) {
+            (Some(limit), Some(bytes)) if bytes > limit => {
+                Err(ProbeError::target(CauseKind::LagTooHigh, format!("{bytes} bytes behind, more than {limit}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Probe for Postgres {
+    async fn attempt(&self) -> Observation {
+        let started = Instant::now();
+        match self.fetch_facts().await {
+            Ok(facts) => {
+                let hang_cause = facts.commits_hang.filter(|age| *age > COMMIT_HANG_THRESHOLD).map(|age| {
+                    let text = format!(
+                        "commits have waited for a synchronous standby for {} s: nobody can write",
+                        age.as_secs()
+                    );
+                    Cause::new(CauseKind::CommitsHang, text)
+                });
+                match crate::sdk::prober::with_facts(self.evaluate(&facts), facts, started.elapsed()) {
+                    Observation::Up { latency, facts, .. } => Observation::Up { latency, facts, degraded: hang_cause },
+                    other => other,
+                }
+            }
+            Err(fault) => fault.into(),
+        }
+    }
+}
+
+/// Returns a query's first value, or `None` if the server rejects the query, as it does without the permission.
+async fn optional_value(client: &Client, sql: &str) -> Result<Option<String>, ProbeError> {
+    match first_row(client, sql).await {
+        Ok(row) => Ok(row.and_then(|row| row.get(0).map(str::to_owned))),
+        Err(error) if error.as_db_error().is_some() => Ok(None),
+        Err(error) => Err(classify_error(&error, Phase::Query)),
+    }
+}
+
+/// Runs statements and returns only the first row.
+async fn first_row(client: &Client, sql: &str) -> Result<Option<SimpleQueryRow>, tokio_postgres::Error> {
+    let mut messages = pin!(client.simple_query_raw(sql).await?);
+    let mut first = None;
+    while let Some(message) = messages.try_next().await? {
+        if let (SimpleQueryMessage::Row(row), None) = (message, &first) {
+            first = Some(row);
+        }
+    }
+    Ok(first)
+}
+
+#[cfg(test)]
+mod tests;

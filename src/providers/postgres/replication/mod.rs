@@ -1,0 +1,6 @@
+//! Reads a server's role, replication state and timeline.
+
+pub(super) mod aurora;
+pub(crate) mod facts;
+pub(super) mod timeline;
+pub(super) mod wal_senders;

@@ -1,0 +1,140 @@
+//! Parameters of the Prometheus probe.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::secret_validators;
+use crate::sdk::config::validators::{
+    validate_at_least_one, validate_exactly_one, validate_file, validate_fraction, validate_not_empty,
+    validate_thresholds,
+};
+use crate::sdk::config::values::secret::SecretText;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext};
+use crate::sdk::traits::AnyProbe;
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{CauseKind, HumanDuration};
+
+/// Runs an instant query on Prometheus, or on a server with the same API (Thanos, Mimir, VictoriaMetrics). The
+/// target is down if the value crosses a threshold. Set exactly one of `query` and `targets_up`.
+///
+/// Prometheus only reports on the target. The result is unknown if Prometheus does not answer or rejects the query,
+/// and if the query result is empty or not a number (`no_data`). If a query returns only what is wrong, for example
+/// `ALERTS{alertname="Broken"}`, set `causes = { no_data = "up" }`. A result of more than 64 KiB (about 300 series)
+/// is rejected: aggregate in the query.
+///
+/// The probe needs no permissions in Prometheus. If a proxy in front of it requires credentials, set `headers`.
+/// <https://prometheus.io/docs/prometheus/latest/querying/api/#instant-queries>
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PromqlProbe {
+    /// URL of Prometheus, for example `http://prometheus.example:9090`, with the path prefix of its API if it has
+    /// one. If the URL contains a secret, use a reference such as `{ file = "/path" }`.
+    pub url: SecretText,
+    /// PromQL query that returns a vector or a scalar. Default: none. Alternative to `targets_up`.
+    #[serde(default)]
+    pub query: Option<String>,
+    /// Request headers. Use references for secret values. Default: none.
+    #[serde(default)]
+    pub headers: BTreeMap<String, SecretText>,
+    /// PEM file of the certificate authorities to trust instead of the system's.
+    #[serde(default)]
+    pub ca_file: Option<PathBuf>,
+    /// Upper threshold. The target is down if the value is greater. Default: none.
+    #[serde(default)]
+    pub above: Option<f64>,
+    /// Lower threshold. The target is down if the value is smaller. Default: none.
+    #[serde(default)]
+    pub below: Option<f64>,
+    /// The target is down if the value is equal to this. Default: none.
+    #[serde(default)]
+    pub equals: Option<f64>,
+    /// How to evaluate several series. `any`: the target is down if one of them crosses a threshold. `every`: only
+    /// if all do. Default: `any`.
+    #[serde(default)]
+    pub series: Series,
+    /// Number or share of the targets of a scrape job that must be up. Replaces `query` and the thresholds.
+    /// Default: none.
+    #[serde(default)]
+    pub targets_up: Option<TargetsUp>,
+}
+
+/// Which of several series have to cross a threshold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Series {
+    /// One is enough.
+    #[default]
+    Any,
+    /// All of them.
+    Every,
+}
+
+/// How many targets of a scrape job have to be up; exactly one of `at_least` and `share`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TargetsUp {
+    /// Name of the scrape job.
+    pub job: String,
+    /// Minimum number of targets that are up. Default: none.
+    #[serde(default)]
+    pub at_least: Option<u32>,
+    /// Minimum share of targets that are up among all targets of the job, above 0 and at most 1, for example 0.9.
+    /// Default: none.
+    #[serde(default)]
+    pub share: Option<f64>,
+}
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::ThresholdCrossed, "the value crosses a threshold, or too few targets are up"),
+    unknown(
+        CauseKind::NoData,
+        "the query result is empty or incomplete, or values that are not a number could change the result",
+    ),
+    unknown(CauseKind::QueryFailed, "Prometheus rejected the query, or its response is too long or not readable"),
+];
+
+impl ProbeParameters for PromqlProbe {
+    const ABOUT: &'static str = "Compares the result of a Prometheus query with a threshold.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        secret_validators::validate_url(report, &at.key("url"), &self.url, &["https", "http"]);
+        secret_validators::validate_headers(report, &at.key("headers"), &self.headers);
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        validate_exactly_one(report, at, &[("query", self.query.is_some()), ("targets_up", self.targets_up.is_some())]);
+        let thresholds = [("above", self.above), ("below", self.below), ("equals", self.equals)];
+        if let Some(query) = &self.query {
+            validate_not_empty(report, &at.key("query"), query);
+            validate_thresholds(report, at, &thresholds);
+        } else if let Some((key, _)) = thresholds.iter().find(|(_, value)| value.is_some()) {
+            report.error(
+                "two_thresholds",
+                &at.key(key),
+                "`targets_up` has its threshold in it",
+                "leave this out, or write `query` in place of `targets_up`",
+            );
+        }
+        if let Some(targets) = &self.targets_up {
+            let at = at.key("targets_up");
+            validate_not_empty(report, &at.key("job"), &targets.job);
+            validate_exactly_one(
+                report,
+                &at,
+                &[("at_least", targets.at_least.is_some()), ("share", targets.share.is_some())],
+            );
+            validate_at_least_one(report, &at.key("at_least"), targets.at_least);
+            validate_fraction(report, &at.key("share"), targets.share);
+        }
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(super::probe::Promql::new(self, context)?))
+    }
+}

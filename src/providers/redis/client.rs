@@ -1,0 +1,352 @@
+//! Redis URLs, connections, authentication and error classification.
+//!
+//! Probes and actions share the URL parser, the login and the classification; each dials in its own way.
+
+use std::future::Future;
+use std::io;
+use std::path::PathBuf;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use redis::aio::MultiplexedConnection;
+use redis::{
+    AsyncConnectionConfig, Cmd, ConnectionAddr, ErrorKind, FromRedisValue, IntoConnectionInfo, RedisConnectionInfo,
+    RedisError, ServerErrorKind,
+};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UnixStream;
+use tokio_rustls::TlsConnector;
+
+use crate::sdk::clients::CONNECT_TIMEOUT;
+use crate::sdk::config::SecretText;
+use crate::sdk::failure::{Failure, FailureKind, find_cause, one_line};
+use crate::sdk::net::dial::dial;
+use crate::sdk::net::tls::{TrustStore, VerifyMode};
+
+/// Timeout for logging in, which takes one or two round trips.
+const LOGIN_TIMEOUT: Duration = CONNECT_TIMEOUT;
+
+/// Connection settings without credentials, so that the client does not log in by itself. See [`Address::wrap_stream`].
+static ANONYMOUS: LazyLock<RedisConnectionInfo> =
+    LazyLock::new(|| RedisConnectionInfo::default().set_skip_set_lib_name());
+
+/// A parsed Redis URL: the endpoint and the credentials.
+pub struct Address {
+    /// The server's endpoint.
+    pub place: ServerEndpoint,
+    login: RedisConnectionInfo,
+}
+
+/// The endpoint of one server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServerEndpoint {
+    /// A TCP endpoint.
+    Tcp {
+        /// The host name or IP address, which the certificate must match.
+        host: String,
+        /// The port.
+        port: u16,
+        /// The certificate verification mode for `rediss://`, or `None` without TLS.
+        tls: Option<VerifyMode>,
+    },
+    /// The path of a Unix socket.
+    Unix(PathBuf),
+}
+
+impl Address {
+    /// Parses `redis://user:password@host:port/database`, `rediss://…` or `unix:…`.
+    ///
+    /// # Errors
+    /// Returns the reason as a fragment that follows "the address". It never quotes the input, which may hold a
+    /// password.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        const SYNTAX_ERROR: &str = "is not a Redis URL; write redis://host:port or rediss://host:port";
+        let info = text.trim().into_connection_info().map_err(|_| SYNTAX_ERROR)?;
+        let endpoint = match info.addr() {
+            ConnectionAddr::Tcp(host, port) => ServerEndpoint::Tcp { host: host.clone(), port: *port, tls: None },
+            ConnectionAddr::TcpTls { host, port, insecure, .. } => {
+                let verify_mode = if *insecure { VerifyMode::Nothing } else { VerifyMode::Full };
+                ServerEndpoint::Tcp { host: host.clone(), port: *port, tls: Some(verify_mode) }
+            }
+            ConnectionAddr::Unix(path) => ServerEndpoint::Unix(path.clone()),
+            _ => return Err(SYNTAX_ERROR),
+        };
+        Ok(Self { place: endpoint, login: info.redis_settings().clone() })
+    }
+
+    /// Wraps an established stream in a connection and returns it with its driver future. Nothing is sent yet: the
+    /// client would report every AUTH error as "wrong password", even "max number of clients reached", so
+    /// [`Address::log_in`] authenticates instead.
+    ///
+    /// # Errors
+    /// Returns the client's error.
+    pub async fn wrap_stream<S>(
+        &self,
+        stream: S,
+    ) -> Result<(MultiplexedConnection, impl Future<Output = ()> + use<S>), RedisError>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        // The caller has a deadline. The client's own timeouts would add a second, shorter one.
+        let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+        MultiplexedConnection::new_with_config(&ANONYMOUS, stream, config).await
+    }
+
+    /// Authenticates and selects the database, if the URL specifies them.
+    ///
+    /// # Errors
+    /// Returns the server's error, which [`classify_refusal`] classifies.
+    pub async fn log_in(&self, connection: &mut MultiplexedConnection) -> Result<(), RedisError> {
+        if let Some(password) = self.login.password() {
+            let mut auth = redis::cmd("AUTH");
+            if let Some(user) = self.login.username() {
+                auth.arg(user);
+            }
+            auth.arg(password).query_async::<()>(connection).await?;
+        }
+        if self.login.db() != 0 {
+            redis::cmd("SELECT").arg(self.login.db()).query_async::<()>(connection).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The reason that a server rejected a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The user, the password or the user's permissions.
+    Credentials,
+    /// The server has reached its client limit.
+    Full,
+    /// Any other error.
+    Other,
+}
+
+/// Classifies a server error as returned by [`server_error`].
+/// <https://redis.io/docs/latest/develop/reference/protocol-spec/#simple-errors>
+pub fn classify_refusal(code: &str, details: &str) -> Refusal {
+    match code {
+        "NOAUTH" | "WRONGPASS" | "NOPERM" => Refusal::Credentials,
+        "ERR" if details.contains("max number of clients") => Refusal::Full,
+        // Sent before Redis 6, or if no password is configured.
+        "ERR" if details.contains("invalid password") || details.contains("without any password configured") => {
+            Refusal::Credentials
+        }
+        _ => Refusal::Other,
+    }
+}
+
+/// Returns the code and details of an error sent by the server. Client errors, which could quote an argument, yield
+/// `None`.
+pub fn server_error(error: &RedisError) -> Option<(String, String)> {
+    let errors = error.clone().into_server_errors()?;
+    let (_, first) = errors.first()?;
+    Some((first.code().to_owned(), first.details().unwrap_or_default().to_owned()))
+}
+
+/// Sums the keys of all databases in an `INFO keyspace` reply: `db0:keys=3,expires=0,…`.
+pub fn count_keys(info: &str) -> u64 {
+    info.lines()
+        .filter_map(|line| {
+            line.trim().strip_prefix("db")?.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok()
+        })
+        .fold(0, u64::saturating_add)
+}
+
+/// Connects to the server that `url` names.
+///
+/// # Errors
+/// Returns a [`Failure`] that is never `Unknown`, since no command was sent. It does not contain the URL.
+pub async fn connect(url: &SecretText, deadline: Instant) -> Result<MultiplexedConnection, Failure> {
+    let text = url.read().map_err(|error| Failure::new(FailureKind::Denied, error.to_string()))?;
+    let address = Address::parse(&text).map_err(|reason| Failure::refused(format!("redis: the address {reason}")))?;
+    tokio::time::timeout_at(deadline.into(), open(&address))
+        .await
+        .unwrap_or_else(|_| Err(Failure::retryable("redis: cannot connect in time")))
+}
+
+async fn open(address: &Address) -> Result<MultiplexedConnection, Failure> {
+    match &address.place {
+        ServerEndpoint::Tcp { host, port, tls: None } => {
+            let stream = dial(host, *port, CONNECT_TIMEOUT).await.map_err(|error| classify_connect_error(&error))?;
+            start_session(address, stream).await
+        }
+        ServerEndpoint::Tcp { host, port, tls: Some(verify_mode) } => {
+            let tls = TrustStore::default().config(*verify_mode, None)?;
+            let name = ServerName::try_from(host.clone())
+                .map_err(|_| Failure::refused("redis: the host of the address is no name for a certificate"))?;
+            let stream = dial(host, *port, CONNECT_TIMEOUT).await.map_err(|error| classify_connect_error(&error))?;
+            let stream =
+                TlsConnector::from(tls).connect(name, stream).await.map_err(|error| classify_connect_error(&error))?;
+            start_session(address, stream).await
+        }
+        ServerEndpoint::Unix(path) => {
+            let stream = UnixStream::connect(path).await.map_err(|error| classify_connect_error(&error))?;
+            start_session(address, stream).await
+        }
+    }
+}
+
+async fn start_session<S>(address: &Address, stream: S) -> Result<MultiplexedConnection, Failure>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let (mut connection, driver) = address.wrap_stream(stream).await.map_err(|error| classify_login_error(&error))?;
+    // The driver ends when the last clone of the connection is dropped.
+    tokio::spawn(driver);
+    let login = tokio::time::timeout(LOGIN_TIMEOUT, address.log_in(&mut connection));
+    login
+        .await
+        .map_err(|_| Failure::retryable("redis: connected, but the login is not answered"))?
+        .map_err(|error| classify_login_error(&error))?;
+    Ok(connection)
+}
+
+fn classify_connect_error(error: &io::Error) -> Failure {
+    match find_cause::<rustls::Error>(error) {
+        Some(tls @ rustls::Error::InvalidCertificate(_)) => Failure::refused(format!("redis: TLS: {tls}")),
+        _ => Failure::retryable(format!("redis: cannot connect: {error}")),
+    }
+}
+
+/// Only credential errors are permanent. A server that is full, loading or shutting down may accept a later attempt.
+fn classify_login_error(error: &RedisError) -> Failure {
+    let Some((code, details)) = server_error(error) else {
+        return Failure::retryable(format!("redis: cannot log in: {}", one_line(error.category())));
+    };
+    let kind = match classify_refusal(&code, &details) {
+        Refusal::Credentials => FailureKind::Denied,
+        Refusal::Full | Refusal::Other => FailureKind::Again,
+    };
+    Failure::new(kind, format!("redis: cannot log in: {code} {details}")).with_code(Some(&code))
+}
+
+/// Sends one command and waits for the reply until `deadline`.
+///
+/// # Errors
+/// Returns [`Failure`], which is `Unknown` after a timeout or a broken connection.
+pub async fn query<T: FromRedisValue>(
+    connection: &mut MultiplexedConnection,
+    command: &Cmd,
+    deadline: Instant,
+) -> Result<T, Failure> {
+    match tokio::time::timeout_at(deadline.into(), command.query_async(connection)).await {
+        Ok(Ok(reply)) => Ok(reply),
+        Ok(Err(error)) => Err(classify(&error)),
+        Err(_) => Err(Failure::unknown("redis: no answer in time")),
+    }
+}
+
+/// Classifies a command error by its possible effect on the server.
+fn classify(error: &RedisError) -> Failure {
+    let refusal = server_error(error).map(|(code, details)| classify_refusal(&code, &details));
+    let kind = match (refusal, error.kind()) {
+        // An error reply means that the command was not executed.
+        (Some(Refusal::Credentials), _) => FailureKind::Denied,
+        (Some(Refusal::Full), _) => FailureKind::Again,
+        (
+            _,
+            ErrorKind::Server(
+                ServerErrorKind::BusyLoading
+                | ServerErrorKind::TryAgain
+                | ServerErrorKind::ClusterDown
+                | ServerErrorKind::MasterDown,
+            ),
+        ) => FailureKind::Again,
+        (_, ErrorKind::Server(_) | ErrorKind::Extension) if error.code() == Some("BUSY") => FailureKind::Again,
+        (_, ErrorKind::Server(_) | ErrorKind::Extension) => FailureKind::Refused,
+        _ => FailureKind::Unknown,
+    };
+    Failure::new(kind, format!("redis: {}", one_line(&error.to_string()))).with_code(error.code())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn classifies_refusals() {
+        for (code, details, expected) in [
+            ("NOAUTH", "Authentication required.", Refusal::Credentials),
+            ("WRONGPASS", "invalid username-password pair or user is disabled.", Refusal::Credentials),
+            ("NOPERM", "User x has no permissions to run the 'role' command", Refusal::Credentials),
+            ("ERR", "invalid password", Refusal::Credentials),
+            (
+                "ERR",
+                "AUTH <password> called without any password configured for the default user.",
+                Refusal::Credentials,
+            ),
+            ("ERR", "max number of clients reached", Refusal::Full),
+            ("ERR", "max number of clients + cluster connections reached", Refusal::Full),
+            ("LOADING", "Redis is loading the dataset in memory", Refusal::Other),
+            ("ERR", "something new", Refusal::Other),
+        ] {
+            assert_eq!(classify_refusal(code, details), expected, "{code} {details}");
+        }
+    }
+
+    #[test]
+    fn parses_urls_without_leaking_them() {
+        let endpoint = |text: &str| Address::parse(text).map(|address| address.place);
+        let tcp = |tls| Ok(ServerEndpoint::Tcp { host: "h".into(), port: 6380, tls });
+        assert_eq!(endpoint("redis://u:p@h:6380/1\n"), tcp(None));
+        assert_eq!(endpoint("rediss://h:6380"), tcp(Some(VerifyMode::Full)));
+        assert_eq!(endpoint("rediss://h:6380/#insecure"), tcp(Some(VerifyMode::Nothing)));
+        assert_eq!(endpoint("unix:///run/redis.sock"), Ok(ServerEndpoint::Unix("/run/redis.sock".into())));
+        for text in ["redis//:hunter2@h", "http://hunter2@h", "hunter2 hunter2"] {
+            assert!(endpoint(text).is_err_and(|reason| !reason.contains("hunter2")), "{text}");
+        }
+    }
+
+    #[test]
+    fn counts_keys_of_all_databases() {
+        assert_eq!(count_keys("# Keyspace\r\ndb0:keys=3,expires=0,avg_ttl=0\r\ndb12:keys=40,expires=1\r\n"), 43);
+        assert_eq!(count_keys("# Keyspace\r\n"), 0);
+        assert_eq!(count_keys("db0:keys=18446744073709551615\r\ndb1:keys=1\r\n"), u64::MAX);
+    }
+
+    /// Starts a server that replies to everything with the same error.
+    async fn mock_server(error_reply: &'static str) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("its address").to_string();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut buffer = [0; 1024];
+                while stream.read(&mut buffer).await.is_ok_and(|length| length > 0) {
+                    let _ = stream.write_all(format!("-{error_reply}\r\n").as_bytes()).await;
+                }
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn only_credential_errors_are_permanent() {
+        use FailureKind::{Again, Denied};
+        for (error_reply, kind) in [
+            ("ERR max number of clients reached", Again),
+            ("LOADING Redis is loading the dataset in memory", Again),
+            ("BUSY Redis is busy running a script", Again),
+            ("WRONGPASS invalid username-password pair or user is disabled.", Denied),
+            ("NOAUTH Authentication required.", Denied),
+            ("NOPERM this user has no permissions", Denied),
+        ] {
+            let address = mock_server(error_reply).await;
+            let deadline = Instant::now() + Duration::from_secs(10);
+            let login = SecretText::Plain(format!("redis://:canary-pw@{address}"));
+            let failure = connect(&login, deadline).await.expect_err(error_reply);
+            assert_eq!((failure.kind, failure.reason.contains("canary")), (kind, false), "{failure}");
+            let anonymous = SecretText::Plain(format!("redis://{address}"));
+            let mut connection = connect(&anonymous, deadline).await.expect("nothing is sent yet");
+            let failure = query::<i64>(&mut connection, &redis::cmd("DBSIZE"), deadline).await.expect_err(error_reply);
+            assert_eq!(failure.kind, kind, "{failure}");
+        }
+        let database = SecretText::Plain(format!("redis://{}/3", mock_server("NOPERM no SELECT").await));
+        let failure = connect(&database, Instant::now() + Duration::from_secs(10)).await.err();
+        assert_eq!(failure.map(|failure| failure.kind), Some(Denied), "the database is asked for");
+    }
+}

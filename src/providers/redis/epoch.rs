@@ -1,0 +1,187 @@
+//! Stores the epoch that last changed a server in a dedicated key. The key is watched from the check until the change,
+//! and written in the same transaction, so a newer epoch in between aborts the whole transaction.
+//!
+//! A replica rejects a write when it is queued, even in the transaction that promotes it. It does accept a script,
+//! whose writes are checked only when it runs, after the promotion. The key is therefore written by a script.
+//!
+//! Limits: the change proceeds unguarded, and the evidence says so, if the user lacks the permissions, if the server
+//! serves no reads (`replica-serve-stale-data no` without a master), or if the key belongs to another node of a
+//! cluster.
+
+use std::time::Instant;
+
+use redis::aio::MultiplexedConnection;
+use redis::{Cmd, Value as Reply, cmd};
+
+use crate::redis::client::query;
+use crate::sdk::action::phases::{FencedReadError, fenced_message};
+use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::traits::{ActionContext, Denied};
+use kernel::model::Applied;
+
+/// The epoch key. Its second colon ensures that no key derived from a step name collides with it.
+pub(crate) const EPOCH_KEY: &str = "failoverd:fence:epoch";
+
+/// Writes the key and returns any error as its result, so that a failure does not affect the other commands.
+const SET_EPOCH_SCRIPT: &str = "local said = redis.pcall('SET', KEYS[1], ARGV[1]) \
+                      if type(said) == 'table' and said.err then return said.err end return 'OK'";
+
+/// The position of the epoch write in the transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WriteOrder {
+    /// Before the change, while the server still accepts writes.
+    Before,
+    /// After the change, once the server accepts writes or has been flushed.
+    After,
+}
+
+/// The stored epoch, or the reason why it cannot be read.
+enum StoredEpoch {
+    Value(u64),
+    Unreadable(String),
+}
+
+/// Fails if a higher epoch has changed the server.
+pub(crate) async fn check(
+    context: &ActionContext,
+    connection: &mut MultiplexedConnection,
+    deadline: Instant,
+) -> Result<(), FencedReadError> {
+    match read_epoch(connection, deadline).await? {
+        StoredEpoch::Value(newest) => check_not_overtaken(context, newest),
+        StoredEpoch::Unreadable(_) => Ok(()),
+    }
+}
+
+fn check_not_overtaken(context: &ActionContext, newest: u64) -> Result<(), FencedReadError> {
+    // A dry run has no epoch of its own yet.
+    if context.run.is_some() && newest > context.epoch.0 {
+        return Err(FencedReadError::Overtaken(fenced_message("the server", newest, context.epoch.0)));
+    }
+    Ok(())
+}
+
+async fn read_epoch(connection: &mut MultiplexedConnection, deadline: Instant) -> Result<StoredEpoch, Failure> {
+    let stored: Option<Vec<u8>> = match query(connection, cmd("GET").arg(EPOCH_KEY), deadline).await {
+        Ok(stored) => stored,
+        Err(failure) if failure.kind == FailureKind::Unknown => return Err(failure),
+        Err(failure) => return Ok(StoredEpoch::Unreadable(failure.reason)),
+    };
+    let Some(stored) = stored else { return Ok(StoredEpoch::Value(0)) };
+    let number = std::str::from_utf8(&stored).ok().and_then(|text| text.parse().ok());
+    number
+        .map(StoredEpoch::Value)
+        .ok_or_else(|| Failure::refused(format!("redis: the key {EPOCH_KEY} holds no number; remove it")))
+}
+
+/// Runs one or more commands atomically, unless a higher epoch has changed the server. Returns the epoch note for the
+/// evidence, or the outcome of a failure. The permit is checked immediately before the command that takes effect.
+pub(crate) async fn run_guarded(
+    context: &ActionContext,
+    connection: &mut MultiplexedConnection,
+    commands: &[Cmd],
+    order: WriteOrder,
+    deadline: Instant,
+) -> Result<Result<String, Applied>, Denied> {
+    let unguarded_reason = match prepare_transaction(context, connection, commands, order, deadline).await {
+        Ok(None) => return exec_transaction(context, connection, order, deadline).await,
+        Ok(Some(unguarded_reason)) => unguarded_reason,
+        Err(halt) => return Ok(Err(halt.into_not_sent())),
+    };
+    let note = format!("; an older epoch is not kept away: {unguarded_reason}");
+    let [command] = commands else {
+        let multi = [cmd("MULTI")].into_iter().chain(commands.iter().cloned()).collect::<Vec<_>>();
+        if let Err(failure) = queue(connection, &multi, deadline).await {
+            return Ok(Err(failure.into_not_sent()));
+        }
+        context.permit()?;
+        let result = query::<Reply>(connection, &cmd("EXEC"), deadline).await;
+        return Ok(result.map(|_| note).map_err(Failure::into_applied));
+    };
+    context.permit()?;
+    Ok(query::<Reply>(connection, command, deadline).await.map(|_| note).map_err(Failure::into_applied))
+}
+
+/// Queues the change and the epoch write. Returns `Some` with the reason if the change must proceed unguarded.
+async fn prepare_transaction(
+    context: &ActionContext,
+    connection: &mut MultiplexedConnection,
+    commands: &[Cmd],
+    order: WriteOrder,
+    deadline: Instant,
+) -> Result<Option<String>, FencedReadError> {
+    match query::<Reply>(connection, cmd("WATCH").arg(EPOCH_KEY), deadline).await {
+        Ok(_) => {}
+        Err(failure) if failure.kind == FailureKind::Unknown => return Err(failure.into()),
+        Err(failure) => return Ok(Some(failure.reason)),
+    }
+    match read_epoch(connection, deadline).await? {
+        StoredEpoch::Value(newest) => check_not_overtaken(context, newest)?,
+        StoredEpoch::Unreadable(reason) => return Ok(Some(reason)),
+    }
+    let mut write = cmd("EVAL");
+    write.arg(SET_EPOCH_SCRIPT).arg(1).arg(EPOCH_KEY).arg(context.epoch.0);
+    let mut transaction = commands.to_vec();
+    transaction.insert(if order == WriteOrder::Before { 0 } else { transaction.len() }, write);
+    let Err(failure) = query::<Reply>(connection, &cmd("MULTI"), deadline).await.map(drop) else {
+        return queue_or_discard(connection, &transaction, deadline).await;
+    };
+    if failure.kind == FailureKind::Unknown { Err(failure.into()) } else { Ok(Some(failure.reason)) }
+}
+
+/// Queues all commands. Returns `Some` with the reason if the change must proceed unguarded.
+async fn queue_or_discard(
+    connection: &mut MultiplexedConnection,
+    commands: &[Cmd],
+    deadline: Instant,
+) -> Result<Option<String>, FencedReadError> {
+    if let Err(failure) = queue(connection, commands, deadline).await {
+        if failure.kind == FailureKind::Unknown {
+            return Err(failure.into());
+        }
+        // Nothing takes effect without EXEC. If the change itself was rejected, rather than the epoch write, it fails
+        // again when it is sent alone.
+        query::<Reply>(connection, &cmd("DISCARD"), deadline).await?;
+        return Ok(Some(failure.reason));
+    }
+    Ok(None)
+}
+
+/// Queues the commands one at a time, so that a rejected one reports its own error.
+async fn queue(connection: &mut MultiplexedConnection, commands: &[Cmd], deadline: Instant) -> Result<(), Failure> {
+    for command in commands {
+        query::<Reply>(connection, command, deadline).await?;
+    }
+    Ok(())
+}
+
+async fn exec_transaction(
+    context: &ActionContext,
+    connection: &mut MultiplexedConnection,
+    order: WriteOrder,
+    deadline: Instant,
+) -> Result<Result<String, Applied>, Denied> {
+    context.permit()?;
+    let replies = match query::<Reply>(connection, &cmd("EXEC"), deadline).await {
+        Ok(Reply::Array(replies)) => replies,
+        Ok(_) => {
+            // The key was written after it was read, so the transaction was aborted.
+            let newer = check(context, connection, deadline).await.map_err(FencedReadError::into_not_sent);
+            let retry =
+                || Failure::retryable(format!("redis: the key {EPOCH_KEY} was written in between")).into_applied();
+            return Ok(newer.and_then(|()| Err(retry())));
+        }
+        Err(failure) => return Ok(Err(failure.into_applied())),
+    };
+    let script_reply = if order == WriteOrder::Before { replies.first() } else { replies.last() };
+    Ok(Ok(match script_reply {
+        Some(Reply::BulkString(script_reply)) if script_reply == b"OK" => String::new(),
+        Some(Reply::SimpleString(script_reply)) if script_reply == "OK" => String::new(),
+        Some(Reply::Okay) => String::new(),
+        Some(Reply::BulkString(script_reply)) => {
+            let script_reply = Failure::refused(String::from_utf8_lossy(script_reply)).reason;
+            format!("; the epoch could not be written down: {script_reply}")
+        }
+        _ => "; the epoch could not be written down".to_owned(),
+    }))
+}

@@ -1,0 +1,316 @@
+//! Probes a Redis server: its response to PING, its role and its replication link.
+//!
+//! Commands: <https://redis.io/docs/latest/commands/role/>, <https://redis.io/docs/latest/commands/info/> (section
+//! `replication`).
+
+#[cfg(test)]
+mod server_tests;
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use redis::aio::MultiplexedConnection;
+use redis::{ErrorKind, RedisError};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::net::UnixStream;
+use tokio_rustls::TlsConnector;
+
+use super::RedisProbe;
+use crate::redis::client::{Address, Refusal, ServerEndpoint, classify_refusal, count_keys, server_error};
+use crate::sdk::config::SecretText;
+use crate::sdk::prober::classify::{ProbeError, classify_chain, classify_io};
+use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
+use crate::sdk::prober::dial::dial;
+use crate::sdk::prober::stage::{Stage, in_stage};
+use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
+use crate::sdk::traits::Probe;
+use kernel::model::{CauseKind, Facts, HumanDuration, Lag, Observation, Role};
+
+/// Silence after which the stream counts as ended, whatever the replica reports. A primary pings every 10 s
+/// (`repl-ping-replica-period`), but a replica keeps its link up for 60 s (`repl-timeout`).
+const MAX_LINK_SILENCE: Duration = Duration::from_secs(15);
+
+/// Timeout for an unsolicited error, which arrives right after connecting or not at all.
+const GREETING_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// See [`RedisProbe`].
+pub struct Redis {
+    url: SecretText,
+    expect: Option<Role>,
+    max_lag: Option<HumanDuration>,
+    clients: ProbeClients,
+    pool: ConnectionCache<MultiplexedConnection>,
+}
+
+impl Redis {
+    /// Creates the probe. A URL given by reference is validated only when it is used.
+    ///
+    /// # Errors
+    /// Names the invalid parameter.
+    pub fn new(config: &RedisProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+        if let SecretText::Plain(text) = &config.url {
+            Address::parse(text).map_err(|reason| ProbeBuildError::new("url", reason))?;
+        }
+        Ok(Self {
+            url: config.url.clone(),
+            expect: config.expect,
+            max_lag: config.max_lag,
+            clients: context.clients.clone(),
+            pool: ConnectionCache::new(context.nudge.clone()),
+        })
+    }
+
+    async fn connect(&self) -> Result<CachedConnection<MultiplexedConnection>, ProbeError> {
+        let text = read_secret(&self.url).await?;
+        let credentials = |reason: String| ProbeError::local(CauseKind::LocalCredentials, reason);
+        let address = Address::parse(&text).map_err(|reason| credentials(format!("the url {reason}")))?;
+        match &address.place {
+            ServerEndpoint::Tcp { host, port, tls: None } => {
+                let stream = dial(&self.clients.names, host, *port).await?;
+                self.log_in(&address, stream).await
+            }
+            ServerEndpoint::Tcp { host, port, tls: Some(check) } => {
+                let tls = self.clients.trust.config(*check, None).map_err(|error| credentials(error.to_string()))?;
+                let name = ServerName::try_from(host.clone())
+                    .map_err(|_| ProbeError::target(CauseKind::Tls, "the host is not a server name"))?;
+                let stream = dial(&self.clients.names, host, *port).await?;
+                let stream = in_stage(Stage::Handshake, TlsConnector::from(tls).connect(name, stream)).await;
+                self.log_in(&address, stream.map_err(|error| classify_io(&error))?).await
+            }
+            ServerEndpoint::Unix(path) => {
+                let stream = UnixStream::connect(path).await.map_err(|error| classify_io(&error))?;
+                self.log_in(&address, stream).await
+            }
+        }
+    }
+
+    async fn log_in<S>(
+        &self,
+        address: &Address,
+        stream: S,
+    ) -> Result<CachedConnection<MultiplexedConnection>, ProbeError>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let (client, driver) = address.wrap_stream(stream).await.map_err(|error| classify_error(&error))?;
+        let mut pooled = self.pool.adopt(client, driver);
+        in_stage(Stage::Handshake, address.log_in(&mut pooled.client))
+            .await
+            .map_err(|error| classify_login_error(&error))?;
+        Ok(pooled)
+    }
+
+    async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
+        if let Some(mut pooled) = self.pool.take() {
+            match query_facts(&mut pooled.client).await {
+                // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
+                Err(fault) if fault.is_connection_reset() => {}
+                result => {
+                    self.pool.put_back(pooled);
+                    return result;
+                }
+            }
+        }
+        match self.query_new_connection().await {
+            Err(fault) if fault.is_connection_reset() => Err(self.read_greeting_error().await.unwrap_or(fault)),
+            result => result,
+        }
+    }
+
+    async fn query_new_connection(&self) -> Result<Facts, ProbeError> {
+        let mut pooled = self.connect().await?;
+        let result = query_facts(&mut pooled.client).await;
+        if result.is_ok() {
+            self.pool.put_back(pooled);
+        }
+        result
+    }
+
+    /// Detects a server at its client limit, which sends an error on connect and closes. If the client has already sent
+    /// data, the kernel discards that error, so this connects again and only reads.
+    async fn read_greeting_error(&self) -> Option<ProbeError> {
+        let address = Address::parse(&read_secret(&self.url).await.ok()?).ok()?;
+        let ServerEndpoint::Tcp { host, port, tls: None } = &address.place else { return None };
+        let mut stream = dial(&self.clients.names, host, *port).await.ok()?;
+        let mut buffer = [0; 200];
+        let length = tokio::time::timeout(GREETING_TIMEOUT, stream.read(&mut buffer)).await.ok()?.ok()?;
+        let text = String::from_utf8_lossy(&buffer[..length]);
+        let (code, message) = text.trim_end().strip_prefix('-')?.split_once(' ')?;
+        (classify_refusal(code, message) == Refusal::Full)
+            .then(|| ProbeError::local(CauseKind::Full, format!("{code} {message}")))
+    }
+
+    fn evaluate(&self, facts: &Facts) -> Result<(), ProbeError> {
+        crate::sdk::prober::check_role(self.expect, facts.role)?;
+        match (self.max_lag, facts.lag) {
+            (Some(HumanDuration(limit)), Some(lag)) if lag.time > limit => {
+                let text = format!(
+                    "its primary was silent for {}, more than {}",
+                    HumanDuration(lag.time),
+                    HumanDuration(limit)
+                );
+                Err(ProbeError::target(CauseKind::LagTooHigh, text))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Probe for Redis {
+    async fn attempt(&self) -> Observation {
+        let started = Instant::now();
+        match self.fetch_facts().await {
+            Ok(facts) => crate::sdk::prober::with_facts(self.evaluate(&facts), facts, started.elapsed()),
+            Err(fault) => fault.into(),
+        }
+    }
+}
+
+/// Sends PING, ROLE and INFO in one round trip. Before Redis 7, INFO takes one section at a time.
+async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, ProbeError> {
+    let mut pipe = redis::pipe();
+    pipe.cmd("PING").ignore().cmd("ROLE").cmd("INFO").arg("replication").cmd("INFO").arg("keyspace");
+    let reply: Result<(redis::Value, String, String), RedisError> = pipe.query_async(connection).await;
+    let (role, info, keyspace) = reply.map_err(|error| classify_error(&error))?;
+    let role = match &role {
+        redis::Value::Array(parts) => parts.first().and_then(as_string),
+        _ => None,
+    };
+    let role = match role.as_deref() {
+        Some("master") => Role::Primary,
+        Some("slave") => Role::Replica,
+        // A sentinel holds no data.
+        Some(other) => return Err(ProbeError::target(CauseKind::WrongRole, format!("it is a {}", truncate(other)))),
+        None => return Err(ProbeError::target(CauseKind::Protocol, "ROLE gave no role")),
+    };
+    Ok(Facts { keys: Some(count_keys(&keyspace)), ..parse_replication(role, &info) })
+}
+
+fn as_string(value: &redis::Value) -> Option<String> {
+    match value {
+        redis::Value::BulkString(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
+        redis::Value::SimpleString(text) => Some(text.clone()),
+        _ => None,
+    }
+}
+
+fn truncate(text: &str) -> String {
+    text.chars().take(40).collect()
+}
+
+/// Parses `INFO replication`.
+fn parse_replication(role: Role, info: &str) -> Facts {
+    let fields: HashMap<&str, &str> = info.lines().filter_map(|line| line.trim_end().split_once(':')).collect();
+    let number = |name: &str| fields.get(name).and_then(|text| text.parse::<u64>().ok());
+    let history = fields.get("master_replid").map(|text| truncate(text));
+    let mut facts = Facts { role: Some(role), cluster: history.clone(), history, ..Facts::default() };
+    match role {
+        Role::Primary => {
+            facts.offset = number("master_repl_offset");
+            // `slave0:ip=…,port=…,state=online,offset=…,lag=…`
+            facts.streaming = Some(fields.iter().any(|(name, value)| {
+                name.strip_prefix("slave").is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
+                    && value.split(',').any(|part| part == "state=online")
+            }));
+            // Replication is always asynchronous, regardless of `min-replicas-to-write`.
+            facts.synchronous = Some(false);
+        }
+        Role::Replica => {
+            facts.offset = number("slave_repl_offset");
+            // `-1` means that the primary has never sent anything.
+            let silence = number("master_last_io_seconds_ago").map(Duration::from_secs);
+            // Redis truncates to whole seconds, so the true age can be almost one second more.
+            let age = silence.map(|silence| silence.saturating_add(Duration::from_secs(1)));
+            let linked = fields.get("master_link_status") == Some(&"up");
+            let streaming = linked && silence.is_none_or(|silence| silence <= MAX_LINK_SILENCE);
+            facts.streaming = Some(streaming);
+            facts.last_message = age.filter(|_| linked);
+            // While the replica is not streaming, it cannot know how much it has not received.
+            if streaming {
+                // The replica has everything that was written before the primary's last message.
+                facts.lag = silence.map(|time| Lag {
+                    time,
+                    // Bytes read from the link but not applied yet (Redis 7 or later).
+                    bytes: number("slave_read_repl_offset")
+                        .zip(facts.offset)
+                        .map(|(read, applied)| read.saturating_sub(applied)),
+                });
+            }
+        }
+    }
+    facts
+}
+
+/// Classifies a login error. Unless the server is full, it is alive and has rejected the credentials.
+fn classify_login_error(error: &RedisError) -> ProbeError {
+    let fault = classify_error(error);
+    if fault.kind == CauseKind::QueryFailed && server_error(error).is_some_and(|(code, _)| code == "ERR") {
+        return ProbeError::local(CauseKind::AuthenticationFailed, fault.detail);
+    }
+    fault
+}
+
+fn classify_error(error: &RedisError) -> ProbeError {
+    if let Some((code, message)) = server_error(error) {
+        let text = format!("{code} {message}");
+        return match classify_refusal(&code, &message) {
+            Refusal::Credentials => ProbeError::local(CauseKind::AuthenticationFailed, text),
+            Refusal::Full => ProbeError::local(CauseKind::Full, text),
+            Refusal::Other => ProbeError::target(CauseKind::QueryFailed, text),
+        };
+    }
+    match (error.kind(), classify_chain(error)) {
+        (_, Some(fault)) => fault,
+        (ErrorKind::Io, None) => ProbeError::target(CauseKind::ConnectionReset, "the server closed the connection"),
+        (_, None) => ProbeError::target(CauseKind::Protocol, error.category().to_owned()),
+    }
+}
+
+/// Fuzzing entry point: parses `INFO replication` for each role.
+#[cfg(any(test, feature = "test-support"))]
+pub(crate) fn fuzz_info(text: &str) {
+    for role in [Role::Primary, Role::Replica] {
+        let _facts = parse_replication(role, text);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn linked_replica_has_bounded_lag() {
+        let info = "# Replication\r\nrole:slave\r\nmaster_link_status:up\r\nmaster_last_io_seconds_ago:3\r\n\
+                    slave_read_repl_offset:120\r\nslave_repl_offset:100\r\nmaster_replid:abc\r\n";
+        let facts = parse_replication(Role::Replica, info);
+        assert_eq!(facts.lag, Some(Lag { time: Duration::from_secs(3), bytes: Some(20) }));
+        assert_eq!((facts.streaming, facts.offset, facts.cluster.as_deref()), (Some(true), Some(100), Some("abc")));
+        // The truncated seconds are rounded up.
+        assert_eq!(facts.last_message, Some(Duration::from_secs(4)));
+    }
+
+    #[test]
+    fn unlinked_replica_has_unknown_lag() {
+        let info = "master_link_status:down\r\nmaster_last_io_seconds_ago:-1\r\nslave_repl_offset:100\r\n";
+        let facts = parse_replication(Role::Replica, info);
+        assert_eq!((facts.lag, facts.streaming, facts.last_message), (None, Some(false), None));
+    }
+
+    #[test]
+    fn silent_primary_makes_lag_unknown() {
+        for (silence, streaming) in [(15, true), (16, false), (59, false)] {
+            let info =
+                format!("master_link_status:up\r\nmaster_last_io_seconds_ago:{silence}\r\nslave_repl_offset:1\r\n");
+            let facts = parse_replication(Role::Replica, &info);
+            assert_eq!((facts.streaming, facts.lag.is_some()), (Some(streaming), streaming), "{silence}");
+        }
+    }
+
+    #[test]
+    fn primary_streams_while_a_replica_is_online() {
+        let online = "slave0:ip=127.0.0.1,port=1,state=online,offset=1,lag=0\r\nmaster_repl_offset:9";
+        assert_eq!(parse_replication(Role::Primary, online).streaming, Some(true));
+        assert_eq!(parse_replication(Role::Primary, "slave_priority:100\r\n").streaming, Some(false));
+    }
+}

@@ -1,0 +1,61 @@
+//! Builds executable actions from step specifications.
+
+use std::sync::Arc;
+
+use crate::ActionConfig;
+use crate::registry::touches;
+use crate::sdk::clients::Clients;
+use crate::sdk::traits::AnyAction;
+use kernel::ActionFacts;
+use kernel::model::{ActionKind, ActionSpec, InvalidValue};
+
+/// An error building an action. `check` reports it before any run.
+#[derive(Debug, thiserror::Error)]
+pub enum BuildError {
+    /// The parameters do not match the action's kind.
+    #[error("{0}")]
+    Params(String),
+    /// The parameters contradict each other.
+    #[error("{kind}: {reason}")]
+    Invalid {
+        /// The kind of the action.
+        kind: ActionKind,
+        /// A description of the contradiction.
+        reason: String,
+    },
+}
+
+/// Validates an action whose values are all resolved, as `check` would. Performs no I/O.
+pub fn validate_spec(spec: &ActionSpec, clients: &Arc<Clients>) -> Vec<InvalidValue> {
+    let root_error = |reason: String| vec![InvalidValue { pointer: String::new(), why: reason }];
+    let errors = match ActionConfig::from_spec(spec) {
+        Ok(action) => action.errors(),
+        Err(reason) => return root_error(reason),
+    };
+    match build(spec, clients) {
+        Err(reason) if errors.is_empty() => root_error(reason.to_string()),
+        _ => errors,
+    }
+}
+
+/// Returns the callbacks through which the engine validates actions and gets their touches.
+pub fn action_facts(clients: &Arc<Clients>) -> ActionFacts {
+    let clients = Arc::clone(clients);
+    ActionFacts::new(move |spec| validate_spec(spec, &clients), touches)
+}
+
+/// Builds the action of a step. Performs no I/O.
+///
+/// # Errors
+/// Returns [`BuildError`] if the parameters are invalid.
+pub fn build(spec: &ActionSpec, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, BuildError> {
+    let config = ActionConfig::from_spec(spec).map_err(BuildError::Params)?;
+    let clients = match &spec.role {
+        Some(role) => Arc::new(clients.acting_as(Some(role))),
+        None => clients.clone(),
+    };
+    config.build(clients).map_err(|reason| BuildError::Invalid { kind: spec.kind.clone(), reason })
+}
+
+#[cfg(test)]
+mod tests;

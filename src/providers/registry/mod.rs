@@ -1,0 +1,13 @@
+//! The registry of all services, generated from the lists in `providers/lib.rs`. It depends on the services; none of
+//! them depends on it.
+
+pub mod actions;
+mod builder;
+#[doc(hidden)]
+#[cfg(any(test, feature = "test-support"))]
+pub mod examples;
+mod expansion;
+pub mod probes;
+
+pub use builder::{BuildError, action_facts, build, validate_spec};
+pub use expansion::{possible_actions, touches};

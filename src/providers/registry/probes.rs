@@ -1,0 +1,122 @@
+//! The configuration of any probe, across all kinds.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::sdk::config::SecretText;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::prober::{ProbeBuildError, ProbeContext};
+use crate::sdk::traits::AnyProbe;
+use crate::{CauseRow, ProbeParameters, Requirements, with_probes};
+use kernel::model::{HumanDuration, TargetHash};
+
+/// Static metadata of one probe kind.
+#[derive(Clone, Copy, Debug)]
+pub struct Row {
+    /// The name as spelled in the configuration.
+    pub name: &'static str,
+    /// A one-line description.
+    pub about: &'static str,
+    /// The causes that the kind can report. If a cause is listed twice, the first row applies.
+    pub causes: &'static [&'static [CauseRow]],
+}
+
+/// Declares the probe enum and its dispatch methods from the list of kinds.
+macro_rules! kind {
+    ({} $( $key:ident: $kind:ident($parameters:ty), )+) => {
+        /// What a probe asks. In the file: `http = { … }`, `tcp = { … }`, …; exactly one.
+        #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+        #[serde(rename_all = "snake_case")]
+        #[allow(missing_docs, reason = "each kind says at its own place what it does")]
+        pub enum ProbeKind {
+            $( $kind($parameters), )+
+        }
+
+        /// All probe kinds.
+        pub const KINDS: &[Row] = &[$( Row {
+            name: stringify!($key),
+            about: <$parameters>::ABOUT,
+            causes: <$parameters>::CAUSES,
+        }, )+];
+
+        impl ProbeKind {
+            /// Returns the kind as spelled in the configuration.
+            pub fn name(&self) -> &'static str {
+                match self {
+                    $( Self::$kind(_) => stringify!($key), )+
+                }
+            }
+
+            /// Returns the causes that this probe can report. If a cause is listed twice, the first row applies.
+            pub fn causes(&self) -> Vec<CauseRow> {
+                match self {
+                    $( Self::$kind(parameters) => parameters.causes(), )+
+                }
+            }
+
+            /// Returns the `[limits]` key of the cloud API that the probe calls and its default rate per second, or
+            /// `None` if it calls no cloud API.
+            pub fn cloud_limit(&self) -> Option<(&'static str, u32)> {
+                match self {
+                    $( Self::$kind(_) => <$parameters>::CLOUD, )+
+                }
+            }
+
+            /// Validates the parameters of the probe at the path `probe`.
+            pub fn check(&self, probe: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
+                let at = probe.key(self.name());
+                match self {
+                    $( Self::$kind(parameters) => parameters.check(&at, report, timeout), )+
+                }
+            }
+
+            /// Returns the URL of the probed server.
+            pub fn url(&self) -> Option<&SecretText> {
+                match self {
+                    $( Self::$kind(parameters) => ProbeParameters::url(parameters), )+
+                }
+            }
+
+            /// Returns the permissions that the probe requires.
+            pub fn needs(&self) -> Requirements {
+                match self {
+                    $( Self::$kind(parameters) => parameters.needs(), )+
+                }
+            }
+
+            /// Builds the probe without connecting or reading any secret.
+            ///
+            /// # Errors
+            /// Returns a [`ProbeBuildError`] that names the invalid parameter.
+            pub fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+                match self {
+                    $( Self::$kind(parameters) => parameters.build(context), )+
+                }
+            }
+        }
+    };
+}
+
+with_probes!(kind!);
+
+impl ProbeKind {
+    /// Returns true if the probe contacts a target. Otherwise the engine derives it from other probes.
+    pub fn is_active(&self) -> bool {
+        !matches!(self, Self::Window(_))
+    }
+
+    /// Returns the hexadecimal SHA-256 of the parameters, which identifies the target. Secrets contribute their
+    /// reference, never their value.
+    pub fn fingerprint(&self) -> TargetHash {
+        self.fingerprint_in("")
+    }
+
+    /// Like `fingerprint`, but for another AWS account, where the same name is a different target.
+    pub fn fingerprint_in(&self, account: &str) -> TargetHash {
+        let mut json = serde_json::to_vec(self).unwrap_or_default();
+        json.extend_from_slice(account.as_bytes());
+        TargetHash::new(Sha256::digest(&json).iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+    }
+}

@@ -1,0 +1,257 @@
+//! Scales to match another region's capacity. The capacity is measured continuously and stored on disk, since that
+//! region is unreachable during the run.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use jiff::Timestamp;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use super::count::{Count, Like};
+use super::phases::{READ_TIMEOUT, call_deadline, run_blocking};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::host::private_file;
+use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext};
+
+use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+
+/// Timeout for reading, during a run, a region that was never measured.
+const FALLBACK_READ_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The parameters of a scaling action.
+pub trait Scaling: Send + Sync + 'static {
+    /// Builds the action that scales to `count`.
+    ///
+    /// # Errors
+    /// Fails if the parameters contradict each other.
+    fn action(&self, count: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String>;
+
+    /// Returns a human-readable name of the measured resource, unique per resource.
+    fn source(&self, like: &Like) -> String;
+
+    /// Fetches the current desired count of the measured resource.
+    fn wanted_there<'a>(
+        &'a self,
+        like: &'a Like,
+        clients: &'a Arc<Clients>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<i32, Failure>>;
+}
+
+/// Builds the action that scales to `count`.
+///
+/// # Errors
+/// Fails if the parameters contradict each other.
+pub fn build_scaling_action(
+    count: Count,
+    scaling: impl Scaling,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, String> {
+    match count {
+        Count::Fixed(count) => {
+            scaling.action(i32::try_from(count).map_err(|_| format!("{count} is too many"))?, &clients)
+        }
+        Count::Like(like) => Ok(Box::new(MirroredCapacity {
+            prototype: scaling.action(1, &clients)?,
+            like: *like,
+            scaling: Box::new(scaling),
+            clients,
+        })),
+    }
+}
+
+/// The peak count per hour since the Unix epoch, for the 24 hours up to the newest entry.
+type Peaks = BTreeMap<i64, i32>;
+
+fn current_hour() -> i64 {
+    Timestamp::now().as_second() / 3600
+}
+
+fn record_peak(peaks: &mut Peaks, hour: i64, count: i32) {
+    let peak = peaks.entry(hour).or_default();
+    *peak = count.max(*peak);
+    peaks.retain(|entry_hour, _| (hour - 24..=hour).contains(entry_hour));
+}
+
+/// Loads the stored peaks. An unreadable file counts as never measured.
+fn load_peaks(file: &std::path::Path) -> Peaks {
+    std::fs::read(file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+}
+
+struct MirroredCapacity {
+    like: Like,
+    scaling: Box<dyn Scaling>,
+    /// An instance of the action for the methods that do not depend on the count.
+    prototype: Box<dyn AnyAction>,
+    clients: Arc<Clients>,
+}
+
+impl MirroredCapacity {
+    fn name(&self) -> String {
+        let identity = self.clients.role().map(|role| format!(" as {}", role.name())).unwrap_or_default();
+        format!("capacity of {}{identity}", self.scaling.source(&self.like))
+    }
+
+    fn peaks_file(&self) -> Option<PathBuf> {
+        let hash: String = Sha256::digest(self.name()).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
+        Some(self.clients.home().capacity.as_ref()?.join(format!("{hash}.json")))
+    }
+
+    /// Fetches the source's current count. Zero is an error, since a fenced region says nothing about demand.
+    async fn fetch_count(&self, deadline: Instant) -> Result<i32, Failure> {
+        let count = self.scaling.wanted_there(&self.like, &self.clients, deadline).await?;
+        if count > 0 { Ok(count) } else { Err(Failure::refused("nothing runs there")) }
+    }
+
+    /// Returns the peak and the hour of the last measurement.
+    async fn peak(&self, context: &ActionContext) -> Result<(i32, i64), Failure> {
+        let file = self.peaks_file();
+        let peaks = run_blocking(call_deadline(context, FALLBACK_READ_TIMEOUT), move || {
+            file.as_deref().map(load_peaks).unwrap_or_default()
+        })
+        .await?;
+        if let Some((peak, last_hour)) = peaks.values().max().zip(peaks.keys().max()) {
+            return Ok((*peak, *last_hour));
+        }
+        self.fetch_count(call_deadline(context, FALLBACK_READ_TIMEOUT))
+            .await
+            .map(|count| (count, current_hour()))
+            .map_err(|failure| {
+                Failure::new(
+                    failure.kind,
+                    format!(
+                        "the {} was never measured (`at_least` gives a number for this case): {failure}",
+                        self.name()
+                    ),
+                )
+            })
+    }
+
+    async fn resolve_action(&self, context: &ActionContext) -> Result<Box<dyn AnyAction>, Failure> {
+        // A step keeps its count while measurements continue.
+        let key = context.run.as_ref().map(|run| format!("capacity {run} {}", context.step));
+        let count = match key.as_ref().and_then(|key| self.clients.last_change(key)?.parse().ok()) {
+            Some(remembered) => remembered,
+            None => scaled_count(
+                &self.like,
+                self.peak(context)
+                    .await
+                    .map(|(peak, _)| peak)
+                    .or_else(|failure| self.like.at_least.map(|_| 0).ok_or(failure))?,
+            ),
+        };
+        if let Some(key) = key {
+            self.clients.remember_change(&key, &count.to_string());
+        }
+        self.scaling.action(count, &self.clients).map_err(Failure::refused)
+    }
+}
+
+fn scaled_count(like: &Like, peak: i32) -> i32 {
+    let scaled = (u64::from(peak.unsigned_abs()) * u64::from(like.percent.unwrap_or(100))).div_ceil(100);
+    i32::try_from(scaled.max(like.at_least.unwrap_or(1).into())).unwrap_or(i32::MAX)
+}
+
+impl Action for MirroredCapacity {
+    async fn measure(&self) -> Result<(), String> {
+        /// Several steps may mirror the same source.
+        static WRITE_LOCK: Mutex<()> = Mutex::new(());
+        let Some(file) = self.peaks_file() else { return Ok(()) };
+        let describe_error =
+            |reason: &dyn std::fmt::Display| format!("the {} cannot be measured: {reason}", self.name());
+        let count =
+            self.fetch_count(Instant::now() + READ_TIMEOUT).await.map_err(|failure| describe_error(&failure))?;
+        let store = move || {
+            let _guard = WRITE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+            let stored = load_peaks(&file);
+            let mut peaks = stored.clone();
+            record_peak(&mut peaks, current_hour(), count);
+            if peaks == stored {
+                return Ok(());
+            }
+            file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+            private_file::replace(&file, &serde_json::to_vec(&peaks)?)
+        };
+        run_blocking(Instant::now() + READ_TIMEOUT, store)
+            .await
+            .map_err(|failure| describe_error(&failure))?
+            .map_err(|error| describe_error(&error))
+    }
+
+    async fn ready(&self, ready_context: &ReadyContext) -> Vec<Finding> {
+        let mut findings = vec![match self.peak(&ready_context.context).await {
+            Ok((peak, last_hour)) if current_hour().saturating_sub(last_hour) > 1 => Finding::unknown(
+                self.name(),
+                Aspect::Fresh,
+                format!(
+                    "it was last measured {} hours ago, with a peak of {peak}; the log says why",
+                    current_hour().saturating_sub(last_hour)
+                ),
+            ),
+            Ok((peak, _)) => Finding::ready(self.name(), Aspect::Fresh).with_measurement("peak", peak),
+            Err(failure) if self.like.at_least.is_some() => {
+                Finding::unknown(self.name(), Aspect::Fresh, failure.reason)
+            }
+            Err(failure) => return vec![Finding::from_observed(&self.name(), failure.into_observed())],
+        }];
+        match self.resolve_action(&ready_context.context).await {
+            Ok(action) => findings.extend(action.ready(ready_context).await),
+            Err(failure) => findings.push(Finding::from_observed(&self.name(), failure.into_observed())),
+        }
+        findings
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        match self.resolve_action(context).await {
+            Ok(action) => action.observe(context).await,
+            Err(failure) => failure.into_observed(),
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+        match self.resolve_action(context).await {
+            Ok(action) => action.apply(context, before).await,
+            Err(failure) => Ok(failure.into_not_sent()),
+        }
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        match self.resolve_action(context).await {
+            Ok(action) => action.verify(context).await,
+            Err(failure) => failure.into_verified(),
+        }
+    }
+
+    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+        match self.resolve_action(context).await {
+            Ok(action) => action.compensate(context, before).await,
+            Err(failure) => Ok(failure.into_not_sent()),
+        }
+    }
+
+    async fn warm(&self) {
+        self.prototype.warm().await;
+    }
+
+    fn verify_interval(&self) -> Duration {
+        self.prototype.verify_interval()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peak_expires_after_a_day() {
+        let mut peaks = Peaks::new();
+        for (hour, count, peak) in [(100, 9, 9), (100, 2, 9), (124, 3, 9), (125, 1, 3), (50, 2, 2)] {
+            record_peak(&mut peaks, hour, count);
+            assert_eq!(peaks.values().max(), Some(&peak), "at {hour}");
+        }
+    }
+}

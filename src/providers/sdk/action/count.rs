@@ -1,0 +1,97 @@
+//! The number of instances, tasks or replicas that a step requests.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error, IntoDeserializer, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::{validate_at_least_one, validate_not_empty};
+
+/// A number, or as many as another region had.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum Count {
+    /// So many.
+    Fixed(u32),
+    /// As many as another region had.
+    Like(Box<Like>),
+}
+
+/// The most that another region had in the 24 hours before it was last seen running.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Like {
+    /// The region. For Kubernetes: its context in the kubeconfig.
+    pub like: String,
+    /// Share of that capacity, rounded up (default 100).
+    #[serde(default)]
+    pub percent: Option<u32>,
+    /// Name there, if it differs: the group, `cluster/service`, or `namespace/name`.
+    #[serde(default)]
+    pub name: Option<String>,
+    /// Lower limit. It is also used if nothing was ever measured; without it, the step then fails.
+    #[serde(default)]
+    pub at_least: Option<u32>,
+}
+
+impl Count {
+    /// Returns the reference to another region's capacity, or `None` for a fixed number.
+    pub fn like(&self) -> Option<&Like> {
+        match self {
+            Self::Fixed(_) => None,
+            Self::Like(like) => Some(like),
+        }
+    }
+
+    /// Validates the count at `path`.
+    pub fn validate(&self, path: &Path, report: &mut Report<'_>) {
+        let Some(like) = self.like() else { return };
+        validate_not_empty(report, &path.key("like"), &like.like);
+        validate_at_least_one(report, &path.key("at_least"), like.at_least);
+        if like.percent.is_some_and(|percent| !(1..=1000).contains(&percent)) {
+            report.error("bad_share", &path.key("percent"), "this is from 1 to 1000", "write 100 for as many as there");
+        }
+    }
+}
+
+impl fmt::Display for Count {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fixed(count) => count.fmt(f),
+            Self::Like(like) => write!(f, "{}% of {}'s", like.percent.unwrap_or(100), like.like),
+        }
+    }
+}
+
+// Not derived, because an untagged enum's error does not name the invalid key or value.
+impl<'de> Deserialize<'de> for Count {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(CountVisitor)
+    }
+}
+
+struct CountVisitor;
+
+impl<'de> Visitor<'de> for CountVisitor {
+    type Value = Count;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("u32")
+    }
+
+    fn visit_u64<E: Error>(self, count: u64) -> Result<Count, E> {
+        u32::deserialize(count.into_deserializer()).map(Count::Fixed)
+    }
+
+    fn visit_i64<E: Error>(self, count: i64) -> Result<Count, E> {
+        u32::deserialize(count.into_deserializer()).map(Count::Fixed)
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, table: M) -> Result<Count, M::Error> {
+        Deserialize::deserialize(MapAccessDeserializer::new(table)).map(Count::Like)
+    }
+}

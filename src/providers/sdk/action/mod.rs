@@ -1,0 +1,23 @@
+//! Code that all actions share. An action's parameters provide the metadata that plans, guards, `check` and the
+//! documentation need.
+//!
+//! Rules for every action:
+//! - `observe` and `verify` change nothing. If `apply` or `compensate` makes several changes, an observation can
+//!   resume after any of them. [`ActionContext::permit`](crate::sdk::traits::ActionContext::permit) is called immediately
+//!   before each.
+//! - An action holds no state that a later phase needs: it may be rebuilt for each call, or by
+//!   another process after a crash.
+//! - Each call is bounded by the context's deadline and by its own timeout, so that a hung call
+//!   does not use up the step's time.
+//! - Any uncertain outcome is `Unknown`.
+
+pub mod autoscaler;
+pub mod capacity_mirror;
+pub mod count;
+pub mod family;
+pub mod objects;
+pub mod parameters;
+pub mod phases;
+pub mod requirements;
+pub(crate) mod serving;
+pub mod touches;

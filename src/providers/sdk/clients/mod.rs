@@ -1,0 +1,301 @@
+//! Clients for external services, with rate limits, TLS and error classification.
+//!
+//! This module builds the AWS, Kubernetes, HTTP, PostgreSQL and Redis clients, limits the request rate of each API,
+//! determines whether a failed call changed anything ([`Failure`]), and redacts secrets. The requests themselves are
+//! made by `actions`, `notify` and `probes`. It imports `model` and `config`.
+//!
+//! No client retries on its own: the engine decides whether a call may be repeated (S8), and each call needs a permit
+//! first (S3).
+
+mod rate_limiter;
+
+use std::collections::{BTreeMap, HashMap};
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use governor::Quota;
+
+use crate::sdk::config::values::arn::Partition;
+use crate::sdk::config::{KubernetesCluster, Limits};
+use kernel::model::AwsRole;
+
+pub use super::failure::{Failure, FailureKind};
+pub use super::sanitize::redactor::Redactor;
+pub use rate_limiter::with_urgency;
+
+/// Timeout for establishing a connection. Regional endpoints connect much faster, and a target that drops packets must
+/// not consume a step's whole timeout.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The rate-limited APIs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Api {
+    /// Amazon RDS.
+    Rds,
+    /// Amazon Route 53.
+    Route53,
+    /// Amazon SNS.
+    Sns,
+    /// Kubernetes, all clusters together.
+    Kubernetes,
+    /// All other AWS services together.
+    Aws,
+}
+
+impl Api {
+    /// Returns the API's key in `[limits]`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Rds => "rds",
+            Self::Route53 => "route53",
+            Self::Sns => "sns",
+            Self::Kubernetes => "kubernetes",
+            Self::Aws => "aws",
+        }
+    }
+}
+
+/// The rate limit of one API.
+struct RateLimit {
+    per_second: NonZeroU32,
+    limiter: rate_limiter::PriorityLimiter,
+}
+
+impl RateLimit {
+    /// Allows `configured` calls per second, or `default`. Zero would block every call and is treated as 1.
+    fn new(configured: Option<u32>, default: u32) -> Self {
+        let per_second = NonZeroU32::new(configured.unwrap_or(default)).unwrap_or(NonZeroU32::MIN);
+        // Stay slightly under the limit: requests can arrive closer together than they were sent, and a throttled one
+        // wastes a slot.
+        let quota = Quota::with_period(std::time::Duration::from_millis(1040) / per_second.get());
+        let quota = quota.unwrap_or(Quota::per_second(per_second)).allow_burst(per_second);
+        Self { per_second, limiter: rate_limiter::PriorityLimiter::new(quota) }
+    }
+}
+
+/// Lazily built, cached clients for external APIs, so that connections and credentials are shared.
+pub struct Clients {
+    pub(crate) shared: Arc<Shared>,
+    home: Arc<Home>,
+    adjust_aws: Option<Arc<crate::aws::client::ConfigHook>>,
+    /// The AWS identity to use. `None` means the daemon's own.
+    role: Option<AwsRole>,
+}
+
+/// The daemon's own location.
+#[derive(Debug, Default)]
+pub struct Home {
+    /// The AWS region that the daemon runs in.
+    pub region: Option<String>,
+    /// The directory that stores capacity measurements of other regions.
+    pub capacity: Option<PathBuf>,
+}
+
+/// AWS clients by identity and region.
+type AwsRegions = HashMap<(Option<AwsRole>, String), Arc<crate::aws::client::Region>>;
+
+/// Clients that are rebuilt when their credential or certificate files change.
+type ClientCache<K, C> = std::sync::Mutex<HashMap<K, Arc<super::host::watched_files::Watched<C>>>>;
+
+/// State shared by all identities.
+pub(crate) struct Shared {
+    rds: RateLimit,
+    route53: RateLimit,
+    sns: RateLimit,
+    kubernetes: RateLimit,
+    aws: RateLimit,
+    aws_regions: tokio::sync::Mutex<AwsRegions>,
+    pub(crate) clusters: ClientCache<KubernetesCluster, crate::kubernetes::client::cache::CachedClient>,
+    /// Keyed by `ca_file`.
+    http_clients: ClientCache<Option<PathBuf>, reqwest::Client>,
+    changes: std::sync::Mutex<BTreeMap<String, String>>,
+}
+
+impl Clients {
+    /// Creates an empty cache without performing any I/O.
+    pub fn new(limits: &Limits) -> Self {
+        let shared = Shared {
+            rds: RateLimit::new(limits.rds, 10),
+            route53: RateLimit::new(limits.route53, 4),
+            sns: RateLimit::new(limits.sns, 10),
+            kubernetes: RateLimit::new(limits.kubernetes, 20),
+            aws: RateLimit::new(limits.aws, 10),
+            aws_regions: tokio::sync::Mutex::default(),
+            clusters: std::sync::Mutex::default(),
+            http_clients: std::sync::Mutex::default(),
+            changes: std::sync::Mutex::default(),
+        };
+        Self { shared: Arc::new(shared), home: Arc::default(), adjust_aws: None, role: None }
+    }
+
+    /// Overrides the AWS configuration from the environment and the shared files. For tests that run concurrently in
+    /// one process.
+    #[must_use]
+    pub fn with_aws(mut self, adjust: Box<crate::aws::client::ConfigHook>) -> Self {
+        self.adjust_aws = Some(Arc::from(adjust));
+        self
+    }
+
+    /// Sets the daemon's location.
+    #[must_use]
+    pub fn with_home(self, home: Home) -> Self {
+        Self { home: Arc::new(home), ..self }
+    }
+
+    /// Returns the AWS identity, or `None` for the daemon's own.
+    pub fn role(&self) -> Option<&AwsRole> {
+        self.role.as_ref()
+    }
+
+    /// Returns the daemon's location.
+    pub fn home(&self) -> &Home {
+        &self.home
+    }
+
+    /// Returns the regions whose STS endpoints are tried, in order, for credentials to call `target_region`. A region
+    /// that hosts global control planes comes last, since it is also called by users who run nothing there.
+    pub fn sts_regions<'a>(&'a self, target_region: &'a str) -> Vec<&'a str> {
+        let partition = Partition::for_region(target_region);
+        match self
+            .home
+            .region
+            .as_deref()
+            .filter(|home| *home != target_region && Partition::for_region(home) == partition)
+        {
+            None => vec![target_region],
+            Some(home) if [partition.route53.region, partition.iam.region].contains(&target_region) => {
+                vec![home, target_region]
+            }
+            Some(home) => vec![target_region, home],
+        }
+    }
+
+    /// Returns clients that call AWS as `role`, or as the daemon itself if it is `None`.
+    #[must_use]
+    pub fn acting_as(&self, role: Option<&AwsRole>) -> Self {
+        Self {
+            shared: Arc::clone(&self.shared),
+            home: Arc::clone(&self.home),
+            adjust_aws: self.adjust_aws.clone(),
+            role: role.cloned(),
+        }
+    }
+
+    /// Waits until the API's rate limit allows one call. The most urgent caller goes first.
+    ///
+    /// # Errors
+    /// Returns [`FailureKind::Again`] if `deadline` passes first. No call was made.
+    pub async fn pace(&self, api: Api, deadline: Instant) -> Result<(), Failure> {
+        let limit = match api {
+            Api::Rds => &self.shared.rds,
+            Api::Route53 => &self.shared.route53,
+            Api::Sns => &self.shared.sns,
+            Api::Kubernetes => &self.shared.kubernetes,
+            Api::Aws => &self.shared.aws,
+        };
+        // Without this check an expired request would still be started, and its outcome would be unknown.
+        if Instant::now() >= deadline {
+            return Err(Failure::retryable(format!("{} not called: no time is left", api.name())));
+        }
+        tokio::time::timeout_at(deadline.into(), limit.limiter.acquire()).await.map_err(|_| {
+            Failure::retryable(format!(
+                "not called: the limit of {} calls a second for {} left no room in time",
+                limit.per_second,
+                api.name()
+            ))
+        })
+    }
+
+    /// Returns the clients of an AWS region. `AWS_ENDPOINT_URL` and its per-service variants are honoured.
+    ///
+    /// # Errors
+    /// Returns [`FailureKind::Again`] if the shared configuration is not loaded before `deadline`.
+    pub async fn aws(&self, region: &str, deadline: Instant) -> Result<Arc<crate::aws::client::Region>, Failure> {
+        let build = async {
+            let mut regions = self.shared.aws_regions.lock().await;
+            let key = (self.role.clone(), region.to_owned());
+            if let Some(cached) = regions.get(&key).filter(|cached| cached.is_current()) {
+                return cached.clone();
+            }
+            let sts = self.sts_regions(region);
+            let built = Arc::new(
+                Box::pin(crate::aws::client::Region::load(
+                    region,
+                    &sts,
+                    self.adjust_aws.as_deref(),
+                    self.role.as_ref(),
+                ))
+                .await,
+            );
+            regions.insert(key, built.clone());
+            built
+        };
+        tokio::time::timeout_at(deadline.into(), build)
+            .await
+            .map_err(|_| Failure::retryable("not called: the AWS configuration could not be read in time"))
+    }
+
+    /// Returns the clients of an AWS region once the AWS rate limit allows one call.
+    ///
+    /// # Errors
+    /// See [`Self::aws`] and [`Self::pace`]. No call was made.
+    pub async fn paced_aws(&self, region: &str, deadline: Instant) -> Result<Arc<crate::aws::client::Region>, Failure> {
+        let client = self.aws(region, deadline).await?;
+        self.pace(Api::Aws, deadline).await?;
+        Ok(client)
+    }
+
+    /// Returns an HTTP client that follows no redirects and, if `ca_file` is given, trusts it instead of the system's
+    /// CAs. Call this for each request: the client is rebuilt when the CA files change.
+    ///
+    /// # Errors
+    /// Returns [`FailureKind::Refused`] if the CA certificates cannot be read.
+    pub fn http(&self, ca_file: Option<&std::path::Path>) -> Result<reqwest::Client, Failure> {
+        let cache = Arc::clone(lock(&self.shared.http_clients).entry(ca_file.map(PathBuf::from)).or_default());
+        cache.get_or_build(super::net::tls::authority_files(ca_file), || super::net::http::build_client(ca_file))
+    }
+
+    /// Stores the ID of the last change to `resource`, so that its status can be polled later. The ID is kept only in
+    /// memory, so callers must cope without it.
+    pub fn remember_change(&self, resource: &str, id: &str) {
+        lock(&self.shared.changes).insert(resource.to_owned(), id.to_owned());
+    }
+
+    /// Forgets the ID of the last change, because a newer change with an unknown ID was requested.
+    pub fn forget_change(&self, resource: &str) {
+        lock(&self.shared.changes).remove(resource);
+    }
+
+    /// Returns the ID of the last change that this process made to `resource`.
+    pub fn last_change(&self, resource: &str) -> Option<String> {
+        lock(&self.shared.changes).get(resource).cloned()
+    }
+}
+
+/// Ignores poisoning: the mutexes guard caches, and each write is atomic.
+pub(crate) fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn pace_fails_if_no_slot_before_deadline() {
+        let clients = Clients::new(&Limits { route53: Some(1), ..Limits::default() });
+        let deadline = Instant::now() + Duration::from_millis(50);
+        clients.pace(Api::Route53, deadline).await.expect("the first call has room");
+        let failure = clients.pace(Api::Route53, deadline).await.expect_err("the second has to wait a second");
+        assert_eq!(failure.kind, FailureKind::Again);
+        assert!(failure.reason.contains("1 calls a second for route53"), "{failure}");
+    }
+
+    #[test]
+    fn zero_limit_is_treated_as_one() {
+        assert_eq!(RateLimit::new(Some(0), 4).per_second.get(), 1);
+        assert_eq!(RateLimit::new(None, 4).per_second.get(), 4);
+    }
+}

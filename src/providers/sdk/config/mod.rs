@@ -1,0 +1,20 @@
+//! Building blocks for reading settings: source locations, diagnostics and value types.
+//!
+//! This module has layers, key paths, diagnostics with file, line and column, secret references, and the validators
+//! that many parameters share. It defines no table of the configuration file: each table is next to the code that uses
+//! it, or else in `config`.
+
+pub mod diagnostics;
+pub mod layers;
+pub mod path;
+pub mod secret_validators;
+pub mod text_file;
+pub mod trust;
+pub mod validators;
+pub mod values;
+
+pub use diagnostics::diagnostic::{ConfigDiagnostic, Diagnostics, Level};
+pub use values::kubernetes_cluster::KubernetesCluster;
+pub use values::limits::Limits;
+pub use values::secret::{Secret, SecretText};
+pub use values::server_name::ServerName;

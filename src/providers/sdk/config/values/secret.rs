@@ -1,0 +1,204 @@
+//! Secret references. The configuration names the location of a secret, never its value.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize, de};
+
+use crate::sdk::config::text_file;
+use crate::sdk::sanitize::secrets;
+
+/// Where a secret is. Exactly one of the fields is set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Secret {
+    /// In an environment variable of the daemon; a trailing line break is cut.
+    Env(String),
+    /// In a file; a trailing line break is cut.
+    File(PathBuf),
+    /// In a systemd credential (`LoadCredential=`), found below `$CREDENTIALS_DIRECTORY`.
+    Credential(String),
+}
+
+/// An error reading a secret. It never contains the secret.
+#[derive(Debug, thiserror::Error)]
+pub enum SecretError {
+    /// The environment variable is not set.
+    #[error("the environment variable {0} is not set")]
+    NoEnv(String),
+    /// The file cannot be read.
+    #[error("cannot read the secret file {path}: {reason}")]
+    File {
+        /// The path of the file.
+        path: String,
+        /// The I/O error.
+        reason: String,
+    },
+    /// The daemon was not started by systemd with credentials.
+    #[error(
+        "the systemd credential {0} is not there: $CREDENTIALS_DIRECTORY is not set; add LoadCredential={0}:/path to the unit"
+    )]
+    NoCredentials(String),
+}
+
+impl Secret {
+    /// Reads the secret and registers it for redaction.
+    ///
+    /// # Errors
+    /// Returns [`SecretError`], which names the location but never the content.
+    pub fn read(&self) -> Result<String, SecretError> {
+        let secret = self.read_unregistered()?;
+        secrets::register(&self.to_string(), &secret);
+        Ok(secret)
+    }
+
+    fn read_unregistered(&self) -> Result<String, SecretError> {
+        // Editors may add a byte order mark and a trailing line break.
+        let trim = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']).to_owned();
+        let from_file = |path: PathBuf| {
+            text_file::read(&path)
+                .map(trim)
+                .map_err(|error| SecretError::File { path: path.display().to_string(), reason: error.to_string() })
+        };
+        match (self, self.path()) {
+            (Self::Env(name), _) => std::env::var(name).map(trim).map_err(|_| SecretError::NoEnv(name.clone())),
+            (_, Some(path)) => from_file(path),
+            (secret, None) => Err(SecretError::NoCredentials(secret.name())),
+        }
+    }
+
+    /// Returns the file that holds the secret, or `None` for an environment variable or if systemd passed no
+    /// credentials.
+    pub fn path(&self) -> Option<PathBuf> {
+        match self {
+            Self::Env(_) => None,
+            Self::File(path) => Some(path.clone()),
+            Self::Credential(name) => {
+                std::env::var_os("CREDENTIALS_DIRECTORY").map(|dir| PathBuf::from(dir).join(name))
+            }
+        }
+    }
+
+    fn name(&self) -> String {
+        match self {
+            Self::Env(name) | Self::Credential(name) => name.clone(),
+            Self::File(path) => path.display().to_string(),
+        }
+    }
+}
+
+impl fmt::Display for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Env(name) => write!(f, "env {name}"),
+            Self::File(path) => write!(f, "file {}", path.display()),
+            Self::Credential(name) => write!(f, "credential {name}"),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Secret {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Visitor;
+        impl<'de> de::Visitor<'de> for Visitor {
+            type Value = Secret;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("where the secret is: { env = \"NAME\" }, { file = \"/path\" } or { credential = \"name\" }; secrets are never written into the configuration")
+            }
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<Secret, E> {
+                // Register the value so that no diagnostic repeats it.
+                secrets::register(&format!("written plainly: {text}"), text);
+                Err(E::invalid_type(de::Unexpected::Other("a secret that is written plainly"), &self))
+            }
+            fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<Secret, A::Error> {
+                let key: Option<String> = map.next_key()?;
+                let secret = match key.as_deref() {
+                    Some("env") => Secret::Env(map.next_value()?),
+                    Some("file") => Secret::File(map.next_value()?),
+                    Some("credential") => Secret::Credential(map.next_value()?),
+                    Some(other) => return Err(de::Error::unknown_field(other, &["env", "file", "credential"])),
+                    None => return Err(de::Error::custom("expected one of env, file, credential")),
+                };
+                if let Some(extra_key) = map.next_key::<String>()? {
+                    return Err(de::Error::custom(format!("`{extra_key}` is one too many: a secret is in one place")));
+                }
+                Ok(secret)
+            }
+        }
+        deserializer.deserialize_any(Visitor)
+    }
+}
+
+/// A text that may hold a secret (an address with a password): written plainly while it holds
+/// none, else by reference.
+#[derive(Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum SecretText {
+    /// In the file as it is. `check` refuses one with a password in it.
+    Plain(String),
+    /// Somewhere else.
+    Reference(Secret),
+}
+
+impl SecretText {
+    /// Returns the string, reading it now if it is a reference.
+    ///
+    /// # Errors
+    /// Returns [`SecretError`] if the reference cannot be read.
+    pub fn read(&self) -> Result<String, SecretError> {
+        match self {
+            Self::Plain(text) => Ok(text.clone()),
+            Self::Reference(secret) => secret.read(),
+        }
+    }
+}
+
+impl fmt::Display for SecretText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Plain(text) => f.write_str(text),
+            Self::Reference(secret) => secret.fmt(f),
+        }
+    }
+}
+
+impl fmt::Debug for SecretText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl<'de> Deserialize<'de> for SecretText {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Visitor;
+        impl<'de> de::Visitor<'de> for Visitor {
+            type Value = SecretText;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a text without a secret, or where it is: { env = \"NAME\" }, { file = \"/path\" } or { credential = \"name\" }")
+            }
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<SecretText, E> {
+                Ok(SecretText::Plain(text.to_owned()))
+            }
+            fn visit_map<A: de::MapAccess<'de>>(self, map: A) -> Result<SecretText, A::Error> {
+                Secret::deserialize(de::value::MapAccessDeserializer::new(map)).map(SecretText::Reference)
+            }
+        }
+        deserializer.deserialize_any(Visitor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strips_bom_and_trailing_newline() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("password");
+        for text in ["ab cd", "ab cd\n", "\u{feff}ab cd\r\n"] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(Secret::File(file.clone()).read_unregistered().unwrap(), "ab cd", "{text:?}");
+        }
+    }
+}

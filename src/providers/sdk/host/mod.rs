@@ -1,0 +1,5 @@
+//! Files and child processes on the host of the daemon.
+
+pub mod private_file;
+pub mod process;
+pub(crate) mod watched_files;

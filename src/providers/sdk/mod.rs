@@ -1,0 +1,13 @@
+//! The traits, diagnostics, clients and helpers that every provider is written against.
+
+pub mod action;
+pub mod clients;
+pub mod config;
+pub mod failure;
+pub mod host;
+pub mod net;
+pub mod probe;
+pub mod prober;
+pub mod readiness;
+pub mod sanitize;
+pub mod traits;

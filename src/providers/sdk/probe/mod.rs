@@ -1,0 +1,9 @@
+//! Code that all probe kinds share: their failure causes and the trait for their parameters.
+
+pub mod causes;
+pub(crate) mod parameters;
+
+pub use parameters::ProbeParameters;
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,125 @@
+//! Shared helpers for probe tests: in-process servers and common imports. Tests against real servers are in
+//! `tests/it/probes`.
+
+pub mod certificates;
+pub mod dns_server;
+mod net;
+mod runner;
+
+pub use std::future::Future;
+pub use std::net::SocketAddr;
+pub use std::sync::Arc;
+pub use std::sync::atomic::{AtomicUsize, Ordering};
+pub use std::time::Duration;
+
+pub use tokio::io::{AsyncReadExt, AsyncWriteExt};
+pub use tokio::net::{TcpListener, TcpStream};
+pub use tokio_util::task::AbortOnDropHandle;
+
+pub use crate::ProbeKind;
+pub use crate::sdk::prober::{ProbeClients, ProbeContext, attempt};
+pub use crate::sdk::traits::AnyProbe;
+pub use kernel::model::{CauseKind, Health, Observation};
+
+/// A timeout that suffices on a loaded machine. Passing tests never wait for it.
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The timeout of an attempt that is expected to hang.
+pub const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
+
+pub fn context() -> ProbeContext {
+    ProbeContext::new(ProbeClients::system(), LONG_TIMEOUT)
+}
+
+/// Builds a probe from its configuration.
+pub fn probe(kind: serde_json::Value) -> Box<dyn AnyProbe> {
+    let kind: ProbeKind = serde_json::from_value(kind).unwrap();
+    kind.build(&context()).unwrap()
+}
+
+pub fn build_error(kind: serde_json::Value) -> String {
+    let kind: ProbeKind = serde_json::from_value(kind).unwrap();
+    kind.build(&context()).err().expect("it was built").to_string()
+}
+
+#[track_caller]
+pub fn assert_observed(observation: &Observation, health: Health, kind: CauseKind) {
+    let cause = observation.cause().map(|cause| cause.kind);
+    assert_eq!((observation.health(), cause), (health, Some(kind)), "{observation:?}");
+}
+
+/// A loopback server that passes each connection, with its index, to `serve`.
+pub struct Server {
+    pub address: SocketAddr,
+    connections: Arc<AtomicUsize>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Server {
+    pub async fn start<F>(serve: impl Fn(usize, TcpStream) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let connections = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&connections);
+        let task = tokio::spawn(async move {
+            let mut handlers = tokio::task::JoinSet::new();
+            while let Ok((stream, _)) = listener.accept().await {
+                handlers.spawn(serve(count.fetch_add(1, Ordering::SeqCst), stream));
+            }
+        });
+        Self { address, connections, _task: AbortOnDropHandle::new(task) }
+    }
+
+    /// Starts a server that responds to every request with the same bytes.
+    pub async fn with_response(response: impl Into<Vec<u8>>) -> Self {
+        let response: Arc<[u8]> = response.into().into();
+        Self::start(move |_, mut stream| {
+            let response = Arc::clone(&response);
+            async move {
+                while read_request(&mut stream).await.is_some() {
+                    if stream.write_all(&response).await.is_err() {
+                        return;
+                    }
+                }
+            }
+        })
+        .await
+    }
+
+    pub fn connections(&self) -> usize {
+        self.connections.load(Ordering::SeqCst)
+    }
+}
+
+/// Reads a request up to the end of its headers.
+pub async fn read_request(stream: &mut TcpStream) -> Option<String> {
+    let mut request = Vec::new();
+    while !request.ends_with(b"\r\n\r\n") {
+        request.push(stream.read_u8().await.ok()?);
+    }
+    Some(String::from_utf8_lossy(&request).into_owned())
+}
+
+/// Returns an address with no listener.
+pub async fn closed_port() -> SocketAddr {
+    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+}
+
+/// Returns a loopback listener whose backlog is full, so that SYNs are dropped.
+pub async fn black_hole() -> (SocketAddr, Vec<TcpStream>, TcpListener) {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let listener = socket.listen(1).unwrap();
+    let address = listener.local_addr().unwrap();
+    let mut held = Vec::new();
+    for _ in 0..16 {
+        match tokio::time::timeout(Duration::from_millis(50), TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => held.push(stream),
+            _ => break,
+        }
+    }
+    (address, held, listener)
+}

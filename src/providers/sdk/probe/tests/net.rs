@@ -1,0 +1,149 @@
+//! Behaviour common to every probe kind that resolves a name and connects.
+
+use serde_json::json;
+
+use super::dns_server::{context_with_resolver, start_dns_server};
+use super::*;
+use crate::http::HttpProbe;
+use crate::sdk::prober::dial::dial_any;
+use crate::tcp::TcpProbe;
+
+/// Returns a TCP probe and an HTTP probe for the same name.
+fn probes_for(context: &ProbeContext, name: &str, port: u16) -> [Box<dyn AnyProbe>; 2] {
+    let tcp = TcpProbe { address: format!("{name}:{port}"), every_address: false };
+    let http: HttpProbe = serde_json::from_value(json!({ "url": format!("http://{name}:{port}/") })).unwrap();
+    [ProbeKind::Tcp(tcp), ProbeKind::Http(http)].map(|kind| kind.build(context).unwrap())
+}
+
+#[tokio::test]
+async fn nxdomain_is_down_and_resolver_failure_is_unknown() {
+    let (server, _tasks) = start_dns_server().await;
+    let context = context_with_resolver(server);
+    for probe in probes_for(&context, "nobody.example", 1) {
+        assert_observed(&attempt(&*probe, LONG_TIMEOUT).await, Health::Down, CauseKind::NameNotFound);
+    }
+    for probe in probes_for(&context, "failing.example", 1) {
+        assert_observed(&attempt(&*probe, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalResolver);
+    }
+    for probe in probes_for(&context, "silent.example", 1) {
+        assert_observed(&attempt(&*probe, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::LocalResolver);
+    }
+    let dead = context_with_resolver(closed_port().await);
+    for probe in probes_for(&dead, "up.example", 1) {
+        assert_observed(&attempt(&*probe, SHORT_TIMEOUT).await, Health::Unknown, CauseKind::LocalResolver);
+    }
+}
+
+/// The attempt is never Up and ends promptly, with a resolution or connection cause.
+#[tokio::test]
+async fn cname_loop_and_wrong_family_fail_promptly() {
+    let (server, _tasks) = start_dns_server().await;
+    let context = context_with_resolver(server);
+    let started = std::time::Instant::now();
+    for name in ["loop.example", "crossed.example"] {
+        for probe in probes_for(&context, name, 1) {
+            let observation = attempt(&*probe, LONG_TIMEOUT).await;
+            println!("{name}: {observation:?}");
+            let kind = observation.cause().map(|cause| cause.kind);
+            let expected_kinds = [CauseKind::NameNotFound, CauseKind::LocalResolver, CauseKind::ConnectionRefused];
+            assert!(
+                observation.health() != Health::Up && kind.is_some_and(|kind| expected_kinds.contains(&kind)),
+                "{observation:?}"
+            );
+        }
+    }
+    assert!(started.elapsed() < LONG_TIMEOUT, "{:?}", started.elapsed());
+}
+
+#[tokio::test]
+async fn literal_addresses_need_no_resolver() {
+    let server = Server::with_response("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
+    let dead = context_with_resolver(closed_port().await);
+    for probe in probes_for(&dead, "127.0.0.1", server.address.port()) {
+        assert_eq!(attempt(&*probe, LONG_TIMEOUT).await.health(), Health::Up);
+    }
+}
+
+#[tokio::test]
+async fn unreachable_databases_are_down_without_leaking_secrets() {
+    let port = closed_port().await.port();
+    let silent = Server::start(|_, mut stream| async move {
+        let mut rest = Vec::new();
+        let _ = stream.read_to_end(&mut rest).await;
+    })
+    .await;
+    let hangup = Server::start(|_, stream| async move { drop(stream) }).await;
+    for scheme in ["postgresql", "redis"] {
+        let kind = if scheme == "redis" { "redis" } else { "postgres" };
+        let probe_on =
+            |port: u16| probe(json!({ kind: { "url": format!("{scheme}://u:hunter2@127.0.0.1:{port}/0") } }));
+        let observation = [
+            (attempt(&*probe_on(port), LONG_TIMEOUT).await, CauseKind::ConnectionRefused),
+            (attempt(&*probe_on(silent.address.port()), SHORT_TIMEOUT).await, CauseKind::Timeout),
+            (attempt(&*probe_on(hangup.address.port()), LONG_TIMEOUT).await, CauseKind::ConnectionReset),
+        ];
+        for (observation, kind) in observation {
+            assert_observed(&observation, Health::Down, kind);
+            assert!(!format!("{observation:?}").contains("hunter2"));
+        }
+        let missing = probe(json!({ kind: { "url": { "env": "FAILOVERD_TEST_NOT_SET" } } }));
+        assert_observed(&attempt(&*missing, LONG_TIMEOUT).await, Health::Unknown, CauseKind::LocalCredentials);
+        let reason = build_error(json!({ kind: { "url": "http://u:hunter2@h" } }));
+        assert!(reason.starts_with("url:") && !reason.contains("hunter2"), "{reason}");
+    }
+}
+
+#[tokio::test]
+async fn black_holed_address_falls_back_to_next() {
+    let (hole, server) = (black_hole().await, Server::with_response("").await);
+    let started = std::time::Instant::now();
+    let stream = dial_any(&[hole.0, server.address]).await.unwrap();
+    assert_eq!(stream.peer_addr().unwrap(), server.address);
+    assert!(started.elapsed() < Duration::from_millis(900), "{:?}", started.elapsed());
+    // After a refusal the next address is tried immediately.
+    let started = std::time::Instant::now();
+    dial_any(&[closed_port().await, server.address]).await.unwrap();
+    assert!(started.elapsed() < Duration::from_millis(200), "{:?}", started.elapsed());
+}
+
+/// The first SYN is dropped because the backlog is full. The backlog drains long before the kernel retransmits after
+/// one second.
+#[tokio::test]
+async fn lost_syn_is_retried_early() {
+    let (address, held, listener) = black_hole().await;
+    let drain_backlog = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        for _ in &held {
+            listener.accept().await.unwrap();
+        }
+    };
+    let started = std::time::Instant::now();
+    let addresses = [address];
+    let (dialled, ()) = tokio::join!(dial_any(&addresses), drain_backlog);
+    dialled.unwrap();
+    assert!(started.elapsed() < Duration::from_millis(900), "{:?}", started.elapsed());
+}
+
+#[tokio::test]
+async fn latency_excludes_name_resolution() {
+    let (server, _tasks) = start_dns_server().await;
+    let context = context_with_resolver(server);
+    let web = Server::with_response("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
+    let http: HttpProbe = serde_json::from_value(
+        json!({ "url": format!("http://slow.example:{}/", web.address.port()), "max_latency": "250ms" }),
+    )
+    .unwrap();
+    let probe = ProbeKind::Http(http).build(&context).unwrap();
+    let started = std::time::Instant::now();
+    let observation = attempt(&*probe, LONG_TIMEOUT).await;
+    assert!(started.elapsed() > Duration::from_millis(300), "the resolver was quick: {:?}", started.elapsed());
+    assert_eq!(observation.health(), Health::Up, "{observation:?}");
+}
+
+#[test]
+fn has_route_consults_routing_table() {
+    use crate::sdk::prober::dial::has_route;
+    assert!(has_route("127.0.0.1:1".parse().unwrap()));
+    // Every kernel refuses to connect to this address.
+    assert!(!has_route("255.255.255.255:1".parse().unwrap()));
+}

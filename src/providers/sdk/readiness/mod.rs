@@ -1,0 +1,46 @@
+//! Readiness checks that all actions share.
+//!
+//! This module converts failed reads to findings and checks that a target serves ([`reachability`]). Each action's own `ready`
+//! chooses what to check, and the engine evaluates the findings.
+//!
+//! Everything here is read-only: a connection opened to inspect a certificate sends no request.
+
+pub mod reachability;
+
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::traits::ReadyContext;
+use kernel::model::{Aspect, Finding};
+
+/// Converts a failed read to a finding about `subject`.
+pub fn finding_from_failure(subject: &str, failure: Failure) -> Finding {
+    match failure.kind {
+        FailureKind::Missing => Finding::not_ready(subject, Aspect::Exists, failure.reason),
+        FailureKind::Denied => Finding::not_ready(subject, Aspect::Permitted, failure.reason),
+        FailureKind::Refused => Finding::not_ready(subject, Aspect::Matches, failure.reason),
+        FailureKind::Again | FailureKind::Unknown => Finding::unknown(subject, Aspect::Exists, failure.reason),
+    }
+}
+
+/// Maximum number of a record's targets that are checked.
+const MAX_TARGETS: usize = 8;
+
+/// Checks that the targets to which `name` would be pointed are serving. On port 443 they need a certificate for that
+/// name.
+pub async fn check_targets(targets: &[String], name: &str, ready_context: &ReadyContext) -> Vec<Finding> {
+    let limits = &ready_context.limits;
+    let mut findings = Vec::new();
+    for host in targets.iter().take(MAX_TARGETS) {
+        let target = reachability::Target {
+            host,
+            ports: &limits.ports,
+            tls: |port| port == 443,
+            name,
+            ca_file: None,
+            certificate_left: limits.certificate_left,
+        };
+        findings
+            .extend(reachability::check_serving(&target, call_deadline(&ready_context.context, READ_TIMEOUT)).await);
+    }
+    findings
+}

@@ -1,0 +1,170 @@
+//! Object-safe versions of the probe, action and notifier traits (`Arc<dyn AnyAction>`), with blanket implementations.
+//! Futures are boxed here and nowhere else. A macro that boxes in each implementation adds a `where` clause to every
+//! method, which makes the compiler prove again and again that each client type is thread-safe; that cost half of the
+//! daemon's compile time.
+//!
+//! All results pass through here and have their secrets redacted ([`Scrub`]), so a new client cannot opt out.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use serde_json::Value;
+
+use super::{Action, ActionContext, Denied, Notifier, Probe, ReadyContext, Threads};
+use crate::sdk::sanitize::secrets::Scrub;
+use kernel::model::{Applied, Finding, Notice, Observation, Observed, Verified};
+
+impl Scrub for Denied {
+    fn scrub(&mut self) {
+        if let Self::StoreInDoubt(reason) = self {
+            reason.scrub();
+        }
+    }
+}
+
+/// Awaits `future` and redacts secrets from its output.
+async fn scrubbed<T: Scrub>(future: impl Future<Output = T>) -> T {
+    let mut output = future.await;
+    output.scrub();
+    output
+}
+
+/// Object-safe version of [`Probe`].
+pub trait AnyProbe: Send + Sync {
+    /// See [`Probe::attempt`].
+    fn attempt(&self) -> BoxFuture<'_, Observation>;
+    /// See [`Probe::is_light`].
+    fn is_light(&self) -> bool;
+}
+
+impl<P: Probe> AnyProbe for P {
+    fn attempt(&self) -> BoxFuture<'_, Observation> {
+        Box::pin(scrubbed(Probe::attempt(self)))
+    }
+
+    fn is_light(&self) -> bool {
+        Probe::is_light(self)
+    }
+}
+
+/// Object-safe version of [`Action`].
+pub trait AnyAction: Send + Sync {
+    /// See [`Action::observe`].
+    fn observe<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, Observed>;
+
+    /// See [`Action::apply`].
+    ///
+    /// # Errors
+    /// Returns [`Denied`] if the permit was refused. Nothing was changed.
+    fn apply<'a>(&'a self, context: &'a ActionContext, before: &'a Value) -> BoxFuture<'a, Result<Applied, Denied>>;
+
+    /// See [`Action::verify`].
+    fn verify<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, Verified>;
+
+    /// See [`Action::compensate`].
+    ///
+    /// # Errors
+    /// Returns [`Denied`] if the permit was refused. Nothing was changed.
+    fn compensate<'a>(
+        &'a self,
+        context: &'a ActionContext,
+        before: &'a Value,
+    ) -> BoxFuture<'a, Result<Applied, Denied>>;
+
+    /// See [`Action::ready`].
+    fn ready<'a>(&'a self, ready_context: &'a ReadyContext) -> BoxFuture<'a, Vec<Finding>>;
+
+    /// See [`Action::warm`].
+    fn warm(&self) -> BoxFuture<'_, ()>;
+
+    /// See [`Action::measure`].
+    ///
+    /// # Errors
+    /// Returns a one-line reason.
+    fn measure(&self) -> BoxFuture<'_, Result<(), String>>;
+
+    /// See [`Action::verify_interval`].
+    fn verify_interval(&self) -> Duration;
+
+    /// See [`Action::is_paced`].
+    fn is_paced(&self) -> bool;
+}
+
+impl<A: Action> AnyAction for A {
+    fn observe<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, Observed> {
+        Box::pin(scrubbed(Action::observe(self, context)))
+    }
+
+    fn apply<'a>(&'a self, context: &'a ActionContext, before: &'a Value) -> BoxFuture<'a, Result<Applied, Denied>> {
+        Box::pin(scrubbed(Action::apply(self, context, before)))
+    }
+
+    fn verify<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, Verified> {
+        Box::pin(scrubbed(Action::verify(self, context)))
+    }
+
+    fn compensate<'a>(
+        &'a self,
+        context: &'a ActionContext,
+        before: &'a Value,
+    ) -> BoxFuture<'a, Result<Applied, Denied>> {
+        Box::pin(scrubbed(Action::compensate(self, context, before)))
+    }
+
+    fn ready<'a>(&'a self, ready_context: &'a ReadyContext) -> BoxFuture<'a, Vec<Finding>> {
+        Box::pin(scrubbed(Action::ready(self, ready_context)))
+    }
+
+    fn warm(&self) -> BoxFuture<'_, ()> {
+        Box::pin(Action::warm(self))
+    }
+
+    fn measure(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(scrubbed(Action::measure(self)))
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Action::verify_interval(self)
+    }
+
+    fn is_paced(&self) -> bool {
+        Action::is_paced(self)
+    }
+}
+
+/// Object-safe version of [`Notifier`].
+pub trait AnyNotifier: Send + Sync {
+    /// See [`Notifier::deliver`].
+    ///
+    /// # Errors
+    /// Returns a one-line reason that contains no secret.
+    fn deliver<'a>(&'a self, notice: &'a Notice) -> BoxFuture<'a, Result<(), String>>;
+
+    /// See [`Notifier::follows_incidents`].
+    fn follows_incidents(&self) -> bool;
+
+    /// See [`Notifier::keep_threads`].
+    fn keep_threads(&self, threads: Arc<dyn Threads>);
+
+    /// See [`Notifier::warm`].
+    fn warm(&self) -> BoxFuture<'_, ()>;
+}
+
+impl<N: Notifier> AnyNotifier for N {
+    fn deliver<'a>(&'a self, notice: &'a Notice) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(scrubbed(Notifier::deliver(self, notice)))
+    }
+
+    fn follows_incidents(&self) -> bool {
+        Notifier::follows_incidents(self)
+    }
+
+    fn keep_threads(&self, threads: Arc<dyn Threads>) {
+        Notifier::keep_threads(self, threads);
+    }
+
+    fn warm(&self) -> BoxFuture<'_, ()> {
+        Box::pin(Notifier::warm(self))
+    }
+}

@@ -1,0 +1,6 @@
+//! The TCP probe.
+
+pub(crate) mod probe;
+mod settings;
+
+pub use settings::TcpProbe;

@@ -1,0 +1,6 @@
+//! The probe for TLS server certificates.
+
+pub(crate) mod probe;
+mod settings;
+
+pub use settings::TlsProbe;

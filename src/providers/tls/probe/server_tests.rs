@@ -1,0 +1,110 @@
+use serde_json::json;
+
+use crate::sdk::probe::tests::certificates::{Authority, DAY};
+use crate::sdk::probe::tests::*;
+
+fn tls_probe(server: &Server, authority: &Authority, extra: serde_json::Value) -> Box<dyn AnyProbe> {
+    let mut tls = json!({ "address": server.address.to_string(), "ca_file": authority.file() });
+    tls.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
+    probe(json!({ "tls": tls }))
+}
+
+#[tokio::test]
+async fn expiring_certificate_is_degraded() {
+    let trusted = Authority::new();
+    let long = trusted.identity("127.0.0.1", -DAY, 90 * DAY).serve().await;
+    let observation = attempt(&*tls_probe(&long, &trusted, json!({})), LONG_TIMEOUT).await;
+    assert_eq!((observation.health(), observation.cause()), (Health::Up, None), "{observation:?}");
+
+    // Five days plus a minute, so that five whole days remain when the probe runs.
+    let short = trusted.identity("127.0.0.1", -DAY, 5 * DAY + 60).serve().await;
+    let observation = attempt(&*tls_probe(&short, &trusted, json!({})), LONG_TIMEOUT).await;
+    assert_observed(&observation, Health::Up, CauseKind::CertificateExpiring);
+    assert!(
+        observation.cause().unwrap().detail.starts_with("the certificate ends in 5 days, on 20"),
+        "{observation:?}"
+    );
+    let observation = attempt(&*tls_probe(&short, &trusted, json!({ "days_left": 4 })), LONG_TIMEOUT).await;
+    assert_eq!((observation.health(), observation.cause()), (Health::Up, None), "{observation:?}");
+    assert_observed(
+        &attempt(&*tls_probe(&long, &trusted, json!({ "days_left": 91 })), LONG_TIMEOUT).await,
+        Health::Up,
+        CauseKind::CertificateExpiring,
+    );
+}
+
+#[tokio::test]
+async fn invalid_certificate_is_down() {
+    let (trusted, untrusted) = (Authority::new(), Authority::new());
+    for (identity, expected) in [
+        (trusted.identity("127.0.0.1", -9 * DAY, -DAY), "expired"),
+        (trusted.identity("127.0.0.1", DAY, 9 * DAY), "not valid yet"),
+        (trusted.identity("other.example", -DAY, 90 * DAY), "not valid for name"),
+        (untrusted.identity("127.0.0.1", -DAY, 90 * DAY), "BadSignature"),
+        (trusted.identity_via_intermediate("127.0.0.1", false), "UnknownIssuer"),
+    ] {
+        let server = identity.serve().await;
+        let observation = attempt(&*tls_probe(&server, &trusted, json!({})), LONG_TIMEOUT).await;
+        assert_observed(&observation, Health::Down, CauseKind::Tls);
+        assert!(observation.cause().unwrap().detail.contains(expected), "{expected}: {observation:?}");
+    }
+    let full_chain = trusted.identity_via_intermediate("127.0.0.1", true).serve().await;
+    let observation = attempt(&*tls_probe(&full_chain, &trusted, json!({})), LONG_TIMEOUT).await;
+    assert_eq!(observation.health(), Health::Up, "{observation:?}");
+}
+
+#[tokio::test]
+async fn server_name_overrides_host() {
+    let trusted = Authority::new();
+    let server = trusted.identity("api.example", -DAY, 90 * DAY).serve().await;
+    let with_server_name = tls_probe(&server, &trusted, json!({ "server_name": "api.example" }));
+    assert_eq!(attempt(&*with_server_name, LONG_TIMEOUT).await.health(), Health::Up);
+    assert_observed(
+        &attempt(&*tls_probe(&server, &trusted, json!({})), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::Tls,
+    );
+}
+
+#[tokio::test]
+async fn failed_handshake_is_down() {
+    let trusted = Authority::new();
+    let silent = Server::start(|_, mut stream| async move {
+        let mut rest = Vec::new();
+        let _ = stream.read_to_end(&mut rest).await;
+    })
+    .await;
+    let started = std::time::Instant::now();
+    let observation = attempt(&*tls_probe(&silent, &trusted, json!({})), SHORT_TIMEOUT).await;
+    assert_observed(&observation, Health::Down, CauseKind::Timeout);
+    assert!(observation.cause().unwrap().detail.contains("no handshake"), "{observation:?}");
+    assert!(started.elapsed() < LONG_TIMEOUT / 2);
+    let cutting = Server::start(|_, stream| async move { drop(stream) }).await;
+    assert_observed(
+        &attempt(&*tls_probe(&cutting, &trusted, json!({})), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::ConnectionReset,
+    );
+    let plain = Server::start(|_, mut stream| async move {
+        let _ = stream.write_all(b"SSH-2.0-OpenSSH_9.2\r\n").await;
+        let mut rest = Vec::new();
+        let _ = stream.read_to_end(&mut rest).await;
+    })
+    .await;
+    assert_observed(
+        &attempt(&*tls_probe(&plain, &trusted, json!({})), LONG_TIMEOUT).await,
+        Health::Down,
+        CauseKind::Tls,
+    );
+    let closed = probe(json!({ "tls": { "address": closed_port().await.to_string(), "ca_file": trusted.file() } }));
+    assert_observed(&attempt(&*closed, LONG_TIMEOUT).await, Health::Down, CauseKind::ConnectionRefused);
+}
+
+#[test]
+fn build_error_names_invalid_parameter() {
+    assert!(build_error(json!({ "tls": { "address": "api.example" } })).starts_with("address:"));
+    assert!(build_error(json!({ "tls": { "address": "h:1", "server_name": "a b" } })).starts_with("server_name:"));
+    assert!(
+        build_error(json!({ "tls": { "address": "h:1", "ca_file": "/nonexistent.pem" } })).contains("/nonexistent.pem")
+    );
+}

@@ -1,0 +1,103 @@
+//! The inputs of readiness checks, derived from a configuration.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use super::host_location;
+use crate::config::load::Loaded;
+use crate::config::raw as shape;
+use crate::config::raw::{ANYWHERE, RegionRole};
+use kernel::model::{Dependency, DependencyKind, DependencyLocation, Plan, RegionName, ScenarioSettings};
+use providers::ProbeKind;
+
+/// The plans to check, and the configuration needed to check them.
+#[derive(Clone, Debug)]
+pub struct ReadinessConfig {
+    /// `[readiness]`.
+    pub table: shape::Readiness,
+    /// The plans to check.
+    pub plans: Vec<Plan>,
+    /// The scenarios that execute the plans.
+    pub scenarios: Vec<ScenarioSettings>,
+    /// The regions that serve in normal operation. The checks assume that each may be lost.
+    pub primaries: Vec<RegionName>,
+    /// The location of this host.
+    pub here: DependencyLocation,
+    /// The dependencies of the daemon itself.
+    pub own: Vec<Dependency>,
+    /// The certificates that the daemon presents or trusts, each as its configuration key and path.
+    pub certificates: Vec<(&'static str, PathBuf)>,
+    /// Number of failure domains that must agree.
+    pub quorum: u32,
+    /// The configured locations of hosts, from `[readiness]` and from probes with a region.
+    host_locations: BTreeMap<String, DependencyLocation>,
+}
+
+impl ReadinessConfig {
+    /// Extracts the inputs from a loaded configuration.
+    pub fn from_config(loaded: &Loaded) -> Self {
+        let file = &loaded.file;
+        let primaries = file.regions.iter().filter(|(_, region)| region.role == RegionRole::Primary);
+        let configured = file.readiness.places.iter().map(|(host, location)| {
+            let location = if location == ANYWHERE {
+                DependencyLocation::Anywhere
+            } else {
+                DependencyLocation::Region(location.as_str().into())
+            };
+            (host.trim_end_matches('.').to_ascii_lowercase(), location)
+        });
+        let from_probes = loaded.probes.iter().filter_map(|probe| {
+            let region = probe.settings.region.clone()?;
+            Some((probe_host(&probe.kind)?, DependencyLocation::Region(region)))
+        });
+        Self {
+            table: file.readiness.clone(),
+            plans: loaded.settings.plans.clone(),
+            scenarios: loaded.settings.scenarios.clone(),
+            primaries: primaries.map(|(name, _)| name.as_str().into()).collect(),
+            here: host_location(file.daemon.failure_domain.as_deref()),
+            own: vec![Dependency {
+                kind: DependencyKind::State,
+                name: file.daemon.state.clone(),
+                place: DependencyLocation::Here,
+            }],
+            certificates: certificate_files(file),
+            quorum: loaded.settings.quorum,
+            // Explicit entries in `[readiness]` take precedence.
+            host_locations: from_probes.chain(configured).collect(),
+        }
+    }
+
+    /// Applies the configured location of the dependency's host, or of its nearest parent domain.
+    pub fn with_location(&self, dependency: Dependency) -> Dependency {
+        let name = dependency.name.to_ascii_lowercase();
+        let mut suffix = Some(name.as_str());
+        while let Some(host) = suffix {
+            if let Some(location) = self.host_locations.get(host) {
+                return Dependency { place: location.clone(), ..dependency };
+            }
+            suffix = host.split_once('.').map(|(_, parent)| parent);
+        }
+        dependency
+    }
+}
+
+fn certificate_files(file: &shape::File) -> Vec<(&'static str, PathBuf)> {
+    let vantage = file.vantage_tls.iter();
+    let vantage = vantage.flat_map(|tls| {
+        let certificate = ("vantage_tls.certificate_file", tls.certificate_file.clone());
+        [certificate, ("vantage_tls.ca_file", tls.ca_file.clone())]
+    });
+    let etcd = file.etcd.iter().filter_map(|etcd| etcd.tls.as_ref()?.certificate_file.clone());
+    let console = file.console.iter().filter_map(|console| Some(console.tls.as_ref()?.certificate_file.clone()));
+    let etcd = etcd.map(|path| ("etcd.tls.certificate_file", path));
+    vantage.chain(etcd).chain(console.map(|path| ("console.tls.certificate_file", path))).collect()
+}
+
+/// Returns the host of a probe's URL, unless it is a loopback address.
+fn probe_host(kind: &ProbeKind) -> Option<String> {
+    let url = kind.url()?.read().ok()?;
+    let host = url::Url::parse(&url).ok()?.host_str()?.to_ascii_lowercase();
+    let loopback = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
+    (!loopback).then_some(host)
+}

@@ -1,0 +1,103 @@
+//! Renders the report as Markdown, or as a self-contained HTML page without scripts, other files or network access.
+
+use minijinja::value::Serde;
+use minijinja::{AutoEscape, Environment, UndefinedBehavior, context};
+
+use super::chart;
+use kernel::report::incident::Report;
+use providers::sdk::sanitize::escape;
+
+const MARKDOWN: &str = include_str!("report.md.j2");
+const HTML: &str = include_str!("report.html.j2");
+const STYLE: &str = include_str!("report.css");
+
+/// An error in a built-in template.
+#[derive(Debug, thiserror::Error)]
+#[error("the template: {0:#}")]
+pub struct TemplateError(minijinja::Error);
+
+/// Renders the report as Markdown.
+///
+/// # Errors
+/// Returns [`TemplateError`] if the built-in template is invalid, which the tests would catch.
+pub fn markdown(report: &Report) -> Result<String, TemplateError> {
+    let rendered_chart = chart::render_text(&report.chart);
+    render("report.md", MARKDOWN, report, context! { chart => rendered_chart })
+}
+
+/// Renders the report as an HTML page.
+///
+/// # Errors
+/// Same as [`markdown`].
+pub fn html(report: &Report) -> Result<String, TemplateError> {
+    let rendered_chart = chart::layout(&report.chart);
+    render("report.html", HTML, report, context! { chart => Serde(rendered_chart), style => STYLE })
+}
+
+fn render(name: &str, template: &str, report: &Report, extra: minijinja::Value) -> Result<String, TemplateError> {
+    let mut environment = Environment::new();
+    environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
+    environment.set_formatter(escape::format_value);
+    // HTML escapes all values automatically. Markdown templates use the `cell` filter.
+    environment.set_auto_escape_callback(|name| match name.rsplit('.').next() {
+        Some("html") => AutoEscape::Html,
+        _ => AutoEscape::None,
+    });
+    environment.add_filter("cell", |text: String| escape::markdown(&text));
+    environment.add_filter("clock", |time: String| time.get(11..23).map_or_else(|| time.clone(), str::to_owned));
+    environment.add_filter("day", |time: String| time.get(..10).map_or_else(|| time.clone(), str::to_owned));
+    environment.add_filter("short", |hash: String| hash.get(..12).map_or_else(|| hash.clone(), str::to_owned));
+    let template = trim_block_lines(template);
+    environment.add_template(name, &template).map_err(TemplateError)?;
+    let made_by = env!("CARGO_PKG_VERSION");
+    let values = context! { report => Serde(report), made_by => made_by, ..extra };
+    environment.get_template(name).and_then(|template| template.render(values)).map_err(TemplateError)
+}
+
+/// Removes the line break after each line that holds only a block tag.
+fn trim_block_lines(template: &str) -> String {
+    let is_block = |line: &str| line.starts_with("{%") && line.ends_with("%}");
+    template.lines().fold(String::with_capacity(template.len()), |mut text, line| {
+        text.push_str(line);
+        if !is_block(line) {
+            text.push('\n');
+        }
+        text
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::chart::tests::report;
+    use super::*;
+
+    #[test]
+    fn markdown_matches_snapshot() {
+        insta::assert_snapshot!(markdown(&report("the listener answers 500")).expect("rendered"));
+    }
+
+    #[test]
+    fn html_matches_snapshot() {
+        insta::assert_snapshot!(html(&report("the listener answers 500")).expect("rendered"));
+    }
+
+    #[test]
+    fn json_matches_snapshot() {
+        insta::assert_snapshot!(serde_json::to_string_pretty(&report("the listener answers 500")).expect("written"));
+    }
+
+    #[test]
+    fn external_input_is_escaped() {
+        let report = report("<script src=\"http://evil.example\">|`x`\n# head");
+        let page = html(&report).expect("rendered");
+        assert!(!page.contains("<script") && page.contains("&lt;script"), "{page}");
+        assert!(!page.contains("href=") && !page.contains("src=\""), "{page}");
+        let text = markdown(&report).expect("rendered");
+        assert!(!text.contains("<script") && !text.contains("\n# head") && text.contains("\\|\\`x\\`"), "{text}");
+    }
+
+    #[test]
+    fn equal_journals_make_equal_reports() {
+        assert_eq!(html(&report("x")).expect("rendered"), html(&report("x")).expect("rendered"));
+    }
+}

@@ -1,9 +1,0 @@
-//! The gRPC health probe.
-
-pub(crate) mod probe;
-mod settings;
-
-pub use settings::GrpcProbe;
-
-#[cfg(test)]
-mod probe_tests;

@@ -1,9 +1,0 @@
-//! The ICMP echo (ping) probe.
-
-pub(crate) mod probe;
-mod settings;
-
-pub use settings::IcmpProbe;
-
-#[cfg(test)]
-mod probe_tests;

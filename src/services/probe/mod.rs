@@ -1,9 +1,0 @@
-//! Code that all probe kinds share: their failure causes and the trait for their parameters.
-
-pub mod causes;
-pub(crate) mod parameters;
-
-pub use parameters::ProbeParameters;
-
-#[cfg(test)]
-pub(super) mod tests;

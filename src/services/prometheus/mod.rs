@@ -1,6 +1,0 @@
-//! Prometheus, and servers that implement its query API.
-
-pub(crate) mod probe;
-mod settings;
-
-pub use settings::{PromqlProbe, Series, TargetsUp};

@@ -1,9 +1,0 @@
-//! The TCP probe.
-
-pub(crate) mod probe;
-mod settings;
-
-pub use settings::TcpProbe;
-
-#[cfg(test)]
-mod probe_tests;

@@ -1,9 +1,0 @@
-//! The probe for TLS server certificates.
-
-pub(crate) mod probe;
-mod settings;
-
-pub use settings::TlsProbe;
-
-#[cfg(test)]
-mod probe_tests;

@@ -1,0 +1,101 @@
+//! Encodes and reads the journal in etcd: one key per record, with the same checksum chain as the embedded store.
+
+use super::client::{EtcdClient, EtcdError};
+use super::keys::Keys;
+use super::wire::{KeyValue, Op, Txn};
+use crate::store::chain::{Row, Tail, verify_row};
+use kernel::model::Record;
+
+/// Number of rows read per request.
+const PAGE_SIZE: i64 = 100;
+
+/// An error replicating the journal from etcd.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplicationError {
+    /// The request to etcd failed.
+    #[error(transparent)]
+    Unreachable(#[from] EtcdError),
+    /// The next records were already deleted from etcd.
+    #[error(
+        "this member lacks records that etcd keeps no longer (`etcd.keep_records`): it waits for the leader to hand them on"
+    )]
+    Trimmed,
+    /// The journal in etcd does not continue this member's replica.
+    #[error(
+        "the journal in the cluster is not the one that this member has a copy of: record {seq}: {reason}; was the cluster set back to an older copy, or made anew? Nothing is led on it. The newest copy is put back once all of [members] run. If it is not, restore etcd from a newer backup. Do not delete the copies"
+    )]
+    Diverged {
+        /// Sequence number at which they diverge.
+        seq: u64,
+        /// Description of the mismatch.
+        reason: String,
+    },
+}
+
+/// Encodes the value of the tail key: the last record's sequence number and checksum.
+pub fn encode_tail(tail: &Tail) -> String {
+    format!("{} {}", tail.seq, tail.checksum)
+}
+
+/// Parses the sequence number from the value of the tail key.
+pub fn parse_tail_seq(value: &[u8]) -> Option<u64> {
+    std::str::from_utf8(value).ok()?.split(' ').next()?.parse().ok()
+}
+
+/// Encodes a row as the value of its key.
+pub fn encode_row(row: &Row) -> String {
+    serde_json::json!({ "at": row.at, "entry": row.entry, "checksum": row.checksum }).to_string()
+}
+
+fn decode_row(seq: u64, value: &[u8]) -> Result<Row, String> {
+    #[derive(serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Value {
+        at: i64,
+        entry: String,
+        checksum: String,
+    }
+    let value: Value = serde_json::from_slice(value).map_err(|error| format!("it is not a record: {error}"))?;
+    let seq = i64::try_from(seq).map_err(|_| "its number is too large".to_owned())?;
+    Ok(Row { seq, at: value.at, entry: value.entry, checksum: value.checksum })
+}
+
+/// Reads up to one page of records after `tail`. Returns them with the new tail.
+///
+/// # Errors
+/// Returns [`ReplicationError`] on failure, in which case no records are returned.
+pub async fn next_page(
+    client: &EtcdClient,
+    keys: &Keys,
+    tail: &Tail,
+    trimmed: u64,
+) -> Result<(Vec<Record>, Tail), ReplicationError> {
+    let (from, end) = (keys.record(tail.seq + 1), keys.records_end());
+    let response = client.txn(Txn::new(Vec::new(), vec![Op::get_range(from, end, PAGE_SIZE)])).await?;
+    let mut records = Vec::new();
+    let mut tail = tail.clone();
+    for stored in response.into_ranges().flatten() {
+        // The backfilled records end here, or the backfill has not started yet.
+        if tail.seq < trimmed && stored.key != keys.record(tail.seq + 1).as_bytes() {
+            if records.is_empty() {
+                return Err(ReplicationError::Trimmed);
+            }
+            break;
+        }
+        let (record, next) = verify_next(keys, &tail, &stored)?;
+        records.push(record);
+        tail = next;
+    }
+    Ok((records, tail))
+}
+
+fn verify_next(keys: &Keys, tail: &Tail, stored: &KeyValue) -> Result<(Record, Tail), ReplicationError> {
+    let seq = tail.seq + 1;
+    let diverged = |reason: String| ReplicationError::Diverged { seq, reason };
+    if stored.key != keys.record(seq).as_bytes() {
+        let key = String::from_utf8_lossy(&stored.key).into_owned();
+        return Err(diverged(format!("it is missing: {key} comes next")));
+    }
+    let row = decode_row(seq, &stored.value).map_err(diverged)?;
+    verify_row(tail, &row).map_err(|(seq, reason)| ReplicationError::Diverged { seq, reason })
+}

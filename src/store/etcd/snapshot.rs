@@ -1,0 +1,74 @@
+//! A consistent snapshot of all keys that determine leadership.
+
+use std::collections::BTreeMap;
+
+use super::client::{EtcdClient, EtcdError};
+use super::keys::Keys;
+use super::wire::{KeyValue, Op, Txn};
+use super::{ForwardedRequest, MemberInfo};
+use kernel::model::VantageId;
+
+/// Maximum number of forwarded requests per snapshot.
+const MAX_REQUESTS: i64 = 16;
+/// Maximum number of members per snapshot.
+const MAX_MEMBERS: i64 = 64;
+
+/// The election keys at one revision.
+#[derive(Debug, Default)]
+pub struct ClusterSnapshot {
+    /// The leader key.
+    pub leader: Option<KeyValue>,
+    /// The key that names the designated next leader.
+    pub heir: Option<KeyValue>,
+    /// The key that marks the end of the journal.
+    pub tail: Option<KeyValue>,
+    /// The journal schema version.
+    pub schema: Option<u32>,
+    /// Records up to this sequence number may have been deleted.
+    pub trimmed: u64,
+    /// The marker key used to detect a restore.
+    pub mark: Option<KeyValue>,
+    /// The live members.
+    pub members: Vec<MemberInfo>,
+    /// The pending forwarded requests.
+    pub asked: Vec<ForwardedRequest>,
+}
+
+impl ClusterSnapshot {
+    /// Returns the number of records that each member reports having.
+    pub fn replica_lengths(&self) -> BTreeMap<VantageId, u64> {
+        self.members.iter().map(|member| (member.name.clone(), member.records)).collect()
+    }
+}
+
+/// Reads a snapshot in one transaction, which etcd answers from a single revision and never with stale data.
+///
+/// # Errors
+/// Returns [`EtcdError`] if the request fails.
+pub async fn fetch_snapshot(remote: &EtcdClient, keys: &Keys) -> Result<ClusterSnapshot, EtcdError> {
+    let reads = Txn::new(
+        Vec::new(),
+        vec![
+            Op::get(keys.leader()),
+            Op::get(keys.successor()),
+            Op::get(keys.tail()),
+            Op::get(keys.schema()),
+            Op::get_prefix(keys.members(), MAX_MEMBERS),
+            Op::get_prefix(keys.requests(), MAX_REQUESTS),
+            Op::get(keys.trimmed()),
+            Op::get(keys.restore_marker()),
+        ],
+    );
+    let response = remote.txn(reads).await?;
+    let mut ranges = response.into_ranges();
+    let mut next = || ranges.next().unwrap_or_default();
+    let (leader, successor, tail) = (next().pop(), next().pop(), next().pop());
+    let schema = next().pop();
+    let schema =
+        schema.map(|key| std::str::from_utf8(&key.value).ok().and_then(|text| text.parse().ok()).unwrap_or(u32::MAX));
+    // Values that do not parse come from another version and are ignored.
+    let members = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
+    let requests = next().iter().filter_map(|key| serde_json::from_slice(&key.value).ok()).collect();
+    let trimmed = next().pop().and_then(|key| super::replication::parse_tail_seq(&key.value)).unwrap_or(0);
+    Ok(ClusterSnapshot { leader, heir: successor, tail, schema, trimmed, mark: next().pop(), members, asked: requests })
+}

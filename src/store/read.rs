@@ -1,0 +1,166 @@
+//! Read-only access to a store that another process may own: for reports, and for the CLI while the daemon is down.
+
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use super::archive;
+use super::chain::{self, Tail};
+use super::replay::Replay;
+use super::schema;
+use kernel::journal::state::ledger::Ledger;
+use kernel::model::{Entry, Record};
+use providers::sdk::traits::JournalError;
+
+/// Reads all records without taking the lock.
+///
+/// # Errors
+/// Returns [`JournalError`], as [`SqliteState::open`](super::SqliteState::open) does.
+pub fn read_records(path: &Path) -> Result<Vec<Record>, JournalError> {
+    let mut records = Vec::new();
+    read_each(path, |record, _| records.push(record))?;
+    Ok(records)
+}
+
+/// Reads the newest `limit` records in order, or all records if `limit` is `None`.
+///
+/// # Errors
+/// Same as `read_records`.
+pub fn read_newest(path: &Path, limit: Option<usize>) -> Result<Vec<Record>, JournalError> {
+    let mut newest = VecDeque::new();
+    read_each(path, |record, _| {
+        newest.push_back(record);
+        if limit.is_some_and(|limit| newest.len() > limit) {
+            newest.pop_front();
+        }
+    })?;
+    Ok(newest.into())
+}
+
+/// Reads the checksums of all records in order.
+///
+/// # Errors
+/// Same as `read_records`.
+pub fn read_checksums(path: &Path) -> Result<Vec<String>, JournalError> {
+    let mut checksums = Vec::new();
+    read_each(path, |_, checksum| checksums.push(checksum.to_owned()))?;
+    Ok(checksums)
+}
+
+/// Like [`read_records`], but pairs each record with its checksum.
+///
+/// # Errors
+/// Same as `read_records`.
+pub fn read_with_checksums(path: &Path) -> Result<Vec<(Record, String)>, JournalError> {
+    let mut records = Vec::new();
+    read_each(path, |record, checksum| records.push((record, checksum.to_owned())))?;
+    Ok(records)
+}
+
+/// Replays the journal into a ledger without retaining the records.
+///
+/// # Errors
+/// Same as `read_records`, and [`JournalError::Corrupt`] for a record that is illegal in its position.
+pub fn read_ledger(path: &Path) -> Result<Ledger, JournalError> {
+    let spawn_error =
+        |error: std::io::Error| schema::open_error(path, format!("there is no thread to replay it: {error}"));
+    let path = &schema::resolve_path(path)?;
+    let (connection, display_path) = (schema::open_read_only(path)?, path.display().to_string());
+    let snapshot = archive::read_snapshot(&connection, &display_path)?;
+    let mut replay = Replay::start((snapshot.ledger, snapshot.at)).map_err(spawn_error)?;
+    let result =
+        chain::scan_rows(&connection, &display_path, (snapshot.tail, u64::MAX), |record, _| replay.push(record));
+    let replayed = replay.finish();
+    result?;
+    match replayed.illegal {
+        None => Ok(replayed.ledger),
+        Some(illegal) => Err(corrupt(path, illegal.seq, &illegal.reason)),
+    }
+}
+
+/// Reads the records in `range` that match `filter`, with their checksums. Verification starts from the checksum before
+/// the range.
+///
+/// # Errors
+/// Same as `read_records`.
+pub fn read_range(
+    path: &Path,
+    range: RangeInclusive<u64>,
+    filter: impl Fn(&Entry) -> bool,
+) -> Result<Vec<(Record, String)>, JournalError> {
+    let path = schema::resolve_path(path)?;
+    let connection = schema::open_read_only(&path)?;
+    let mut records = Vec::new();
+    chain::walk_range(&connection, &path.display().to_string(), range, |record, checksum| {
+        if filter(&record.entry) {
+            records.push((record, checksum.to_owned()));
+        }
+    })?;
+    Ok(records)
+}
+
+/// The result of verifying the audit chain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Audit {
+    /// Number of records.
+    pub records: u64,
+    /// Checksum of the last record, in hexadecimal. Stored elsewhere, it later proves that no earlier record was
+    /// changed or truncated.
+    pub head: String,
+}
+
+/// Verifies the audit chain (S13) without taking the lock or holding the records in memory.
+///
+/// # Errors
+/// Returns [`JournalError::Corrupt`] at the first record that was altered.
+pub fn audit(path: &Path) -> Result<Audit, JournalError> {
+    let path = schema::resolve_path(path)?;
+    let (connection, display_path) = (schema::open_read_only(&path)?, path.display().to_string());
+    let snapshot = archive::read_snapshot(&connection, &display_path)?;
+    // The snapshot used at startup must equal a replay of the archived records.
+    let mut replayed = Ledger::default();
+    let tail = chain::walk(&connection, &display_path, |record, _| {
+        if record.seq <= snapshot.tail.seq {
+            // An illegal record is not applied, which the comparison below detects.
+            let _illegal = replayed.apply(&record);
+        }
+    })?;
+    if replayed != snapshot.ledger {
+        let reason = "what the state says that its archived records came to is not what they come to";
+        return Err(corrupt(&path, snapshot.tail.seq, reason));
+    }
+    Ok(Audit { records: tail.seq, head: tail.checksum })
+}
+
+/// Like [`audit`], and also checks that record `seq` still has an externally stored checksum. This detects a truncated
+/// or fully rewritten journal.
+///
+/// # Errors
+/// Same as `audit`.
+pub fn audit_against(path: &Path, seq: u64, checksum: &str) -> Result<Audit, JournalError> {
+    let mut is_match = None;
+    let tail = read_each(path, |record, actual| {
+        if record.seq == seq {
+            is_match = Some(actual == checksum);
+        }
+    })?;
+    let mismatch = |reason| corrupt(path, seq, reason);
+    match is_match {
+        Some(true) => Ok(Audit { records: tail.seq, head: tail.checksum }),
+        Some(false) => {
+            Err(mismatch("its checksum is not the one that was kept: it, or one before it, was written anew"))
+        }
+        None => Err(mismatch("it was there when its checksum was kept, and is not any more: the end was cut off")),
+    }
+}
+
+/// Calls `visit` with each verified record and its checksum.
+fn read_each(path: &Path, visit: impl FnMut(Record, &str)) -> Result<Tail, JournalError> {
+    let path = schema::resolve_path(path)?;
+    let connection = schema::open_read_only(&path)?;
+    chain::walk(&connection, &path.display().to_string(), visit)
+}
+
+fn corrupt(path: &Path, seq: u64, reason: &str) -> JournalError {
+    JournalError::Corrupt { path: path.display().to_string(), seq, reason: reason.to_owned() }
+}

@@ -1,0 +1,414 @@
+//! The embedded SQLite store: one file, one writer.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use rusqlite::wal::CheckpointMode;
+use rusqlite::{Connection, ErrorCode, TransactionBehavior, params};
+
+use super::archive;
+use super::archiver::Archiver;
+use super::chain::{self, Row, Tail};
+use super::crash;
+use super::lock::{FileIdentity, Lock};
+use super::outbox::{self, SqliteOutbox};
+use super::schema;
+use kernel::journal::state::grants::Grants;
+use kernel::journal::state::ledger::Ledger;
+use kernel::model::{Epoch, Record, WallTime};
+use providers::sdk::traits::{AddressedNotice, Authority, Denied, Journal, JournalError, Outbox};
+
+/// Number of commits between WAL checkpoints. That is about a megabyte, which takes a few milliseconds to checkpoint.
+const COMMITS_PER_CHECKPOINT: u32 = 200;
+
+/// A SQLite store that this process owns.
+pub struct SqliteState {
+    shared: Arc<Shared>,
+}
+
+/// A store that this process has locked but not yet read.
+pub struct LockedStore {
+    lock: Lock,
+    connection: Connection,
+    path: PathBuf,
+}
+
+impl LockedStore {
+    /// Locks the database at `path`, creating it if necessary. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Held`] if another process owns it, or [`JournalError::Open`], with a remedy, if it is
+    /// unusable.
+    pub fn new(path: &Path) -> Result<Self, JournalError> {
+        let path = schema::resolve_path(path)?;
+        schema::require_local(&path)?;
+        let lock = Lock::acquire(&path)?;
+        if !path.exists() {
+            schema::create(&path)?;
+        }
+        let connection = schema::open(&path)?;
+        if let Err(error) = schema::vacuum_if_sparse(&connection) {
+            tracing::warn!(state = %path.display(), "unused space is not given back: {}", schema::describe(&error));
+        }
+        Ok(Self { lock, connection, path })
+    }
+
+    /// Returns the ledger of the archived records and the time of the last of them. [`LockedStore::read`] continues
+    /// from there.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Corrupt`] if the stored snapshot was altered.
+    pub fn archived_ledger(&self) -> Result<(Ledger, Option<WallTime>), JournalError> {
+        let snapshot = archive::read_snapshot(&self.connection, &self.path.display().to_string())?;
+        Ok((snapshot.ledger, snapshot.at))
+    }
+
+    /// Verifies all unarchived records and calls `visit` with each. Blocks until done.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Corrupt`] if a record was altered.
+    pub fn read(self, mut visit: impl FnMut(Record)) -> Result<SqliteState, JournalError> {
+        let Self { lock, connection, path } = self;
+        let display_path = path.display().to_string();
+        let (tail, mut grants) = archive::read_tail(&connection, &display_path)?;
+        let tail = chain::scan_rows(&connection, &display_path, (tail, u64::MAX), |record, _| {
+            grants.apply(&record.entry);
+            visit(record);
+        })?;
+        let identify =
+            |path: &Path| FileIdentity::from_path(path).map_err(|error| schema::open_error(path, error.to_string()));
+        let files = vec![identify(&path)?, identify(&schema::with_suffix(&path, "-wal"))?];
+        let highest = AtomicU64::new(tail.highest_epoch.0);
+        let store = Mutex::new(Store { connection, tail, commits: 0, appends: 0 });
+        let (doubt, grants) = (OnceLock::new(), Mutex::new(grants));
+        Ok(SqliteState {
+            shared: Arc::new(Shared { store, doubt, highest_epoch: highest, grants, files, lock, path, display_path }),
+        })
+    }
+}
+
+impl SqliteState {
+    /// Locks and verifies the database at `path` in one step.
+    ///
+    /// # Errors
+    /// Same as [`LockedStore::new`] and [`LockedStore::read`].
+    pub fn open(path: &Path) -> Result<Self, JournalError> {
+        LockedStore::new(path)?.read(drop)
+    }
+
+    /// Returns the previous owner if it did not shut down cleanly (crash, power failure, `kill -9`).
+    pub fn unclean_holder(&self) -> Option<&str> {
+        self.shared.lock.unclean_holder.as_deref()
+    }
+
+    /// Returns a handle for archiving old records.
+    pub fn archiver(&self) -> Archiver {
+        Archiver::new(Arc::clone(&self.shared))
+    }
+
+    /// Returns the canonical path of the database.
+    pub fn path(&self) -> &Path {
+        &self.shared.path
+    }
+
+    /// Splits the store into its three handles. The lock is released when the last one is dropped.
+    pub fn split(self) -> (SqliteJournal, SqliteOutbox, SqliteAuthority) {
+        let shared = self.shared;
+        (
+            SqliteJournal { shared: Arc::clone(&shared) },
+            SqliteOutbox { shared: Arc::clone(&shared) },
+            SqliteAuthority { shared },
+        )
+    }
+}
+
+/// State shared by the handles.
+pub(super) struct Shared {
+    /// Declared before `lock`, so that the database is closed before the lock is released.
+    store: Mutex<Store>,
+    /// The reason why writes and calls are refused. Set once, never cleared.
+    doubt: OnceLock<String>,
+    /// The highest durably granted epoch. Kept outside `store`, so that a permit never waits for disk I/O.
+    highest_epoch: AtomicU64,
+    /// The epochs that may make calls. Also kept outside `store`.
+    grants: Mutex<Grants>,
+    /// The database and its WAL. Their paths must keep referring to the files that we write.
+    files: Vec<FileIdentity>,
+    lock: Lock,
+    pub(super) path: PathBuf,
+    display_path: String,
+}
+
+pub(super) struct Store {
+    pub(super) connection: Connection,
+    tail: Tail,
+    commits: u32,
+    appends: u64,
+}
+
+impl Shared {
+    /// Returns the reason if the store is in doubt, after checking that its files were not replaced.
+    fn in_doubt(&self) -> Option<String> {
+        if self.doubt.get().is_none()
+            && let Some(reason) = self.files.iter().chain([&self.lock.identity]).find_map(FileIdentity::detect_change)
+        {
+            self.mark_in_doubt(&reason);
+        }
+        self.doubt.get().cloned()
+    }
+
+    fn mark_in_doubt(&self, reason: &str) {
+        if self.doubt.set(reason.to_owned()).is_ok() {
+            tracing::error!(state = %self.display_path, why = reason, "the state store is in doubt: nothing more is written or started");
+        }
+    }
+
+    /// Runs `write` once. Any error puts the store in doubt permanently.
+    pub(super) fn write<T>(
+        &self,
+        write: impl FnOnce(&mut Store) -> Result<T, JournalError>,
+    ) -> Result<T, JournalError> {
+        if let Some(reason) = self.in_doubt() {
+            return Err(self.write_error(format!("nothing is written any more since: {reason}")));
+        }
+        let mut store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
+        let output = write(&mut store).inspect_err(|error| self.mark_in_doubt(&error.to_string()))?;
+        store.commits += 1;
+        if store.commits >= COMMITS_PER_CHECKPOINT {
+            store.commits = 0;
+            // The write is durable regardless. A failed checkpoint only blocks later writes.
+            if let Err(error) = store.connection.wal_checkpoint_v2(Some(c"main"), CheckpointMode::PASSIVE)
+                && !is_concurrent_checkpoint(&error)
+            {
+                self.mark_in_doubt(&format!("a checkpoint failed: {}", schema::describe(&error)));
+            }
+        }
+        Ok(output)
+    }
+
+    /// Runs a write that can be retried later. A full disk or another process's lock does not put the store in doubt.
+    pub(super) fn write_retryable<T>(
+        &self,
+        write: impl FnOnce(&mut Connection) -> rusqlite::Result<T>,
+    ) -> Result<T, JournalError> {
+        if let Some(reason) = self.in_doubt() {
+            return Err(self.write_error(format!("nothing is written any more since: {reason}")));
+        }
+        let mut store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
+        store.commits += 1;
+        write(&mut store.connection).map_err(|error| {
+            let message = schema::describe(&error);
+            let transient_codes = [ErrorCode::DiskFull, ErrorCode::DatabaseBusy, ErrorCode::DatabaseLocked];
+            if !error.sqlite_error_code().is_some_and(|code| transient_codes.contains(&code)) {
+                self.mark_in_doubt(&message);
+            }
+            self.write_error(message)
+        })
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Store) -> Result<T, JournalError>) -> Result<T, JournalError> {
+        read(&self.store.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn write_error(&self, reason: impl Into<String>) -> JournalError {
+        JournalError::Write { path: self.display_path.clone(), reason: reason.into() }
+    }
+
+    pub(super) fn outbox_unreadable(&self, reason: &str) -> JournalError {
+        JournalError::Open { path: self.display_path.clone(), reason: format!("the outbox cannot be read: {reason}") }
+    }
+
+    pub(super) fn corrupt(&self, seq: u64, reason: impl Into<String>) -> JournalError {
+        JournalError::Corrupt { path: self.display_path.clone(), seq, reason: reason.into() }
+    }
+
+    fn append(&self, store: &mut Store, records: &[Record], notices: &[AddressedNotice]) -> Result<(), JournalError> {
+        store.appends += 1;
+        let append_number = store.appends;
+        let notices = self.serialize_notices(notices)?;
+        let (rows, tail) = self.encode_rows(&store.tail, records)?;
+        let to_error = |error: rusqlite::Error| self.write_error(schema::describe(&error));
+        crash::point(format_args!("append:{append_number}:before"));
+        rows.iter().for_each(|row| crash::point(format_args!("before:{}", entry_kind(row))));
+        // An immediate transaction detects a competing writer before anything is written.
+        let transaction =
+            store.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(to_error)?;
+        self.expect_tail(&transaction, &store.tail)?;
+        {
+            let mut insert = transaction
+                .prepare_cached("INSERT INTO journal (seq, at, entry, checksum) VALUES (?1, ?2, ?3, ?4)")
+                .map_err(to_error)?;
+            for row in &rows {
+                insert.execute(params![row.seq, row.at, row.entry, row.checksum]).map_err(to_error)?;
+            }
+        }
+        let mut grants = self.grants.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut needs_new_schema = false;
+        for record in records {
+            needs_new_schema |= grants.needs_second_format(&record.entry);
+            grants.apply(&record.entry);
+        }
+        if needs_new_schema {
+            schema::raise_version(&transaction, schema::VERSION_CONCURRENT_RUNS).map_err(to_error)?;
+        }
+        outbox::insert(&transaction, &notices).map_err(to_error)?;
+        transaction.commit().map_err(to_error)?;
+        self.highest_epoch.store(tail.highest_epoch.0, Ordering::SeqCst);
+        *self.grants.lock().unwrap_or_else(PoisonError::into_inner) = grants;
+        store.tail = tail;
+        rows.iter().for_each(|row| crash::point(format_args!("after:{}", entry_kind(row))));
+        crash::point(format_args!("append:{append_number}:after"));
+        Ok(())
+    }
+
+    fn encode_rows(&self, tail: &Tail, records: &[Record]) -> Result<(Vec<Row>, Tail), JournalError> {
+        let mut tail = tail.clone();
+        let mut rows = Vec::with_capacity(records.len());
+        for record in records {
+            let (row, next) = tail
+                .append(record)
+                .map_err(|reason| self.write_error(format!("record {} was refused: {reason}", record.seq)))?;
+            rows.push(row);
+            tail = next;
+        }
+        Ok((rows, tail))
+    }
+
+    /// Checks that the journal on disk ends where we left it, because no other process may write to it.
+    fn expect_tail(&self, connection: &Connection, tail: &Tail) -> Result<(), JournalError> {
+        let last: Option<(i64, String)> = {
+            let to_error = |error: rusqlite::Error| self.write_error(schema::describe(&error));
+            let mut statement = connection
+                .prepare_cached("SELECT seq, checksum FROM journal ORDER BY seq DESC LIMIT 1")
+                .map_err(to_error)?;
+            let mut rows = statement.query([]).map_err(to_error)?;
+            match rows.next().map_err(to_error)? {
+                Some(row) => Some((row.get(0).map_err(to_error)?, row.get(1).map_err(to_error)?)),
+                None => None,
+            }
+        };
+        let is_expected = match &last {
+            Some((seq, checksum)) => u64::try_from(*seq) == Ok(tail.seq) && *checksum == tail.checksum,
+            None => tail.seq == 0,
+        };
+        if is_expected { Ok(()) } else { Err(self.corrupt(tail.seq, "it was changed by another process while we ran")) }
+    }
+}
+
+/// Returns true if a checkpoint failed because another process (a backup, a shell) is running one, which does our work.
+/// Any other failure is a disk error. See `SQLITE_BUSY` in <https://www.sqlite.org/c3ref/wal_checkpoint_v2.html>.
+pub(super) fn is_concurrent_checkpoint(error: &rusqlite::Error) -> bool {
+    error.sqlite_error_code() == Some(rusqlite::ErrorCode::DatabaseBusy)
+}
+
+/// Returns the kind of a row's entry, for crash point names. Relies on serde writing the tag first.
+fn entry_kind(row: &Row) -> &str {
+    row.entry.strip_prefix("{\"kind\":\"").and_then(|rest| rest.split('"').next()).unwrap_or("unknown")
+}
+
+/// The journal of an embedded store.
+pub struct SqliteJournal {
+    pub(super) shared: Arc<Shared>,
+}
+
+impl SqliteJournal {
+    /// Returns the end of the chain.
+    pub(super) fn tail(&self) -> Tail {
+        self.shared.store.lock().unwrap_or_else(PoisonError::into_inner).tail.clone()
+    }
+
+    /// Returns a second handle to the same journal, for reading.
+    pub(super) fn reader(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared) }
+    }
+
+    /// Reads the rows in `range`, including archived ones.
+    pub(super) fn read_rows(&self, range: std::ops::RangeInclusive<u64>) -> Result<Vec<Row>, JournalError> {
+        let mut rows = Vec::new();
+        self.shared.read(|store| {
+            chain::walk_rows(&store.connection, &self.shared.display_path, range, |_, row| rows.push(row.clone()))
+        })?;
+        Ok(rows)
+    }
+}
+
+impl Journal for SqliteJournal {
+    fn sound(&self) -> Result<(), JournalError> {
+        self.shared.in_doubt().map_or(Ok(()), |reason| Err(self.shared.write_error(reason)))
+    }
+
+    fn newest(&self) -> Option<(u64, String)> {
+        let store = self.shared.store.lock().unwrap_or_else(PoisonError::into_inner);
+        (store.tail.seq > 0).then(|| (store.tail.seq, store.tail.checksum.clone()))
+    }
+
+    fn append(&mut self, records: &[Record]) -> Result<(), JournalError> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        self.shared.write(|store| self.shared.append(store, records, &[]))
+    }
+
+    /// Uses one transaction, because the outbox is in the same database.
+    fn append_and_tell(
+        &mut self,
+        records: &[Record],
+        notices: &[AddressedNotice],
+        _outbox: &Mutex<dyn Outbox>,
+    ) -> Result<(), JournalError> {
+        if records.is_empty() && notices.is_empty() {
+            return Ok(());
+        }
+        self.shared.write(|store| self.shared.append(store, records, notices))
+    }
+
+    fn replay(&mut self) -> Result<Vec<Record>, JournalError> {
+        self.shared.read(|store| {
+            let mut records = Vec::new();
+            let tail = chain::walk(&store.connection, &self.shared.display_path, |record, _| records.push(record))?;
+            if tail == store.tail {
+                Ok(records)
+            } else {
+                Err(self.shared.corrupt(tail.seq, "the journal was changed by another process while we ran"))
+            }
+        })
+    }
+}
+
+/// The authority of a single daemon. Permits calls under each service's newest epoch in the journal, as long as the
+/// store is not in doubt and this process still owns it.
+#[derive(Clone)]
+pub struct SqliteAuthority {
+    shared: Arc<Shared>,
+}
+
+impl SqliteAuthority {
+    /// Returns the reason if the store is in doubt.
+    pub fn in_doubt(&self) -> Option<String> {
+        self.shared.in_doubt()
+    }
+
+    /// Returns the highest durably granted epoch, or 0 if there is none.
+    pub fn highest_epoch(&self) -> Epoch {
+        Epoch(self.shared.highest_epoch.load(Ordering::SeqCst))
+    }
+}
+
+impl Authority for SqliteAuthority {
+    fn permit(&self, epoch: Epoch) -> Result<(), Denied> {
+        if let Some(reason) = self.in_doubt() {
+            return Err(Denied::StoreInDoubt(reason));
+        }
+        let highest = self.highest_epoch();
+        if epoch > highest || epoch == Epoch(0) {
+            // S2: an epoch that is not in the journal was never granted.
+            return Err(Denied::StoreInDoubt(format!("epoch {epoch} is not granted in the journal")));
+        }
+        if self.shared.grants.lock().unwrap_or_else(PoisonError::into_inner).may_call(epoch) {
+            Ok(())
+        } else {
+            Err(Denied::Overtaken { ours: epoch, highest })
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Provisioning, replacing and misconfiguring cluster members.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+use super::{WAIT_TIMEOUT, prepare_cluster, start_cluster, wait_for_notice};
+use crate::fleet::daemon_cluster::MEMBER_NAMES;
+use crate::fleet::etcd::Etcd;
+use crate::fleet::process::Failoverd;
+use crate::fleet::{eventually, port};
+
+/// Runs the output of `cluster init` on three loopback addresses, changing only its directories.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_init_provisions_members_and_check_reports_problems() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let program = || Failoverd::new(env!("CARGO_BIN_EXE_failoverd")).dir(dir.path());
+    let [high, low] = port()?.to_be_bytes();
+    let members = format!("a=127.{high}.{low}.1,b=127.{high}.{low}.2@west,c=127.{high}.{low}.3");
+    for (members_arg, code) in
+        [("a=x,b=y", 2), ("a=x,a=y,c=z", 2), ("..=x,b=y,c=z", 2), ("a=x:1,b=y,c=z", 2), (&members, 0), (&members, 1)]
+    {
+        let output = program().args(["cluster", "init", "--members", members_arg]).run(WAIT_TIMEOUT).await?;
+        ensure!(output.status.code() == Some(code), "{members_arg}: {output:?}");
+    }
+    let on_member = |name: &str| program().args(["--config", &format!("cluster/{name}/failoverd.toml")]);
+    let mut running = Vec::new();
+    for name in MEMBER_NAMES {
+        let unit = read_relocated(&install_in_place(dir.path(), name)?, "failoverd-etcd.service")?.replace("\\\n", "");
+        let start =
+            unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/env etcd")).context("its command")?;
+        running.push(Failoverd::new("etcd").args(start.split_whitespace()).start()?);
+        running.push(on_member(name).arg("run").start()?);
+    }
+    let wait_for_check = async |code, expected: &str| {
+        eventually(WAIT_TIMEOUT, expected, async || {
+            let check = on_member("a").args(["cluster", "check"]).run(WAIT_TIMEOUT).await?;
+            ensure!(check.status.code() == Some(code) && check.stdout.contains(expected), "{check:?}");
+            Ok(())
+        })
+        .await
+    };
+    wait_for_check(0, "MiB used").await?;
+    running.pop().context("the last member")?.kill9();
+    wait_for_check(5, "check that failoverd runs there").await?;
+    running.push(on_member("c").args(["run"]).env("FAILOVERD__QUORUM__VANTAGES", "1").start()?);
+    wait_for_check(5, "differs from that of b (policy)").await?;
+    let file = dir.path().join("cluster/a/conf.d/cluster.toml");
+    let text = fs::read_to_string(&file)?;
+    fs::write(&file, text.lines().filter(|line| !line.contains("/etcd/tls.")).collect::<Vec<_>>().join("\n"))?;
+    wait_for_check(5, "set `etcd.tls.certificate_file`").await?;
+    fs::write(
+        &file,
+        text.split("\n\n").filter(|table| !table.starts_with("[etcd.tls]")).collect::<Vec<_>>().join("\n\n"),
+    )?;
+    wait_for_check(5, "if etcd uses TLS, set `etcd.tls`").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_init_can_use_existing_etcd() -> Result<()> {
+    let (dir, etcd) = (tempfile::tempdir()?, Etcd::start(3).await?);
+    etcd.ctl(&["put", "/registry/pods/shop", "theirs"]).await?;
+    let program = || Failoverd::new(env!("CARGO_BIN_EXE_failoverd")).dir(dir.path());
+    let [high, low] = port()?.to_be_bytes();
+    let members = format!("a=127.{high}.{low}.1,b=127.{high}.{low}.2");
+    let endpoints = [0, 1, 2].map(|node| format!("127.0.0.1:{}", etcd.port(node))).join(",");
+    let output =
+        program().args(["cluster", "init", "--members", &members, "--etcd", &endpoints]).run(WAIT_TIMEOUT).await?;
+    ensure!(output.status.success(), "{output:?}");
+    let on_member = |name: &str| program().args(["--config", &format!("cluster/{name}/failoverd.toml")]);
+    let mut running = Vec::new();
+    for name in ["a", "b"] {
+        let member_dir = install_in_place(dir.path(), name)?;
+        ensure!(!fs::exists(format!("{member_dir}/failoverd-etcd.service"))?);
+        running.push(on_member(name).arg("run").start()?);
+    }
+    eventually(WAIT_TIMEOUT, "the check to pass", async || {
+        let check = on_member("b").args(["cluster", "check"]).run(WAIT_TIMEOUT).await?;
+        ensure!(check.status.success(), "{check:?}");
+        Ok(())
+    })
+    .await?;
+    let keys = etcd.ctl(&["get", "--prefix", "--keys-only", ""]).await?;
+    ensure!(
+        keys.split_whitespace().filter(|key| !key.starts_with("/failoverd/")).eq(["/registry/pods/shop"]),
+        "{keys}"
+    );
+    Ok(())
+}
+
+/// Adapts the files that `cluster init` wrote for a member to run in place, and returns their directory.
+fn install_in_place(dir: &Path, name: &str) -> Result<String> {
+    let member_dir = dir.join("cluster").join(name).display().to_string();
+    fs::write(format!("{member_dir}/conf.d/cluster.toml"), read_relocated(&member_dir, "conf.d/cluster.toml")?)?;
+    let common = format!(
+        "[daemon]\nstate = \"sqlite:{member_dir}/state.db\"\nsocket = \"{member_dir}/sock\"\n[metrics]\nlisten = \"\"\n[etcd]\nlocal = \"{member_dir}/member.db\"\n"
+    );
+    fs::write(format!("{member_dir}/failoverd.toml"), common)?;
+    Ok(member_dir)
+}
+
+fn read_relocated(member_dir: &str, file: &str) -> Result<String> {
+    Ok(fs::read_to_string(format!("{member_dir}/{file}"))?
+        .replace("/etc/failoverd", member_dir)
+        .replace("/var/lib", member_dir))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_with_new_disk_gets_records_trimmed_from_etcd() -> Result<()> {
+    let mut cluster = prepare_cluster(&[]).await?;
+    cluster.set_env("FAILOVERD__ETCD__KEEP_RECORDS", "5");
+    (0..3).try_for_each(|member| cluster.start_member(member, None))?;
+    let leader = cluster.wait_until_settled().await?;
+    for _ in 0..250 {
+        cluster.member(leader).client.command(&kernel::Command::Resume).await?;
+    }
+    let new = (leader + 1) % 3;
+    for is_replaced in [false, true] {
+        if is_replaced {
+            cluster.kill9(new);
+            for suffix in ["", "-wal", "-shm"] {
+                drop(fs::remove_file(format!("{}{suffix}", cluster.local_db(new).display())));
+            }
+            cluster.start_member(new, None)?;
+        }
+        eventually(WAIT_TIMEOUT, "whole copies, and five records in etcd", async || {
+            ensure!(cluster.records(new)? == cluster.records(leader)?, "the copy is not whole");
+            let keys = cluster.etcd.ctl(&["get", "--prefix", "--keys-only", "/shop/journal/"]).await?;
+            ensure!(keys.split_whitespace().count() == 5, "{keys}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_or_duplicate_member_never_becomes_leader() -> Result<()> {
+    let mut cluster = start_cluster(&[]).await?;
+    let leader = cluster.wait_for_leader().await?;
+    let dead = (leader + 1) % 3;
+    cluster.kill9(dead);
+    let refused = cluster.command(leader, &["hand-over", MEMBER_NAMES[dead]]).run(WAIT_TIMEOUT).await?;
+    ensure!(refused.status.code() == Some(3) && refused.stderr.contains("does not answer"), "{refused:?}");
+
+    let listen = format!("FAILOVERD__MEMBERS__{}__LISTEN", MEMBER_NAMES[leader].to_uppercase());
+    let duplicate = cluster.command(leader, &["run"]).env(listen, format!("127.0.0.1:{}", port()?));
+    let _twin = duplicate
+        .env("FAILOVERD__DAEMON__SOCKET", cluster.dir().join("twin.sock"))
+        .env("FAILOVERD__ETCD__LOCAL", cluster.dir().join("twin.db"))
+        .start()?;
+    wait_for_notice(&cluster, "give each machine its own `daemon.name`").await?;
+    ensure!(cluster.wait_for_leader().await? == leader);
+    Ok(())
+}
