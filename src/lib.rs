@@ -51,3 +51,7 @@ pub mod readiness;
 pub mod report;
 pub mod store;
 pub mod vantage;
+
+mod compat;
+#[doc(hidden)]
+pub use compat::*;

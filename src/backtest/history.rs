@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use kernel::model::{CauseKind, Health, ProbeName, WallTime};
 
+#[doc(hidden)]
+pub use crate::compat::backtest::history::*;
+
 /// Maximum number of samples held in memory, at 24 bytes each.
 pub const MAX_POINTS: usize = 10_000_000;
 

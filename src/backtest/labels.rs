@@ -11,6 +11,9 @@ use super::history::History;
 use kernel::model::{ScenarioName, Settings, WallTime};
 use providers::sdk::config::diagnostics::suggest;
 
+#[doc(hidden)]
+pub use crate::compat::backtest::labels::*;
+
 /// Maximum number of labelled outages.
 const MAX_OUTAGES: usize = 10_000;
 

@@ -26,6 +26,9 @@ pub use history::{History, Point, Series};
 pub use labels::Outage;
 pub use report::Report;
 
+#[doc(hidden)]
+pub use crate::compat::backtest::*;
+
 /// A backtest error. The message is one line and contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BacktestError {

@@ -15,6 +15,9 @@ use crate::config::{LoadOptions, load};
 use kernel::model::{Health, HumanDuration, ProbeName, Settings, WallTime};
 use providers::sdk::config::Level;
 
+#[doc(hidden)]
+pub use crate::compat::backtest::report::*;
+
 /// Maximum number of probe attempts across all variants. More would take most of an hour.
 const MAX_ATTEMPTS: f64 = 400_000_000.0;
 

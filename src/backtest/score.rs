@@ -10,6 +10,9 @@ use super::replay::{Failover, ReplayResult, SimulatedIncident, settings as stage
 use kernel::model::{HumanDuration, ScenarioName, ScenarioSettings, Settings, WallTime};
 use kernel::plan::recovery_budget;
 
+#[doc(hidden)]
+pub use crate::compat::backtest::score::*;
+
 /// Maximum number of failovers listed for one variant. All are counted.
 const MAX_LISTED: usize = 200;
 

@@ -8,6 +8,9 @@ use kernel::model::HumanDuration;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::{Path, Segment};
 
+#[doc(hidden)]
+pub use crate::compat::backtest::sweep::*;
+
 /// Maximum number of variants in a sweep.
 pub const MAX_VARIANTS: usize = 500;
 

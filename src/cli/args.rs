@@ -12,6 +12,9 @@ use super::commands::history::scorecard::{GradeArgs, ScorecardArgs};
 use super::commands::setup::permissions::{IamArgs, RbacArgs};
 use kernel::model::{HumanDuration, Mode};
 
+#[doc(hidden)]
+pub use crate::compat::cli::args::*;
+
 /// The default path of the configuration file.
 pub const DEFAULT_CONFIG: &str = "/etc/failoverd/failoverd.toml";
 

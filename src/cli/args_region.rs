@@ -2,6 +2,9 @@
 
 use clap::Args;
 
+#[doc(hidden)]
+pub use crate::compat::cli::args_region::*;
+
 /// The services of a region.
 #[derive(Clone, Debug, Default, Args)]
 pub struct RegionArgs {

@@ -26,6 +26,9 @@ use self::context::Context;
 use self::exit::{Exit, Failure, print, print_json};
 use kernel::Command;
 
+#[doc(hidden)]
+pub use crate::compat::cli::*;
+
 /// Executes every subcommand except `run` and `witness`.
 ///
 /// # Errors

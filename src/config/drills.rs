@@ -10,6 +10,9 @@ use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
 
+#[doc(hidden)]
+pub use crate::compat::config::drills::*;
+
 /// Separates the plan from the target in the name of a drill plan. Not allowed in user-defined names.
 const TARGET_SEPARATOR: char = '@';
 /// The name of the cleanup step, and the prefix of its child steps.

@@ -9,6 +9,9 @@ use serde_json::Value;
 
 use providers::sdk::config::path::Path;
 
+#[doc(hidden)]
+pub use crate::compat::config::lists::*;
+
 /// The paths of the lists that no branch of the schema allows.
 pub fn find_misplaced(tree: &Value) -> Vec<Path> {
     static SCHEMA: LazyLock<Value> = LazyLock::new(super::schema::schema);

@@ -19,3 +19,6 @@ pub mod validate;
 
 pub use load::{DEFAULT_FILE, LoadOptions, Loaded, LoadedProbe, load};
 pub use schema::schema;
+
+#[doc(hidden)]
+pub use crate::compat::config::*;

@@ -8,6 +8,9 @@ use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::layers::{Layers, Node};
 use providers::sdk::config::path::{Path, Segment};
 
+#[doc(hidden)]
+pub use crate::compat::config::renamed::*;
+
 /// A renamed key.
 #[derive(Clone, Copy, Debug)]
 pub struct Renamed {

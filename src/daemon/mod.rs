@@ -25,3 +25,6 @@ mod witness;
 pub use cluster::membership::etcd_settings;
 pub use start::{RunOptions, StartError, run};
 pub use witness::run as run_witness;
+
+#[doc(hidden)]
+pub use crate::compat::daemon::*;

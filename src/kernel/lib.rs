@@ -37,3 +37,7 @@ pub use engine::recording::history::Recorder;
 pub use event::{Answer, Command, Effect, Event, ReceivedVote, Refusal};
 pub use model::{Membership, StepDownReason};
 pub use run::parameters::ActionFacts;
+
+mod compat;
+#[doc(hidden)]
+pub use compat::*;

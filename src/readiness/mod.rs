@@ -50,6 +50,9 @@ pub use inputs::ReadinessConfig;
 pub use peer_certificates::PeerCertificates;
 pub(crate) use precheck::PlannedRun;
 
+#[doc(hidden)]
+pub use crate::compat::readiness::*;
+
 /// Number of steps checked concurrently in the background.
 const BACKGROUND_CONCURRENCY: usize = 2;
 /// Number of steps checked concurrently while a caller waits.

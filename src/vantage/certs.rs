@@ -15,6 +15,9 @@ use rcgen::{
 use super::identity::identity_uri;
 use kernel::model::{FailureDomain, VantageId};
 
+#[doc(hidden)]
+pub use crate::compat::vantage::certs::*;
+
 /// File name of the CA certificate.
 pub const CA_CERTIFICATE: &str = "ca.pem";
 /// File name of the CA key. It is needed only for signing, so no vantage should have it.

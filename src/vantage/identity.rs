@@ -17,6 +17,9 @@ use crate::config::raw::VantageTls;
 use kernel::model::{FailureDomain, VantageId};
 use providers::sdk::config::text_file;
 
+#[doc(hidden)]
+pub use crate::compat::vantage::identity::*;
+
 /// An error loading a vantage's identity. Never contains a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("vantage_tls.{field}: {reason}")]

@@ -14,6 +14,9 @@ use crate::store::etcd::{MemberReport, PeerState};
 use kernel::model::VantageId;
 use providers::sdk::failure::format_error_chain;
 
+#[doc(hidden)]
+pub use crate::compat::vantage::member::*;
+
 const PATH: &str = "/v1/member";
 const MAX_RESPONSE_BYTES: u64 = 64 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);

@@ -16,5 +16,8 @@ pub mod poll;
 pub mod serve;
 pub mod wire;
 
+#[doc(hidden)]
+pub use crate::compat::vantage::*;
+
 #[cfg(test)]
 mod tests;

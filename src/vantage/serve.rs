@@ -27,6 +27,9 @@ use super::wire::{MAX_REQUEST_BYTES, PATH, SIGNATURE_HEADER, sign_ballot};
 use crate::api::serve::{ConnectionLimits, Source};
 use kernel::model::{Ballot, BallotRequest, BallotVote, BootId};
 
+#[doc(hidden)]
+pub use crate::compat::vantage::serve::*;
+
 /// Connection limits, which are low because few vantages poll.
 pub const LIMITS: ConnectionLimits = ConnectionLimits {
     connections: 64,

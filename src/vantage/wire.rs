@@ -8,6 +8,9 @@ use super::identity::{Identity, is_signed, parse_subject};
 use kernel::BallotRejection;
 use kernel::model::Ballot;
 
+#[doc(hidden)]
+pub use crate::compat::vantage::wire::*;
+
 /// URL path at which a vantage serves its votes.
 pub const PATH: &str = "/v1/votes";
 /// Name of the signature header.

@@ -17,6 +17,9 @@ use kernel::{Effect, Engine, Event};
 
 pub mod settings;
 
+#[doc(hidden)]
+pub use crate::compat::backtest::replay::*;
+
 /// The start of the virtual clock, in nanoseconds. It is nonzero so that earlier instants can be represented.
 const CLOCK_START: u64 = 3_600_000_000_000;
 const MILLISECOND: u64 = 1_000_000;

@@ -8,6 +8,9 @@ use clap::Subcommand;
 use super::args::Global;
 use super::exit::Failure;
 
+#[doc(hidden)]
+pub use crate::compat::cli::cluster::*;
+
 /// `failoverd cluster VERB`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClusterCommand {

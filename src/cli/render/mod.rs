@@ -8,3 +8,6 @@ pub mod style;
 pub mod time;
 
 pub use style::Style;
+
+#[doc(hidden)]
+pub use crate::compat::cli::render::*;

@@ -4,6 +4,9 @@ use std::io::IsTerminal;
 
 use comfy_table::{Attribute, Cell, Color, ColumnConstraint, ContentArrangement, Table, presets};
 
+#[doc(hidden)]
+pub use crate::compat::cli::render::style::*;
+
 /// Minimum output width. Some terminals report a width of zero.
 const MIN_WIDTH: u16 = 60;
 

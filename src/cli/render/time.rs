@@ -5,6 +5,9 @@ use std::time::Duration;
 use kernel::model::WallTime;
 pub use kernel::model::time_format::format_span;
 
+#[doc(hidden)]
+pub use crate::compat::cli::render::time::*;
+
 /// Formats a duration in whole seconds, so that live counters do not flicker.
 pub fn whole_seconds(time: Duration) -> String {
     format_span(Duration::from_secs(time.as_secs()))

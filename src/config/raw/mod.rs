@@ -5,7 +5,7 @@ mod counts;
 mod drills;
 mod etcd;
 mod outputs;
-mod plans;
+pub(crate) mod plans;
 mod policy;
 mod readiness;
 mod services;

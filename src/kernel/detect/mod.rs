@@ -10,3 +10,6 @@ pub(crate) mod replication;
 pub mod voting;
 pub(crate) mod window;
 pub(crate) mod window_probes;
+
+#[doc(hidden)]
+pub use crate::compat::detect::*;

@@ -14,6 +14,9 @@ use crate::model::{
     ScenarioName, Settings, Severity, StepCall, StepDownReason, StepName, Term, VantageId, WallTime,
 };
 
+#[doc(hidden)]
+pub use crate::compat::event::*;
+
 /// An input to the engine.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -12,6 +12,9 @@ use crate::model::{
 };
 use crate::plan::{StepGraph, critical_path, recovery_budget};
 
+#[doc(hidden)]
+pub use crate::compat::journal::evidence::*;
+
 /// Minimum number of samples that counts as evidence.
 pub const MIN_SAMPLES: usize = 3;
 /// Number of runs that are simulated from the measured step durations.

@@ -8,3 +8,6 @@ pub mod notifications;
 pub mod state;
 pub(crate) mod times;
 pub(crate) mod writer;
+
+#[doc(hidden)]
+pub use crate::compat::journal::*;

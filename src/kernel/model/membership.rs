@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Term, VantageId};
 
+#[doc(hidden)]
+pub use crate::compat::model::membership::*;
+
 /// An engine's role in a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -57,3 +57,6 @@ pub use settings::{
 pub use sql::literal as sql_literal;
 pub use syntax::Syntax;
 pub use time::{HumanDuration, MonoTime, Now, WallTime};
+
+#[doc(hidden)]
+pub use crate::compat::model::*;

@@ -18,6 +18,9 @@ use super::response::severity::SeveritySettings;
 use super::response::slo::ServiceSettings;
 use super::time::HumanDuration;
 
+#[doc(hidden)]
+pub use crate::compat::model::settings::*;
+
 /// The engine's complete settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Settings {

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::sql;
 
+#[doc(hidden)]
+pub use crate::compat::model::syntax::*;
+
 /// The syntax of a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -3,6 +3,9 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+#[doc(hidden)]
+pub use crate::compat::model::text::*;
+
 /// Escapes line breaks, control characters, bidirectional overrides and invisible characters, leaving one line.
 pub fn escape_line(text: &str) -> Cow<'_, str> {
     escape_hidden(text, false)

@@ -12,3 +12,6 @@ pub use correlation::correlation_budget;
 pub use failover_target::{home_region, shared_regions, target_region, with_target_scenarios};
 pub use recovery_schedule::{DelayedRecovery, ScheduledRecovery, delayed_recoveries, schedule_recoveries};
 pub use region::{RegionOutlook, TightestService, Wave, outlooks, recovery_budgets, region_outlooks};
+
+#[doc(hidden)]
+pub use crate::compat::plan::*;

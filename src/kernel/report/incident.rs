@@ -21,6 +21,9 @@ use crate::report::view::SplitView;
 pub use crate::report::chart::{Chart, Lane, LaneKind, Mark, Span, Tone};
 pub use crate::report::scope::IncidentScope;
 
+#[doc(hidden)]
+pub use crate::compat::report::incident::*;
+
 /// A record with its checksum in the chain.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ChainedRecord {

@@ -16,6 +16,9 @@ use crate::model::{
 };
 use crate::plan::{RegionOutlook, outlooks};
 
+#[doc(hidden)]
+pub use crate::compat::report::matrix::*;
+
 /// The recovery evidence for all plans.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct EvidenceView {

@@ -14,3 +14,6 @@ pub(crate) mod scope;
 pub mod scorecard;
 pub mod slo;
 pub mod view;
+
+#[doc(hidden)]
+pub use crate::compat::report::*;

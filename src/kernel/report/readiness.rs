@@ -14,6 +14,9 @@ use crate::model::{
 use crate::plan::ancestors;
 use crate::report::view::VantageView;
 
+#[doc(hidden)]
+pub use crate::compat::report::readiness::*;
+
 /// The suffix of the reason for a missing resource that a program or an operator may still create.
 const MAY_CREATE_SUFFIX: &str = "may bring it";
 

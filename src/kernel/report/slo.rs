@@ -9,6 +9,9 @@ use crate::journal::state::ledger::Ledger;
 use crate::journal::writer::Journal;
 use crate::model::{HumanDuration, Now, ServiceName, ServiceSettings, Settings, Slo, SloTarget, WallTime};
 
+#[doc(hidden)]
+pub use crate::compat::report::slo::*;
+
 /// The usage of a service's error budget.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct BudgetUsage {

@@ -17,6 +17,9 @@ use crate::report::protection::Protection;
 use crate::report::scorecard::GradeCount;
 use crate::report::slo::ServiceLevel;
 
+#[doc(hidden)]
+pub use crate::compat::report::view::*;
+
 /// A snapshot of the daemon's status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StatusView {

@@ -17,6 +17,9 @@ pub mod values;
 
 use crate::model::{MonoTime, RunId, WallTime};
 
+#[doc(hidden)]
+pub use crate::compat::run::*;
+
 /// The active runs, and the state that future runs depend on.
 #[derive(Debug)]
 pub(crate) struct Runs {

@@ -9,6 +9,9 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::execution::reference::{Reference, format_for_target, resolve, resolve_at};
 use crate::model::{ActionSpec, DrillPart, MonoTime, StepEnd, StepEndKind, StepGuard, StepName, Terms, Trigger, Truth};
 
+#[doc(hidden)]
+pub use crate::compat::run::values::*;
+
 /// Maximum work that rendering one template may do.
 const TEMPLATE_FUEL: u64 = 20_000;
 /// Maximum length of a rendered message. Longer ones are truncated.

@@ -6,7 +6,7 @@ mod idle;
 pub(crate) mod parser;
 pub(crate) mod probe;
 mod probe_settings;
-mod request;
+pub mod request;
 pub(crate) mod sequence;
 mod sequence_settings;
 mod settings;

@@ -1,6 +1,6 @@
 //! Amazon ElastiCache.
 
-mod failover;
+pub mod failover;
 pub(crate) mod probe;
 mod probe_settings;
 mod settings;

@@ -2,7 +2,7 @@
 
 mod api;
 mod cluster;
-mod instance;
+pub mod instance;
 mod placement;
 pub(crate) mod probe;
 mod probe_settings;

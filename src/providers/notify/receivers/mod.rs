@@ -6,7 +6,7 @@ pub mod eventbridge;
 pub mod jsm;
 pub mod opsgenie;
 pub mod pagerduty;
-pub(super) mod registry;
+pub mod registry;
 pub mod s3;
 pub mod slack;
 pub mod sns;

@@ -1,7 +1,7 @@
 //! Actions on single DB instances.
 
 pub(super) mod create_replica;
-pub(super) mod failover;
+pub mod failover;
 pub(super) mod fence;
 pub(super) mod promote;
 pub(super) mod restore;

@@ -1,0 +1,104 @@
+//! Former paths below `cli`.
+
+pub mod args {
+    pub use crate::cli::args::{CliCommand as Verb, FollowUpCommand as FollowUpVerb, StepCommand as StepVerb};
+}
+pub mod args_region {
+    pub use crate::cli::args_region::RegionArgs as OfRegion;
+}
+pub mod backtest {
+    pub use crate::cli::commands::history::backtest::backtest;
+}
+pub mod check {
+    pub use crate::cli::commands::setup::check::{check, load_options, load_or_report as load_or_tell};
+}
+pub mod cluster {
+    pub use crate::cli::cluster::ClusterCommand as ClusterVerb;
+}
+pub mod drill {
+    pub use crate::cli::commands::operate::drill::matrix;
+}
+pub mod dryrun {
+    pub use crate::cli::commands::setup::dry_run::plan;
+}
+pub mod init {
+    pub use crate::cli::commands::setup::init::InitArgs;
+}
+pub mod readiness {
+    pub use crate::cli::commands::operate::readiness::readiness;
+}
+pub mod render {
+    pub mod backtest {
+        pub use crate::cli::render::history::backtest::render_backtest;
+    }
+    pub mod changes {
+        pub use crate::cli::render::operate::changes::{render_changes, render_run_changes};
+    }
+    pub mod check {
+        pub use crate::cli::render::setup::check::{Objective, PlannedTime, objectives, render_objectives};
+    }
+    pub mod drill {
+        pub use crate::cli::render::operate::drill::{render_confirmation as render_going, render_drills};
+    }
+    pub mod evidence {
+        pub use crate::cli::render::setup::evidence::render_budgets;
+    }
+    pub mod explain {
+        pub use crate::cli::render::operate::explain::render_explain;
+    }
+    pub mod incident {
+        pub use crate::cli::render::operate::incident::{render_incident, render_incidents};
+    }
+    pub mod matrix {
+        pub use crate::cli::render::history::matrix::{render_html, render_markdown, render_matrix};
+    }
+    pub mod members {
+        pub use crate::cli::render::operate::members::{render_members, render_membership as membership};
+    }
+    pub mod people {
+        pub use crate::cli::render::operate::follow_ups::{
+            render_follow_ups as render_duties, render_notices, render_open_items as people,
+        };
+    }
+    pub mod plan {
+        pub use crate::cli::render::setup::plan::{DryRun, DryStep, StepObservation as Look, render_plan};
+    }
+    pub mod readiness {
+        pub use crate::cli::render::operate::readiness::render_readiness;
+    }
+    pub mod run {
+        pub use crate::cli::render::operate::run::{
+            mark, render_active, render_run, render_runs, state_label as state_word,
+        };
+    }
+    pub mod scorecard {
+        pub use crate::cli::render::history::scorecard::{render_markdown, render_scorecard, render_slo, slo_lines};
+    }
+    pub mod status {
+        pub use crate::cli::render::operate::status::{
+            format_decision as decision, render_full_status as render_whole_status, render_status, truth_label as truth,
+        };
+    }
+    pub mod story {
+        pub use crate::cli::render::setup::narrative::describe_scenarios as stories;
+    }
+    pub mod style {
+        pub use crate::cli::render::style::{render_table as lines, sanitize as clean};
+    }
+    pub mod time {
+        pub use crate::cli::render::time::{time_of_day as clock, timestamp as moment, whole_seconds as whole};
+        pub use kernel::model::time_format::format_span as span;
+    }
+}
+pub mod scorecard {
+    pub use crate::cli::commands::history::scorecard::{GradeArg, GradeArgs, ScorecardArgs, scorecard};
+}
+pub mod show {
+    pub use crate::cli::commands::operate::show::not_found as unknown;
+}
+pub mod token {
+    pub use crate::cli::commands::operate::token::{RoleArg, TokenCommand as TokenVerb};
+}
+pub mod watch {
+    pub use crate::cli::commands::operate::watch::Until;
+}

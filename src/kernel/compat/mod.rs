@@ -1,0 +1,98 @@
+//! Public paths and names of earlier releases, so that programs written against them keep compiling. Do not use them in
+//! new code. The modules here mirror the former layout; a module that still exists re-exports its mirror.
+
+#![allow(missing_docs, clippy::all, reason = "each item is documented and linted under its present name")]
+
+pub mod journal;
+mod methods;
+pub mod model;
+
+pub use crate::detect::voting::ballot::{BallotRejection as Refused, BallotValidator as Juror};
+pub use crate::engine::Engine as Brain;
+pub use crate::event::ReceivedVote as PeerVoteOf;
+pub use crate::model::membership::StepDownReason as Resigned;
+pub mod brain {
+    pub use crate::engine::Engine as Brain;
+    pub mod replay {
+        pub use crate::engine::recording::replay::{Difference, ReplayReport as Played, play};
+    }
+    pub mod tape {
+        pub use crate::engine::recording::codec::{Frame, Writer, read};
+    }
+}
+pub mod detect {
+    pub mod anchor {
+        pub use crate::detect::journal_anchor::{Anchor, AnchorStatus as Fit, verify_anchors as fit};
+    }
+    pub mod ballot {
+        pub use crate::detect::voting::ballot::{
+            AcceptedBallot as Counted, BallotRejection as Refused, BallotValidator as Juror,
+        };
+    }
+}
+pub mod event {
+    pub use crate::event::ReceivedVote as PeerVoteOf;
+    pub mod rights {
+        pub use crate::event::permissions::{RULES, Rule, rule_for as rule_of};
+    }
+}
+pub mod plan {
+    pub use crate::plan::recovery_schedule::{
+        DelayedRecovery as Late, ScheduledRecovery as Back, delayed_recoveries as late_together,
+        schedule_recoveries as back_together,
+    };
+    pub use crate::plan::{
+        TightestService as Tightest, target_region as new_region, with_target_scenarios as with_new_homes,
+    };
+    pub mod arithmetic {
+        pub use crate::plan::analysis::{
+            CriticalPath, Cycle, MAX_IN_FLIGHT as MOST_IN_FLIGHT, RecoveryBudget, ancestors, critical_path,
+            default_estimate, detection_budget, precheck_budget as look_budget, recovery_budget,
+            topological_order as topological,
+        };
+    }
+}
+pub mod report {
+    pub mod incident {
+        pub use crate::report::incident::{
+            ChainedRecord as Linked, DecisionReport as Decided, ObjectiveResult as Measured,
+        };
+    }
+    pub mod known {
+        pub use crate::report::incident_context::IncidentContext as Known;
+    }
+    pub mod matrix {
+        pub use crate::report::matrix::{Compliance as Standing, RecoveryTimes as Measured};
+    }
+    pub mod readiness {
+        pub use crate::report::readiness::{
+            PlanDependency as Need, ReadinessChange as Tell, check_quorum as no_quorum,
+            defer_created_resources as excuse_what_is_made_before, discount_outage_findings as excuse_the_outage,
+            lost_regions as lost, prove_independence as prove, readiness_change as tell,
+        };
+    }
+    pub mod slo {
+        pub use crate::report::slo::{
+            BudgetUsage as Burnt, budget_usage as burnt, format_percent as percent, format_window as days,
+        };
+    }
+    pub mod view {
+        pub use crate::report::view::ReadinessRequested as ReadinessAsked;
+    }
+}
+pub mod run {
+    pub mod drill {
+        pub use crate::run::drills::start::is_or_comes_from;
+    }
+    pub mod given {
+        pub use crate::run::parameters::{
+            ActionFacts, bind_parameters as given, touches_from_target as named_by_target,
+        };
+    }
+    pub mod stand_ins {
+        pub use crate::run::drills::substitutes::{real_plans, touches_production};
+    }
+    pub mod values {
+        pub use crate::run::values::{render_template as fill, template_identifier as plain};
+    }
+}

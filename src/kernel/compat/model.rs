@@ -1,0 +1,126 @@
+//! Former paths below `model`.
+
+pub use crate::model::detection::condition::ExpectedState as Is;
+pub use crate::model::detection::facts::Measurement as Figure;
+pub use crate::model::execution::readiness::{DependencyLocation as Place, StepCheck as Looked};
+pub use crate::model::execution::reference::{Arguments as Given, InvalidValue as WrongValue};
+pub use crate::model::execution::schedule::BlackoutWindow as Blocked;
+pub use crate::model::execution::terms::StepEndKind as Ended;
+pub use crate::model::execution::touch::{ResourceKind as Thing, UNRESOLVED as OPEN};
+pub use crate::model::membership::StepDownReason as Resigned;
+pub use crate::model::response::declaration::Declaration as Declared;
+pub use crate::model::response::notice::ApprovalScope as AskedFor;
+pub use crate::model::response::severity::EscalationLevel as Rung;
+pub use crate::model::settings::LocalFailover as LowerLayers;
+pub mod access {
+    pub use crate::model::access::user_name as person;
+}
+pub mod ballot {
+    pub use crate::model::detection::ballot::{Ballot, BallotRequest, BallotVote};
+}
+pub mod condition {
+    pub use crate::model::detection::condition::{Condition, ExpectedState as Is, Subject, Truth, Weighted};
+}
+pub mod declared {
+    pub use crate::model::response::declaration::Declaration as Declared;
+}
+pub mod drill {
+    pub use crate::model::execution::drill::{DrillPart, DrillSettings, DrillTerms, DrillVerdict, Drills};
+}
+pub mod extent {
+    pub use crate::model::detection::extent::{Choice, Extent, Preference, Reach};
+}
+pub mod facts {
+    pub use crate::model::detection::facts::{Facts, Follower, Lag, Measurement as Figure, Role};
+}
+pub mod grade {
+    pub use crate::model::response::grade::Grade;
+}
+pub mod health {
+    pub use crate::model::detection::health::{Cause, Health, Meaning, Observation};
+}
+pub mod histogram {
+    pub use crate::model::detection::histogram::{BUCKETS, Bucket};
+}
+pub mod loss {
+    pub use crate::model::response::loss::{Divergence, PredictedLoss, Writes};
+}
+pub mod membership {
+    pub use crate::model::membership::StepDownReason as Resigned;
+}
+pub mod notice {
+    pub use crate::model::response::notice::{
+        ApprovalScope as AskedFor, Audience, Importance, Notice, NoticeKind, Situation, Stage,
+    };
+}
+pub mod objectives {
+    pub use crate::model::response::objectives::{Objectives, Outlook};
+}
+pub mod plan {
+    pub use crate::model::execution::plan::{
+        ActionSpec, AwsRole, EffectKind, OnError, Plan, Repeat, Retry, Step, Work,
+    };
+}
+pub mod policy {
+    pub use crate::model::response::policy::{
+        Decision, HoldReason, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity, Trigger,
+    };
+}
+pub mod readiness {
+    pub use crate::model::execution::readiness::{
+        Aspect, Dependency, DependencyKind, DependencyLocation as Place, Drift, Finding, PlanReadiness, Readiness,
+        StepCheck as Looked, StepReadiness,
+    };
+}
+pub mod reference {
+    pub use crate::model::execution::reference::{
+        Arguments as Given, InvalidValue as WrongValue, Parameter, ParameterKind, Reference, bind_parameters as give,
+        format_value as shown, resolve, resolve_at,
+    };
+}
+pub mod said {
+    pub use crate::model::time_format::{
+        format_allowance as allowance, format_clock as clock, format_clock_seconds as second, format_dated as dated,
+        format_deadline as deadline, format_span as span,
+    };
+}
+pub mod sample_run {
+    pub use crate::model::detection::sample_run::SampleRun;
+}
+pub mod schedule {
+    pub use crate::model::execution::schedule::{BlackoutWindow as Blocked, Schedule};
+}
+pub mod settings {
+    pub use crate::model::settings::LocalFailover as LowerLayers;
+}
+pub mod severity {
+    pub use crate::model::response::severity::{
+        Duty, DutyFrom, EscalateUntil, EscalationLevel as Rung, SeveritySettings,
+    };
+}
+pub mod slo {
+    pub use crate::model::response::slo::{ServiceSettings, Slo, SloError, SloTarget};
+}
+pub mod step {
+    pub use crate::model::execution::step::{
+        Applied, CallOutcome, Observed, Outputs, Phase, StepCall, Urgency, Verified,
+    };
+}
+pub mod syntax {
+    pub use crate::model::syntax::Escaped as Written;
+}
+pub mod terms {
+    pub use crate::model::execution::terms::{RunKind, StepEndKind as Ended, StepGuard, Terms};
+}
+pub mod text {
+    pub use crate::model::text::{escape_line as line, escape_lines as lines, validate_note as note};
+}
+pub mod touch {
+    pub use crate::model::execution::touch::{ResourceKind as Thing, Touch, UNRESOLVED as OPEN};
+}
+pub mod vote {
+    pub use crate::model::detection::vote::{Inconclusive, ReplicationEvidence, Verdict, Vote, VoteEvidence};
+}
+pub mod window {
+    pub use crate::model::detection::window::{BurnRate, LatencyLimit, WindowSettings};
+}
