@@ -28,6 +28,7 @@ build: ## The optimized binary: target/release/failoverd
 test: ## Everything that CI runs: install counterparts, format, lint, all tests but the long ones of `make faults`
 	$(call phase,install,tests/fleet/install.sh)
 	$(call phase,format,cargo fmt --all --check)
+	$(call phase,scripts,tests/lint/run.sh)
 	$(call phase,kernel,$(LINTED) cargo test --locked --package failoverd-kernel --quiet)
 	$(call phase,simulator,SIM_SEEDS=10000 $(SIMULATOR) --quiet)
 	$(call phase,kubernetes,tests/fleet/kubernetes.sh >/dev/null)
@@ -49,7 +50,7 @@ SIMULATOR = $(LINTED) CARGO_INCREMENTAL=0 cargo test --locked --package failover
 	--config profile.dev.package.failoverd-kernel.opt-level=2 --config profile.dev.package.failoverd-kernel.codegen-units=16
 
 SEEDS ?= 10000
-sim: ## Seeds of faults against real brains in virtual time: SEEDS=10000, on from FROM=0, or one with its trace: SEED=17
+sim: ## Seeds of faults against the real engine in virtual time: SEEDS=10000, on from FROM=0, or one with its trace: SEED=17
 	@$(if $(SEED),SIM_SEED=$(SEED) SIM_LINES=$(or $(LINES),400),SIM_SEEDS=$(SEEDS) SIM_FROM=$(or $(FROM),0)) \
 	$(SIMULATOR) -- --nocapture $(if $(SEED),seeds_hold)
 
@@ -65,8 +66,10 @@ faults: ## The fault matrix on real processes (tests/faults/README.md), with all
 	else echo "make faults: cargo-nextest is missing, so only the tests of tests/faults run" >&2; \
 	cargo test $(CARGO_FLAGS) --test it faults:: -- --include-ignored --test-threads=1; fi
 
-lint: ## Format check and clippy
+lint: ## Format check, script linters and clippy
 	@cargo fmt --all --check
+	@tests/fleet/install.sh
+	@tests/lint/run.sh
 	@cargo clippy --workspace --features failoverd-kernel/sabotage $(CARGO_FLAGS) --all-targets -- -D warnings
 
 packages: ## The Debian package, the archive, the image and the chart, in target/dist-files; each is tried (as root)
