@@ -9,18 +9,11 @@
 //! All decisions are made by [`kernel::Engine`]: events and `now` go in, effects come out. The daemon drives it with
 //! real time, the simulator with virtual time and seeded faults.
 //!
-//! Each module imports only `kernel` and the modules listed above it (`tests/architecture.rs`):
+//! External systems are in the [`providers`] crate. Each module here imports only `kernel`, `providers` and the modules
+//! listed above it (`tests/architecture`):
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`providers::sdk::sanitize`] | redaction and sanitizing of external strings |
-//! | [`providers::sdk::traits`] | traits for executing effects and observing external systems |
-//! | [`providers::sdk::config`] | source locations, diagnostics and secret references |
-//! | [`providers::sdk::clients`] | connections, credentials, TLS and rate limits for external services |
-//! | [`providers::sdk::prober`] | probe scheduling and failure classification |
-//! | [`validate`] | one directory per external service: its parameters, actions and probes |
-//! | [`providers::notify`] | notification receivers |
-//! | [`providers::discovery`] | discovery of existing resources, for a first configuration |
 //! | [`config`] | configuration parsing and validation |
 //! | [`store`] | the journal, on disk or in etcd |
 //! | [`permissions`] | the permissions that a configuration requires |

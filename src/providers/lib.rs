@@ -6,7 +6,7 @@
 //! `failoverd probes`, the permissions and the reference are derived from these lists.
 //!
 //! Services depend on the shared code in [`sdk::action`], [`sdk::probe`] and [`sdk::readiness`], and [`registry`] depends on all
-//! services. A service may use another one, but cycles are forbidden (`tests/architecture.rs`).
+//! services. A service may use another one, but cycles are forbidden (`tests/architecture`).
 
 #![warn(missing_docs)]
 

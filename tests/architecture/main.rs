@@ -1,0 +1,156 @@
+//! Rules for the structure of `src/`: the order and the cycles of imports, the size of files and folders, and what the
+//! kernel must not use. The tables in `src/lib.rs` and `src/kernel/lib.rs` define the order of imports.
+
+mod manual;
+mod modules;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use modules::{Crate, Segments};
+
+const CRATES: [&str; 3] = ["src", "src/kernel", "src/providers"];
+
+/// Files should stay below 500 lines. Longer ones than this must be split by job.
+const MAX_FILE_LINES: usize = 600;
+
+/// A folder with more source files needs subfolders.
+const MAX_FOLDER_FILES: usize = 15;
+
+/// A type whose methods are spread over more files has more than one job.
+const MAX_IMPL_FILES: usize = 8;
+
+/// Paths that would make a decision depend on anything but its events, with the reason.
+const BANNED_IN_KERNEL: [(&[&str], &str); 4] = [
+    (&["Instant", "SystemTime", "Timestamp::now", "Zoned::now"], "a clock; `now` is an argument"),
+    (&["RandomState"], "randomness; derive it from names"),
+    (&["std::env", "std::fs", "std::net", "std::process", "std::thread", "std::io"], "I/O; emit an effect"),
+    (&["println", "eprintln", "print", "eprint", "dbg"], "output; emit an effect"),
+];
+
+/// The kernel may depend only on crates that do no I/O.
+const KERNEL_DEPENDENCIES: &str =
+    "base64 cronexpr jiff lz4_flex minijinja petgraph schemars serde serde_json sha2 thiserror";
+
+#[track_caller]
+fn assert_none(message: &str, violations: impl IntoIterator<Item = String>) {
+    let violations = Vec::from_iter(violations);
+    assert!(violations.is_empty(), "{message}:\n  {}", violations.join("\n  "));
+}
+
+fn read(path: impl AsRef<Path>) -> String {
+    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
+}
+
+/// Returns the sets of nodes that depend on each other.
+fn cycles(edges: impl IntoIterator<Item = (String, String)>) -> Vec<String> {
+    let mut graph = petgraph::Graph::<String, ()>::new();
+    let mut nodes = BTreeMap::new();
+    for (from, to) in edges {
+        let [from, to] = [from, to].map(|name| *nodes.entry(name.clone()).or_insert_with(|| graph.add_node(name)));
+        graph.add_edge(from, to, ());
+    }
+    assert!(nodes.len() > 10, "imports were not found");
+    let components = petgraph::algo::tarjan_scc(&graph).into_iter().filter(|nodes| nodes.len() > 1);
+    components.map(|nodes| nodes.iter().map(|node| graph[*node].as_str()).collect::<Vec<_>>().join(", ")).collect()
+}
+
+#[test]
+fn imports_follow_the_order_in_lib_rs() {
+    for krate in ["src", "src/kernel"].map(Crate::load) {
+        let map = read(krate.dir.join("lib.rs"));
+        let rows = map.lines().filter_map(|line| line.strip_prefix("//! | [`")?.split_once('`'));
+        let order: Vec<&str> = rows.map(|(name, _)| name).collect();
+        let rank = |module: &Segments| {
+            let rank = order.iter().position(|name| *name == module[0]);
+            rank.unwrap_or_else(|| panic!("{} is not in the table of lib.rs", module[0]))
+        };
+        let upward = krate.dependencies().into_iter().filter(|(from, to)| rank(from) < rank(to));
+        let upward = upward.map(|(from, to)| format!("{} uses {}", from.join("::"), to.join("::")));
+        assert_none("these modules use one that is listed below them", upward);
+    }
+}
+
+#[test]
+fn files_have_no_import_cycles() {
+    for krate in CRATES.map(Crate::load) {
+        let edges = krate.dependencies().into_iter().map(|(from, to)| (from.join("::"), to.join("::")));
+        assert_none("these files use each other", cycles(edges));
+    }
+}
+
+#[test]
+fn providers_have_no_import_cycles() {
+    // The SDK's `Clients` caches the vendors' clients, so those count as part of the SDK.
+    let provider = |module: &Segments| match module.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["aws" | "kubernetes", "client", ..] => "sdk".to_owned(),
+        ["aws", service, ..] => format!("aws::{service}"),
+        _ => module[0].clone(),
+    };
+    let providers = Crate::load("src/providers");
+    let edges = providers.dependencies().into_iter().map(|(from, to)| (provider(from), provider(to)));
+    assert_none("these providers use each other", cycles(edges));
+}
+
+#[test]
+fn methods_of_a_type_stay_in_few_files_of_one_folder() {
+    for krate in CRATES.map(Crate::load) {
+        let mut impls: BTreeMap<(&Segments, &String), BTreeSet<&Segments>> = BTreeMap::new();
+        for (path, module) in &krate.modules {
+            for implemented in &module.impls {
+                if let Some(home) = krate.definition(path, implemented) {
+                    impls.entry((home, implemented.last().unwrap())).or_default().insert(path);
+                }
+            }
+        }
+        assert!(impls.len() > 50, "only {} types were found", impls.len());
+        impls.retain(|(home, _), files| files.len() > MAX_IMPL_FILES || files.iter().any(|file| file[0] != home[0]));
+        let scattered = impls.iter().map(|((_, name), files)| format!("{name}: {files:?}"));
+        assert_none("the methods of these types are scattered", scattered);
+    }
+}
+
+#[test]
+fn files_and_folders_are_small_and_documented() {
+    let mut violations = Vec::new();
+    let mut folders: BTreeMap<PathBuf, usize> = BTreeMap::new();
+    for module in CRATES.map(Crate::load).iter().flat_map(|krate| krate.modules.values()) {
+        let (source, file) = (read(&module.file), module.file.display());
+        if source.lines().count() > MAX_FILE_LINES {
+            violations.push(format!("{file} has more than {MAX_FILE_LINES} lines"));
+        }
+        if !source.starts_with("//! ") {
+            violations.push(format!("{file} does not start with a comment that says what it holds"));
+        }
+        *folders.entry(module.file.parent().unwrap().into()).or_default() += 1;
+    }
+    folders.retain(|_, files| *files > MAX_FOLDER_FILES);
+    violations.extend(folders.iter().map(|(folder, files)| format!("{} has {files} files", folder.display())));
+    assert_none("split or document these", violations);
+}
+
+#[test]
+fn kernel_uses_no_clock_randomness_io_or_async() {
+    let mut violations = Vec::new();
+    for module in Crate::load("src/kernel").modules.values() {
+        let file = module.file.display();
+        violations.extend(module.is_async.then(|| format!("{file}: async; the kernel is synchronous")));
+        for path in module.paths.iter().map(|path| format!("::{}::", path.join("::"))) {
+            let is_used = |banned: &&str| path.contains(&format!("::{banned}::"));
+            let reasons = BANNED_IN_KERNEL.iter().filter(|(banned, _)| banned.iter().any(is_used));
+            violations.extend(reasons.map(|(_, reason)| format!("{file}: {}: {reason}", path.trim_matches(':'))));
+        }
+    }
+    assert_none("the kernel must not use", violations);
+
+    let manifest: toml::Table = read("src/kernel/Cargo.toml").parse().unwrap();
+    let dependencies = manifest["dependencies"].as_table().unwrap().keys().cloned();
+    let unknown = dependencies.filter(|name| !KERNEL_DEPENDENCIES.split(' ').any(|allowed| allowed == name));
+    assert_none("add these to KERNEL_DEPENDENCIES if they do no I/O", unknown);
+}
+
+/// The detection budget must assume the probe runner's actual concurrency.
+#[test]
+fn budget_and_probe_runner_agree_on_concurrency() {
+    assert_eq!(kernel::plan::MAX_IN_FLIGHT, providers::sdk::prober::runner::MAX_IN_FLIGHT);
+}

@@ -1,0 +1,44 @@
+//! Rules for the README and the pages of the manual.
+
+use std::path::Path;
+
+use regex::Regex;
+
+/// Returns the link anchor of a heading.
+fn heading_anchor(heading: &str) -> String {
+    let allowed = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+    allowed.collect::<String>().to_lowercase().replace(' ', "-")
+}
+
+#[test]
+fn readme_is_short_and_manual_has_no_dead_links() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut pages = vec![root.join("README.md")];
+    for dir in ["docs", "docs/reference"] {
+        let entries = std::fs::read_dir(root.join(dir)).unwrap().map(|entry| entry.unwrap().path());
+        pages.extend(entries.filter(|path| path.is_file()));
+    }
+    assert!(pages.len() > 10, "the manual was not found");
+    let readme = std::fs::read_to_string(&pages[0]).unwrap();
+    assert!(readme.lines().count() <= 120, "README.md is one screen: what is more belongs on a page of docs/");
+    let link = Regex::new(r"\]\(([^)\s#]*)#?([^)\s]*)\)").unwrap();
+    let mut dead = Vec::new();
+    for page in &pages {
+        let text = std::fs::read_to_string(page).unwrap();
+        for captures in link.captures_iter(&text).filter(|captures| !captures[1].contains("://")) {
+            let target = if captures[1].is_empty() { page.clone() } else { page.parent().unwrap().join(&captures[1]) };
+            let has_heading = || {
+                let text = std::fs::read_to_string(&target).unwrap_or_default();
+                text.lines().any(|line| {
+                    line.starts_with('#') && heading_anchor(line.trim_start_matches('#').trim()) == captures[2]
+                })
+            };
+            if !target.exists() || (!captures[2].is_empty() && !has_heading()) {
+                dead.push(format!("{}: {}", page.display(), &captures[0]));
+            }
+        }
+        let name = page.strip_prefix(root).unwrap().display().to_string();
+        assert!(page == &pages[0] || readme.contains(&name), "README.md does not name {name}");
+    }
+    assert!(dead.is_empty(), "{dead:#?}");
+}
