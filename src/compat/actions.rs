@@ -13,7 +13,7 @@ pub mod http {
     pub use providers::http::request::Request;
 }
 pub mod kubernetes {
-    pub use providers::kubernetes::build;
+    providers::former_build!(Kubernetes, providers::kubernetes::KubernetesAction);
     pub mod apply {
         pub use providers::kubernetes::actions::apply::Apply;
     }
@@ -70,7 +70,8 @@ pub mod kubernetes {
     }
 }
 pub mod postgres {
-    pub use providers::postgres::{Promote, build};
+    pub use providers::postgres::Promote;
+    providers::former_build!(Postgres, providers::postgres::PostgresAction);
 }
 pub mod ready {
     pub mod access {
@@ -86,5 +87,6 @@ pub mod ready {
     }
 }
 pub mod redis {
-    pub use providers::redis::{Promote, build};
+    pub use providers::redis::Promote;
+    providers::former_build!(Redis, providers::redis::RedisAction);
 }

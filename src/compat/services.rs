@@ -52,63 +52,77 @@ pub mod action {
     }
 }
 pub mod address {
-    pub use providers::address::{AddressRead, AddressSet, build};
+    pub use providers::address::{AddressRead, AddressSet};
+    providers::former_build!(Address, providers::address::AddressAction);
 }
 pub mod arc {
-    pub use providers::aws::arc::{ArcEndpoint, ArcRoutingControl, ArcState, build, control_name};
+    pub use providers::aws::arc::{ArcEndpoint, ArcRoutingControl, ArcState, control_name};
+    providers::former_build!(Arc, providers::aws::arc::ArcAction);
 }
 pub mod autoscaling {
-    pub use providers::aws::autoscaling::{AutoscalingSetDesired, build};
+    pub use providers::aws::autoscaling::AutoscalingSetDesired;
+    providers::former_build!(Autoscaling, providers::aws::autoscaling::AutoscalingAction);
 }
 pub mod aws {
-    pub use providers::aws::api_call::{AwsCall, build};
+    pub use providers::aws::api_call::AwsCall;
+    providers::former_build!(Aws, providers::aws::api_call::AwsAction);
 }
 pub mod aws_health {
     pub use providers::aws::health::AwsHealthProbe;
 }
 pub mod cloudflare {
-    pub use providers::cloudflare::{CloudflareDns, build};
+    pub use providers::cloudflare::CloudflareDns;
+    providers::former_build!(Cloudflare, providers::cloudflare::CloudflareAction);
 }
 pub mod cloudwatch {
     pub use providers::aws::cloudwatch::{CloudwatchMetric, CloudwatchProbe};
 }
 pub mod dns {
-    pub use providers::dns::{DnsKeyAlgorithm, DnsProbe, DnsRecordType, DnsUpdate, DnsVerify, RouteRecordType, build};
+    pub use providers::dns::{DnsKeyAlgorithm, DnsProbe, DnsRecordType, DnsUpdate, DnsVerify, RouteRecordType};
+    providers::former_build!(Dns, providers::dns::DnsAction);
 }
 pub mod dynamodb {
     pub use providers::aws::dynamodb::DynamodbProbe;
 }
 pub mod ecs {
-    pub use providers::aws::ecs::{EcsUpdateService, build};
+    pub use providers::aws::ecs::EcsUpdateService;
+    providers::former_build!(Ecs, providers::aws::ecs::EcsAction);
 }
 pub mod eks {
-    pub use providers::aws::eks::{EksWaitCluster, build};
+    pub use providers::aws::eks::EksWaitCluster;
+    providers::former_build!(Eks, providers::aws::eks::EksAction);
 }
 pub mod elasticache {
     pub use providers::aws::elasticache::{
-        ElasticacheFailover, ElasticacheFailoverGlobal, ElasticacheProbe, ElasticacheReboot, build,
+        ElasticacheFailover, ElasticacheFailoverGlobal, ElasticacheProbe, ElasticacheReboot,
     };
+    providers::former_build!(Elasticache, providers::aws::elasticache::ElasticacheAction);
 }
 pub mod exec {
-    pub use providers::exec::{ExecEffect, ExecProbe, ExecRun, build};
+    pub use providers::exec::{ExecEffect, ExecProbe, ExecRun};
+    providers::former_build!(Exec, providers::exec::ExecAction);
 }
 pub mod globalaccelerator {
-    pub use providers::aws::globalaccelerator::{GlobalacceleratorSetDial, build};
+    pub use providers::aws::globalaccelerator::GlobalacceleratorSetDial;
+    providers::former_build!(Globalaccelerator, providers::aws::globalaccelerator::GlobalacceleratorAction);
 }
 pub mod grpc {
     pub use providers::grpc::GrpcProbe;
 }
 pub mod health_switch {
-    pub use providers::health_switch::{HealthSwitchSet, build};
+    pub use providers::health_switch::HealthSwitchSet;
+    providers::former_build!(HealthSwitch, providers::health_switch::HealthSwitchAction);
 }
 pub mod http {
     pub use providers::http::{
         BodyField as SentText, HttpEffect, HttpExpect, HttpObserve, HttpProbe, HttpRequest, HttpSend,
-        HttpSequenceProbe, HttpStep, StepText, build,
+        HttpSequenceProbe, HttpStep, StepText,
     };
+    providers::former_build!(Http, providers::http::HttpAction);
 }
 pub mod iam {
-    pub use providers::aws::iam::{IamDeactivateAccessKey, build};
+    pub use providers::aws::iam::IamDeactivateAccessKey;
+    providers::former_build!(Iam, providers::aws::iam::IamAction);
     pub mod simulate {
         pub use providers::aws::iam::simulate::check_permissions as permitted;
     }
@@ -122,7 +136,8 @@ pub mod kubernetes {
         KubernetesPodsReady, KubernetesRolloutRestart, KubernetesRolloutStatus, KubernetesRolloutUndo, KubernetesScale,
         KubernetesSecret, KubernetesSetEnv, KubernetesSuspend, KubernetesWait,
     };
-    pub use providers::kubernetes::{KubernetesProbe, NodesReady, build};
+    pub use providers::kubernetes::{KubernetesProbe, NodesReady};
+    providers::former_build!(Kubernetes, providers::kubernetes::KubernetesAction);
     pub mod access {
         pub use providers::kubernetes::access_review::check_permissions as permitted;
     }
@@ -184,8 +199,9 @@ pub mod kubernetes {
 pub mod postgres {
     pub use providers::postgres::{
         OnDiverged, PostgresCompareCounts, PostgresFence, PostgresFollow, PostgresProbe, PostgresPromote,
-        PostgresRestore, PostgresSql, PostgresVerifyWrite, Promote, build,
+        PostgresRestore, PostgresSql, PostgresVerifyWrite, Promote,
     };
+    providers::former_build!(Postgres, providers::postgres::PostgresAction);
 }
 pub mod probe {
     pub use providers::sdk::probe::ProbeParameters;
@@ -202,8 +218,9 @@ pub mod rds {
     pub use providers::aws::rds::{
         RdsCreateReadReplica, RdsFailover, RdsFailoverCluster, RdsFailoverGlobalCluster, RdsProbe, RdsPromoteCluster,
         RdsPromoteReadReplica, RdsRestoreCluster, RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored, RdsStop,
-        RdsSwitchoverGlobalCluster, build,
+        RdsSwitchoverGlobalCluster,
     };
+    providers::former_build!(Rds, providers::aws::rds::RdsAction);
 }
 pub mod ready {
     pub use providers::sdk::readiness::{check_targets as targets_serve, finding_from_failure as failed};
@@ -214,9 +231,8 @@ pub mod ready {
     }
 }
 pub mod redis {
-    pub use providers::redis::{
-        FlushScope, Promote, RedisCommand, RedisFlush, RedisFollow, RedisProbe, RedisPromote, build,
-    };
+    pub use providers::redis::{FlushScope, Promote, RedisCommand, RedisFlush, RedisFollow, RedisProbe, RedisPromote};
+    providers::former_build!(Redis, providers::redis::RedisAction);
 }
 pub mod registry {
     pub use providers::registry::{
@@ -230,17 +246,21 @@ pub mod registry {
     }
 }
 pub mod route53 {
+    pub use providers::aws::route53::Route53Shift;
     pub use providers::aws::route53::settings::{ROUTE53_REGION, Route53UpsertAlias};
-    pub use providers::aws::route53::{Route53Shift, build};
+    providers::former_build!(Route53, providers::aws::route53::Route53Action);
 }
 pub mod s3 {
-    pub use providers::aws::s3::{Holds, S3AgeProbe, S3Fetch, build};
+    pub use providers::aws::s3::{Holds, S3AgeProbe, S3Fetch};
+    providers::former_build!(S3, providers::aws::s3::S3Action);
 }
 pub mod secretsmanager {
-    pub use providers::aws::secretsmanager::{SecretsmanagerPut, build};
+    pub use providers::aws::secretsmanager::SecretsmanagerPut;
+    providers::former_build!(Secretsmanager, providers::aws::secretsmanager::SecretsmanagerAction);
 }
 pub mod sns {
-    pub use providers::aws::sns::{SnsPublish, build};
+    pub use providers::aws::sns::SnsPublish;
+    providers::former_build!(Sns, providers::aws::sns::SnsAction);
 }
 pub mod tcp {
     pub use providers::tcp::TcpProbe;
@@ -249,7 +269,8 @@ pub mod tls {
     pub use providers::tls::TlsProbe;
 }
 pub mod velero {
-    pub use providers::velero::{Existing, VeleroAgeProbe, VeleroRestore, build};
+    pub use providers::velero::{Existing, VeleroAgeProbe, VeleroRestore};
+    providers::former_build!(Velero, providers::velero::VeleroAction);
 }
 pub mod window {
     pub use providers::window::{WindowBurnRate, WindowProbe};

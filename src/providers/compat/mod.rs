@@ -4,3 +4,18 @@
 #![allow(missing_docs, clippy::all, reason = "each item is documented and linted under its present name")]
 
 mod methods;
+
+/// Declares the former `build` function of a family of actions, which returned its error as a string.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! former_build {
+    ($family:ident, $actions:ty) => {
+        #[deprecated = "use `ActionConfig::build`"]
+        pub fn build(
+            action: $actions,
+            clients: std::sync::Arc<$crate::sdk::clients::Clients>,
+        ) -> Result<Box<dyn $crate::sdk::traits::AnyAction>, String> {
+            $crate::ActionConfig::$family(action).build(clients)
+        }
+    };
+}

@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
+use crate::sdk::hex;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, ProbeParameters, Requirements, with_probes};
@@ -117,6 +118,6 @@ impl ProbeKind {
     pub fn fingerprint_in(&self, account: &str) -> TargetHash {
         let mut json = serde_json::to_vec(self).unwrap_or_default();
         json.extend_from_slice(account.as_bytes());
-        TargetHash::new(Sha256::digest(&json).iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+        TargetHash::new(hex::encode(Sha256::digest(&json)))
     }
 }

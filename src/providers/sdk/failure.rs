@@ -103,6 +103,25 @@ impl Failure {
     }
 }
 
+/// The failure of a write that was sent. It is a type of its own, so that `?` cannot report an unknown outcome as a
+/// write that was never sent (S8).
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(transparent)]
+pub struct WriteFailure(pub Failure);
+
+impl WriteFailure {
+    /// Converts the failure to the outcome of the step.
+    pub fn into_applied(self) -> Applied {
+        self.0.into_applied()
+    }
+
+    /// Treats the write as a preparation that is safe to repeat, such as storing the epoch. The step's own write was
+    /// not sent, so its outcome is not in doubt.
+    pub fn preparatory(self) -> Failure {
+        self.0
+    }
+}
+
 /// Reduces an untrusted string to one bounded line without control characters, which could forge log lines or move a
 /// terminal's cursor.
 pub fn one_line(text: &str) -> String {

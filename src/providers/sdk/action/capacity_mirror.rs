@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use super::count::{Count, Like};
 use super::phases::{READ_TIMEOUT, call_deadline, run_blocking};
@@ -97,7 +96,7 @@ impl MirroredCapacity {
     }
 
     fn peaks_file(&self) -> Option<PathBuf> {
-        let hash: String = Sha256::digest(self.name()).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
+        let hash = crate::sdk::hex::sha256_prefix(self.name(), 12);
         Some(self.clients.home().capacity.as_ref()?.join(format!("{hash}.json")))
     }
 

@@ -63,7 +63,7 @@ macro_rules! actions {
                 self,
                 clients: std::sync::Arc<$crate::sdk::clients::Clients>,
             ) -> Result<Box<dyn $crate::sdk::traits::AnyAction>, String> {
-                build(self, clients)
+                build(self, clients).map_err(|error| error.to_string())
             }
         }
 

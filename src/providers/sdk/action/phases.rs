@@ -6,6 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::ActionContext;
+pub use crate::sdk::traits::action::fenced_message;
 use kernel::model::{Applied, HumanDuration, Observed, Outputs, Verified};
 
 /// Timeout of a read.
@@ -90,11 +91,6 @@ impl FencedReadError {
             Self::Overtaken(reason) => Verified::Failed { reason },
         }
     }
-}
-
-/// Returns the message for an overtaken run, which is the same for every target that stores an epoch.
-pub fn fenced_message(subject: &str, stored_epoch: u64, own_epoch: u64) -> String {
-    format!("fenced by epoch {stored_epoch}: {subject} was written under it, and ours is {own_epoch}")
 }
 
 /// Rejects a backup older than `max_age`, since restoring it would lose more data than allowed.

@@ -5,6 +5,7 @@
 //! it, or else in `config`.
 
 pub mod diagnostics;
+pub mod fields;
 pub mod layers;
 pub mod path;
 pub mod secret_validators;

@@ -11,7 +11,10 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-use super::{Action, ActionContext, Denied, Notifier, Probe, ReadyContext, Threads};
+use super::action::{Action, ActionContext, ReadyContext};
+use super::notifier::{Notifier, Threads};
+use super::permit::Denied;
+use super::probe::Probe;
 use crate::sdk::sanitize::secrets::Scrub;
 use kernel::model::{Applied, Finding, Notice, Observation, Observed, Verified};
 

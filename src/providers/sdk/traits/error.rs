@@ -1,0 +1,95 @@
+//! The errors of building and executing an action.
+
+use std::error::Error;
+
+use super::permit::Denied;
+use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
+use kernel::model::{Applied, Observed, Verified};
+
+/// The reason that a phase of an action ended early.
+///
+/// A read fails with a [`Failure`] and a write with a [`WriteFailure`], so `?` keeps the two apart (S8).
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ActionError {
+    /// A read or a precondition failed. The write was not sent.
+    #[error(transparent)]
+    NotSent(#[from] Failure),
+    /// The target was written under a higher epoch. The write was not sent.
+    #[error("{0}")]
+    Fenced(String),
+    /// The permit was refused. The write was not sent.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// The write was sent, and it failed or its outcome is unknown.
+    #[error(transparent)]
+    Write(#[from] WriteFailure),
+}
+
+impl ActionError {
+    /// Creates the error of a precondition that will not hold on a retry either. The reason is kept verbatim.
+    pub fn refused(reason: impl Into<String>) -> Self {
+        Self::NotSent(Failure { kind: FailureKind::Refused, code: None, reason: reason.into() })
+    }
+
+    /// Converts the error to the result of `observe`.
+    pub fn into_observed(self) -> Observed {
+        match self {
+            Self::NotSent(failure) | Self::Write(WriteFailure(failure)) => failure.into_observed(),
+            Self::Fenced(reason) => Observed::Impossible { reason },
+            Self::Denied(denied) => Observed::Unknown { reason: denied.to_string() },
+        }
+    }
+
+    /// Converts the error to the result of `apply` or `compensate`.
+    ///
+    /// # Errors
+    /// Returns [`Denied`] if the permit was refused.
+    pub fn into_applied(self) -> Result<Applied, Denied> {
+        match self {
+            Self::NotSent(failure) => Ok(failure.into_not_sent()),
+            Self::Fenced(reason) => Ok(Applied::Refused { reason, again: false }),
+            Self::Denied(denied) => Err(denied),
+            Self::Write(failure) => Ok(failure.into_applied()),
+        }
+    }
+
+    /// Converts the error to the result of `verify`.
+    pub fn into_verified(self) -> Verified {
+        match self {
+            Self::NotSent(failure) | Self::Write(WriteFailure(failure)) => failure.into_verified(),
+            Self::Fenced(reason) => Verified::Failed { reason },
+            Self::Denied(denied) => Verified::NotYet { evidence: denied.to_string() },
+        }
+    }
+}
+
+/// The reason that an action cannot be built from its parameters.
+#[derive(Debug, thiserror::Error)]
+pub enum ParameterError {
+    /// A parameter has an unusable value.
+    #[error("`{value}` is not {expected}")]
+    InvalidValue {
+        /// The value as written.
+        value: String,
+        /// The kind of value required, such as "the name of a table".
+        expected: &'static str,
+    },
+    /// The parameters break the given rule, such as "`body` and `json` exclude each other".
+    #[error("{0}")]
+    Constraint(&'static str),
+    /// An error that is specific to the provider.
+    #[error(transparent)]
+    Provider(Box<dyn Error + Send + Sync>),
+}
+
+impl ParameterError {
+    /// Creates a [`ParameterError::InvalidValue`].
+    pub fn invalid(value: impl Into<String>, expected: &'static str) -> Self {
+        Self::InvalidValue { value: value.into(), expected }
+    }
+
+    /// Creates a [`ParameterError::Provider`].
+    pub fn provider(error: impl Error + Send + Sync + 'static) -> Self {
+        Self::Provider(Box::new(error))
+    }
+}

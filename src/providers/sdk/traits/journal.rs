@@ -1,0 +1,214 @@
+//! The traits of durable storage: the journal of records and the outbox of notices.
+
+use std::sync::{Mutex, PoisonError};
+
+use kernel::model::{IncidentId, Notice, Record};
+
+/// An error that makes the journal unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum JournalError {
+    /// Another daemon holds the journal.
+    #[error("{path} is held by {holder}; two daemons on one state would both act, so this one does not start")]
+    Held {
+        /// The location of the state store.
+        path: String,
+        /// The holder of the lock.
+        holder: String,
+    },
+    /// The journal could not be opened or created.
+    #[error("cannot open {path}: {reason}")]
+    Open {
+        /// The location of the state store.
+        path: String,
+        /// The cause and its remedy.
+        reason: String,
+    },
+    /// A record before the tail is unreadable or inconsistent with the preceding records.
+    #[error("{path}: record {seq} is corrupt: {reason}")]
+    Corrupt {
+        /// The location of the state store.
+        path: String,
+        /// The sequence number of the record.
+        seq: u64,
+        /// A description of the corruption.
+        reason: String,
+    },
+    /// A write failed. It is never retried: the caller stops acting and exits.
+    #[error("cannot write {path}: {reason}")]
+    Write {
+        /// The location of the state store.
+        path: String,
+        /// The cause of the failure.
+        reason: String,
+    },
+}
+
+/// A durable, append-only log with a single writer.
+pub trait Journal: Send {
+    /// Checks that the journal is still writable. Called between writes, so that a lost store is detected before an
+    /// incident needs it (S11).
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Write`] with the reason.
+    fn sound(&self) -> Result<(), JournalError>;
+
+    /// Returns the sequence number and checksum of the newest record, or `None` if the journal is empty.
+    fn newest(&self) -> Option<(u64, String)>;
+
+    /// Appends the records atomically and in order. They are on disk when this returns `Ok`.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Write`], which must not be retried.
+    fn append(&mut self, records: &[Record]) -> Result<(), JournalError>;
+
+    /// Appends records and enqueues their notices, so that a crash cannot leave a record without its notice. A store
+    /// that cannot write both atomically writes the notices first: a duplicate notice is better than a lost one.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Write`], which must not be retried.
+    fn append_and_tell(
+        &mut self,
+        records: &[Record],
+        notices: &[AddressedNotice],
+        outbox: &Mutex<dyn Outbox>,
+    ) -> Result<(), JournalError> {
+        let mut outbox = outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        notices.iter().try_for_each(|addressed| outbox.put(&addressed.routes, &addressed.notice))?;
+        drop(outbox);
+        self.append(records)
+    }
+
+    /// Stores records that another daemon wrote to the shared state, skipping those already present.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Write`], which must not be retried.
+    fn replicate(&mut self, records: &[Record]) -> Result<(), JournalError> {
+        let newest_seq = self.newest().map_or(0, |(seq, _)| seq);
+        let first_new = records.iter().position(|record| record.seq > newest_seq).unwrap_or(records.len());
+        self.append(&records[first_new..])
+    }
+
+    /// Returns all records in order.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Corrupt`] if a record before the tail is unreadable.
+    fn replay(&mut self) -> Result<Vec<Record>, JournalError>;
+}
+
+/// A notice and its receivers.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AddressedNotice {
+    /// The receivers, as named in `[notify.ROUTE]`.
+    pub routes: Vec<String>,
+    /// The notice.
+    pub notice: Notice,
+}
+
+/// A notice queued for one receiver.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OutboxItem {
+    /// The ID of the item in the outbox.
+    pub id: i64,
+    /// The receiver, as named in `[notify.ROUTE]`.
+    pub route: String,
+    /// The notice.
+    pub notice: Notice,
+    /// The number of delivery attempts so far.
+    pub attempts: u32,
+}
+
+/// A notice that has not reached its receiver.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Undelivered {
+    /// The queued notice.
+    pub item: OutboxItem,
+    /// True if delivery is no longer retried.
+    pub given_up: bool,
+    /// True if the notice was also queued for the receiver's fallback.
+    pub handed_over: bool,
+    /// The reason that delivery failed.
+    pub reason: Option<String>,
+}
+
+/// A durable queue of notices that await delivery.
+pub trait Outbox: Send {
+    /// Enqueues a notice for each of the receivers.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Write`] if the write fails.
+    fn put(&mut self, routes: &[String], notice: &Notice) -> Result<(), JournalError>;
+
+    /// Returns the receivers that have pending notices.
+    ///
+    /// # Errors
+    /// Returns [`JournalError`] if the outbox cannot be read.
+    fn waiting(&mut self) -> Result<Vec<String>, JournalError>;
+
+    /// Returns at most `limit` pending notices of one receiver, so that a receiver that is down cannot crowd out the
+    /// others (L3). The oldest come first, except that notices that failed repeatedly come last, since the receiver may
+    /// be rejecting only those.
+    ///
+    /// # Errors
+    /// Returns [`JournalError`] if the outbox cannot be read.
+    fn pending(&mut self, route: &str, limit: u32) -> Result<Vec<OutboxItem>, JournalError>;
+
+    /// Records the result of a delivery attempt: delivered, failed (retried later) or given up.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Write`] if the write fails.
+    fn settle(&mut self, id: i64, result: Delivery) -> Result<(), JournalError>;
+
+    /// Also enqueues a notice for the receiver `to`, because delivery to its own receiver fails. This happens at most
+    /// once per item. Returns true if the notice was enqueued.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Write`] if the write fails.
+    fn hand_over(&mut self, item: &OutboxItem, to: &str, notice: &Notice) -> Result<bool, JournalError>;
+
+    /// Returns at most `limit` undelivered notices, newest first, including those that were given up.
+    ///
+    /// # Errors
+    /// Returns [`JournalError`] if the outbox cannot be read.
+    fn undelivered(&mut self, limit: u32) -> Result<Vec<Undelivered>, JournalError>;
+
+    /// Returns, per receiver, the number of retained notices that were given up.
+    ///
+    /// # Errors
+    /// Returns [`JournalError`] if the outbox cannot be read.
+    fn given_up(&mut self) -> Result<Vec<(String, u64)>, JournalError>;
+
+    /// Returns the provider's thread ID for an incident at a receiver.
+    ///
+    /// # Errors
+    /// Returns [`JournalError`] if the outbox cannot be read.
+    fn thread(&mut self, route: &str, incident: &IncidentId) -> Result<Option<String>, JournalError>;
+
+    /// Stores the provider's thread ID for an incident at a receiver.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Write`] if the write fails.
+    fn keep_thread(&mut self, route: &str, incident: &IncidentId, thread: &str) -> Result<(), JournalError>;
+
+    /// Gives up the pending notices of a receiver that was removed, and returns their number.
+    ///
+    /// # Errors
+    /// Returns [`JournalError::Write`] if the write fails.
+    fn abandon(&mut self, route: &str, reason: &str) -> Result<usize, JournalError>;
+}
+
+/// The result of one delivery attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// The receiver accepted the notice.
+    Delivered,
+    /// The attempt failed and will be retried.
+    Failed {
+        /// The cause of the failure.
+        reason: String,
+    },
+    /// The notice is listed as undelivered and is not retried.
+    GivenUp {
+        /// The reason for giving up.
+        reason: String,
+    },
+}
