@@ -20,7 +20,8 @@
 //! | [`readiness`] | checks that the plans could be executed now |
 //! | [`backtest`] | decisions over recorded history |
 //! | [`report`] | incident reports |
-//! | [`api`] | control socket, HTTP API, authorization and metrics |
+//! | [`metrics`] | Prometheus metrics |
+//! | [`api`] | control socket, HTTP API, authorization and health endpoints |
 //! | [`vantage`] | vote exchange between daemons and witnesses |
 //! | [`console`] | web console, signed links and the API over the network |
 //! | [`daemon`] | the event loop that connects these modules |
@@ -38,7 +39,7 @@ pub mod daemon;
 #[doc(hidden)]
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-
+pub mod metrics;
 pub mod permissions;
 pub mod readiness;
 pub mod report;

@@ -9,8 +9,8 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt as _;
 
+use super::handle::Handle;
 use super::openapi::with_seconds;
-use super::routes::Handle;
 use kernel::model::Decision;
 use kernel::report::view::{RunView, ScenarioView, StatusView};
 

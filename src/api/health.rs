@@ -12,7 +12,7 @@ use axum::{Json, Router};
 use serde::Serialize;
 use tokio::sync::watch;
 
-use super::metrics::registry::Metrics;
+use crate::metrics::Metrics;
 use kernel::report::view::StatusView;
 
 /// The event loop's liveness signal. It is lock-free, because health must be readable above all while the loop is

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::body::{Body, Bytes};
 use axum::extract::{MatchedPath, Path, Query, Request, State};
 use axum::http::{StatusCode, header};
@@ -15,12 +14,12 @@ use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use futures::Stream;
 use serde::Deserialize;
-use tokio::sync::watch;
 
 use super::auth::caller::{Caller, Identity};
 use super::auth::peer::{Gate, Peer, Role, required_role};
-use super::metrics::registry::Metrics;
+use super::handle::Handle;
 use super::{events, openapi};
+use crate::metrics::Metrics;
 use kernel::model::token::Token;
 use kernel::model::{IncidentId, RunId};
 use kernel::report::incident::Report;
@@ -51,53 +50,6 @@ const WATCH_HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// Maximum number of denied remote requests audited per minute.
 const MAX_AUDITS_PER_MINUTE: std::num::NonZeroU32 = std::num::NonZeroU32::MIN.saturating_add(19);
-
-/// The daemon's operations, as used by the API.
-#[async_trait]
-pub trait Handle: Send + Sync + 'static {
-    /// Returns the current status.
-    async fn status(&self) -> StatusView;
-    /// Returns a page of incidents, newest first.
-    async fn incidents(&self, page: Page) -> Vec<IncidentView>;
-    /// Returns the incident with this ID.
-    async fn incident(&self, id: &IncidentId) -> Option<IncidentView>;
-    /// Returns a page of runs, newest first.
-    async fn runs(&self, page: Page) -> Vec<RunView>;
-    /// Returns the run with this ID.
-    async fn run(&self, id: &RunId) -> Option<RunView>;
-    /// Returns the undelivered notices, newest first.
-    async fn notices(&self) -> Vec<NoticeView> {
-        Vec::new()
-    }
-    /// Returns the recovery-time matrix, budgets and drills of all plans, or `None` during shutdown.
-    async fn evidence(&self) -> Option<EvidenceView>;
-    /// Returns what alert-only mode would have done, with a page of its incidents, or `None` during shutdown.
-    async fn scorecard(&self, _page: Page) -> Option<Scorecard> {
-        None
-    }
-    /// Builds the report on an incident.
-    ///
-    /// # Errors
-    /// Returns a [`Refusal`] if the incident does not exist or the journal cannot be read.
-    async fn report(&self, id: &IncidentId) -> Result<Report, Refusal>;
-    /// Executes and journals a command on behalf of a caller.
-    ///
-    /// # Errors
-    /// Returns a [`Refusal`] if a guard or the current state forbids it.
-    async fn command(&self, by: String, role: Role, command: Command) -> Result<Answer, Refusal>;
-    /// Returns the result of each plan's latest readiness check.
-    async fn readiness(&self) -> ReadinessView;
-    /// Requests a new readiness check of all plans.
-    async fn look_at_readiness(&self) -> ReadinessRequested;
-    /// Returns the currently valid API tokens.
-    fn tokens(&self) -> Vec<Token> {
-        Vec::new()
-    }
-    /// Subscribes to status changes.
-    fn watch(&self) -> watch::Receiver<Arc<StatusView>>;
-    /// Journals a request that was denied for lack of permission.
-    fn audit_refused(&self, by: String, operation: String);
-}
 
 #[derive(Clone)]
 struct ApiState {
@@ -356,7 +308,7 @@ async fn command(
     let body = read_body(request).await?;
     let command: Command = serde_json::from_slice(&body)
         .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, "bad_request", format!("not a command: {error}")))?;
-    let name = command_name(&command);
+    let name = command.name();
     // The audit log records the request verbatim.
     let operation = serde_json::to_string(&command).unwrap_or_else(|_| name.to_owned());
     let identity = api
@@ -423,11 +375,6 @@ async fn read_body(request: Request) -> Result<Bytes, ApiError> {
         )),
         Err(_) => Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body did not come in time")),
     }
-}
-
-/// Returns the command's name for metrics, from a fixed set.
-pub fn command_name(command: &Command) -> &'static str {
-    command.name()
 }
 
 /// Truncates caller-supplied text for use in a message.

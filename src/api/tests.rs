@@ -14,12 +14,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::auth::peer::{AccessLists, Gate};
+use super::handle::Handle;
 use super::health::{self, Health, Heartbeat};
-use super::metrics::registry::Metrics;
 use super::routes;
-use super::routes::Handle;
 use super::serve::{ConnectionLimits, TcpSource, UnixSource, serve};
 use super::{Client, ClientError, sample, socket};
+use crate::metrics::Metrics;
 use kernel::model::{CauseKind, Observation, RunId};
 use kernel::report::matrix::EvidenceView;
 use kernel::report::view::{IncidentView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
@@ -59,7 +59,7 @@ impl Handle for FakeDaemon {
         Err(Refusal { code: "not_found".into(), message: format!("there is no incident {id}") })
     }
     async fn command(&self, by: String, _: super::Role, command: Command) -> Result<Answer, Refusal> {
-        self.calls.lock().expect("whole").push(format!("{by}: {}", routes::command_name(&command)));
+        self.calls.lock().expect("whole").push(format!("{by}: {}", command.name()));
         match command {
             Command::Pause => Ok(Answer { text: "paused".into(), run: None }),
             Command::Ack { .. } => Err(Refusal { code: "not_found".into(), message: "no such incident".into() }),

@@ -1,18 +1,21 @@
 //! Former paths below `control`.
 
+pub use crate::api::Handle;
 pub use crate::api::auth::peer::{AccessLists as Lists, Gate, Peer};
 pub use crate::api::client::{Client, ClientError};
 pub use crate::api::health::Heartbeat as Pulse;
-pub use crate::api::metrics::registry::Metrics;
-pub use crate::api::routes::Handle;
+pub use crate::metrics::Metrics;
 pub use kernel::model::access::Role;
 pub mod accounts {
     pub use crate::api::auth::accounts::{Accounts, Group, Stamp, User};
 }
 pub mod api {
-    pub use crate::api::routes::{
-        Handle, MAX_BODY_BYTES as LONGEST_BODY, command_name, execute_command as carry_out, router,
-    };
+    pub use crate::api::Handle;
+    pub use crate::api::routes::{MAX_BODY_BYTES as LONGEST_BODY, execute_command as carry_out, router};
+    #[deprecated = "use `Command::name`"]
+    pub fn command_name(command: &kernel::Command) -> &'static str {
+        command.name()
+    }
 }
 pub mod caller {
     pub use crate::api::auth::caller::{Caller, Identity, TOKEN_PREFIX, token_hash};
@@ -30,7 +33,7 @@ pub mod links {
     pub use crate::console::router;
 }
 pub mod metrics {
-    pub use crate::api::metrics::registry::{MetricDescription as Described, Metrics};
+    pub use crate::metrics::{MetricDescription as Described, Metrics};
 }
 pub mod openapi {
     pub use crate::api::openapi::{DOCUMENT, ROUTES, Route};

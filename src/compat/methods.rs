@@ -35,13 +35,13 @@ impl crate::api::client::Client {
 }
 
 #[doc(hidden)]
-impl crate::api::metrics::registry::Metrics {
+impl crate::metrics::Metrics {
     #[deprecated = "use `record_ballot`"]
     pub fn ballot(&self, witness: &str, result: &str) {
         self.record_ballot(witness, result);
     }
     #[deprecated = "use `descriptions`"]
-    pub fn described(&self) -> &[crate::api::metrics::registry::MetricDescription] {
+    pub fn described(&self) -> &[crate::metrics::MetricDescription] {
         self.descriptions()
     }
     #[deprecated = "use `record_drill`"]

@@ -30,10 +30,11 @@ use tokio::sync::{Semaphore, watch};
 pub use self::auth::Access;
 pub use self::connection::CertifiedSource;
 use crate::api::routes;
-use crate::api::routes::{ApiError, Handle};
+use crate::api::routes::ApiError;
 use crate::api::serve::ConnectionLimits;
-use crate::api::{Gate, Metrics};
+use crate::api::{Gate, Handle};
 use crate::config::LoadOptions;
+use crate::metrics::Metrics;
 use kernel::model::WallTime;
 use providers::sdk::clients::Clients;
 

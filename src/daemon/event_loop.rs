@@ -25,7 +25,7 @@ use super::voting::cert_renewal::{CertificateWatcher, RenewalRequest};
 use super::voting::vote_publisher::VoteRequest;
 use super::voting::witness_poller::WitnessPoller;
 use crate::api::health::Heartbeat;
-use crate::api::metrics::registry::Metrics;
+use crate::metrics::Metrics;
 use crate::readiness::ReadinessConfig;
 use crate::store::etcd::StoreEvent;
 use crate::vantage::poll;
@@ -393,7 +393,7 @@ impl EventLoop {
 
     fn submit_signal_command(&mut self, signal: &str, command: Command) -> Result<(), JournalError> {
         // The API counts its own commands, so only signals are counted here.
-        let name = crate::api::routes::command_name(&command);
+        let name = command.name();
         let (reply_tx, reply_rx) = tokio::sync::oneshot::channel();
         let Some((by, command, _)) =
             self.forward_to_leader((format!("signal {signal}"), Role::Approver), command, reply_tx)

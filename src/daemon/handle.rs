@@ -7,7 +7,6 @@ use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::tasks::readiness::ReadinessMonitor;
-use crate::api::routes;
 use crate::store::read_range;
 use kernel::event::permissions::rule_for;
 use kernel::model::access::Role;
@@ -67,7 +66,7 @@ impl DaemonHandle {
 }
 
 #[async_trait]
-impl routes::Handle for DaemonHandle {
+impl crate::api::Handle for DaemonHandle {
     async fn status(&self) -> StatusView {
         match self.request(Request::Status).await {
             Some(status) => status,

@@ -8,9 +8,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::start::StartError;
 use crate::api::health_switch::{LIMITS, SwitchLookup, router};
-use crate::api::metrics::registry::Metrics;
 use crate::api::serve::{TcpSource, serve};
 use crate::config::raw::{HealthSwitches, SwitchState};
+use crate::metrics::Metrics;
 use providers::health_switch::client::Switches;
 
 /// Interval at which the settings are reread from disk.

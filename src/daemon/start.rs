@@ -34,12 +34,12 @@ use super::voting::witness_poller::WitnessPoller;
 use super::{console, health_switches};
 use crate::api::auth::peer::Gate;
 use crate::api::health::{Health, Heartbeat};
-use crate::api::metrics::registry::Metrics;
 use crate::api::serve::{ConnectionLimits, TcpSource, UnixSource, serve};
 use crate::api::socket::SocketError;
 use crate::api::{health, routes, socket};
 use crate::config::load::{LoadOptions, Loaded};
 use crate::config::raw::{File, Vantages};
+use crate::metrics::Metrics;
 use crate::readiness::{ReadinessConfig, baseline_path};
 use crate::store::{
     LockedStore, Replay, Replayed, SqliteAuthority, SqliteJournal, SqliteState, history_path, inputs_path,

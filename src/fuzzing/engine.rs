@@ -13,12 +13,12 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tower_service::Service;
 
-use crate::api::Metrics;
+use crate::api::Handle;
 use crate::api::auth::peer::{AccessLists, Gate, Peer};
 use crate::api::routes;
-use crate::api::routes::Handle;
 use crate::config::{LoadOptions, load};
 use crate::console;
+use crate::metrics::Metrics;
 use kernel::engine::recording::codec;
 use kernel::model::{Ballot, BallotRequest, IncidentId, MonoTime, Now, ProbeName, Record, RunId, Settings, WallTime};
 use kernel::report::incident::{ChainedRecord, Report};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
-use failoverd::api::metrics::registry::Metrics;
+use failoverd::metrics::Metrics;
 use serde_json::{Value, json};
 
 const DASHBOARD_PATH: &str = "deploy/prometheus/dashboard.json";

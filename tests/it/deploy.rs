@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use failoverd::metrics::Metrics;
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()
 }
@@ -26,17 +28,14 @@ fn alert_rules_are_valid_and_pass_their_tests() {
 /// An alert on a metric that is not exported would silently never fire.
 #[test]
 fn alerted_metrics_are_exported() {
-    let control = std::fs::read_dir(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/control")).unwrap();
-    let files = control.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|e| e == "rs"));
-    let source: String = files.map(|path| std::fs::read_to_string(path).unwrap()).collect();
+    let metrics = Metrics::new().unwrap();
     let alerts = read("deploy/prometheus/alerts.yml") + &read("deploy/prometheus/recording.yml");
     let exprs = alerts.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
     let tokens = exprs.flat_map(|expr| expr.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
     let mut checked = 0;
     for metric in tokens.filter(|word| word.starts_with("failoverd_")) {
         let full = metric.strip_suffix("_bucket").unwrap_or(metric);
-        let short = full.trim_start_matches("failoverd_");
-        let exported = source.contains(&format!("\"{short}\"")) || source.contains(&format!("\"{full}\""));
+        let exported = metrics.descriptions().iter().any(|declared| declared.name == full);
         assert!(exported, "{metric} is alerted on and not exported");
         checked += 1;
     }

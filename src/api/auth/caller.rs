@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::peer::{Gate, Peer, Role};
-use crate::api::routes::Handle;
+use crate::api::handle::Handle;
 use kernel::model::text;
 
 /// Prefix of every API token, so that secret scanners can recognize one.

@@ -3,7 +3,6 @@
 use super::super::reference::{Rows, Section};
 use super::Page;
 use crate::api::openapi::{ROUTES, Route};
-use crate::api::routes::command_name;
 use kernel::Command;
 use kernel::event::permissions::rule_for;
 
@@ -30,7 +29,7 @@ pub(super) fn page() -> Page {
             let json = serde_json::to_string(command).ok()?;
             let rule = rule_for(command);
             let cells = [rule.least.to_string(), rule.approver_if.to_owned(), rule.persons_if.to_owned()];
-            Some([vec![format!("`{}`", command_name(command))], cells.into(), vec![format!("`{json}`")]].concat())
+            Some([vec![format!("`{}`", command.name())], cells.into(), vec![format!("`{json}`")]].concat())
         })
         .collect();
     rows.sort();

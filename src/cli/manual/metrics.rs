@@ -4,10 +4,10 @@ use prometheus::proto::MetricType;
 
 use super::super::reference::{Rows, Section};
 use super::Page;
-use crate::api::metrics::registry::Metrics;
+use crate::metrics::Metrics;
 
 pub(super) fn page() -> prometheus::Result<Page> {
-    let row = |family: &crate::api::metrics::registry::MetricDescription| {
+    let row = |family: &crate::metrics::MetricDescription| {
         let kind = match family.kind {
             MetricType::COUNTER => "counter",
             MetricType::HISTOGRAM => "histogram",

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::digest;
 use super::digest::DeliveryBatch;
-use crate::api::metrics::registry::Metrics;
+use crate::metrics::Metrics;
 use kernel::model::{Audience, Importance, IncidentId, Notice, NoticeKind, WallTime};
 use kernel::report::view::{NoticeState, NoticeView};
 use providers::notify::NotifyFrom;

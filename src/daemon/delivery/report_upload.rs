@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::api::routes::Handle as _;
+use crate::api::Handle as _;
 use crate::daemon::handle::DaemonHandle;
 use crate::report::page;
 use kernel::model::{Notice, NoticeKind};

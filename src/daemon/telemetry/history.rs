@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
-use crate::api::metrics::registry::Metrics;
 use crate::config::raw as shape;
+use crate::metrics::Metrics;
 use crate::store::HistoryFile;
 use kernel::Recorder;
 use kernel::model::{Observation, ProbeName, SampleRun, WallTime};

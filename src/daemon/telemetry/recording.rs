@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
-use crate::api::metrics::registry::Metrics;
 use crate::config::raw as shape;
+use crate::metrics::Metrics;
 use crate::store::{InputsError, InputsWriter};
 use kernel::engine::recording::codec::Writer;
 use kernel::model::Now;

@@ -9,9 +9,9 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
-use crate::api::metrics::registry::Metrics;
 use crate::config::raw::Vantages;
 use crate::daemon::clock::Clock;
+use crate::metrics::Metrics;
 use crate::readiness::PeerCertificates;
 use crate::store::etcd::PeerState;
 use crate::vantage::identity::Identity;

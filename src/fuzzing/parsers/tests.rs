@@ -8,11 +8,11 @@ use std::time::Duration;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::api::Metrics;
 use crate::api::auth::peer::{AccessLists, Gate};
 use crate::cli::render::Style;
 use crate::config::{LoadOptions, load};
 use crate::fuzzing::engine::{EngineHandle, NOW, later};
+use crate::metrics::Metrics;
 use crate::report::page;
 use kernel::model::access::Role;
 use kernel::model::{

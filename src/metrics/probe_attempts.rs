@@ -9,23 +9,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prometheus::core::{Collector, Desc};
-use prometheus::proto::{Bucket, Counter, Histogram, LabelPair, Metric, MetricFamily, MetricType};
+use prometheus::proto::{Bucket, Counter, Histogram, LabelPair, Metric, MetricFamily};
 
+use super::declarations::{AttemptMetrics, PROBE_BUCKETS};
 use kernel::model::{CauseKind, Health, Observation, ProbeName};
-
-/// Bucket bounds in seconds, from a round trip within a region to beyond a probe's usual timeout.
-const BUCKETS: [f64; 12] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
-
-const ATTEMPTS: (&str, &str) = ("failoverd_probe_attempts_total", "Number of checks of a probe.");
-const FAILURES: (&str, &str) =
-    ("failoverd_probe_failures_total", "Number of checks with the result down, unknown or degraded.");
-const DURATION: (&str, &str) = ("failoverd_probe_duration_seconds", "Duration of a probe's checks, successful or not.");
 
 /// Attempt statistics of all probes since startup. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct AttemptCollector {
+pub(super) struct AttemptCollector {
     table: Arc<Mutex<HashMap<ProbeName, ProbeStats>>>,
-    descriptions: Arc<[Desc; 3]>,
+    declared: AttemptMetrics,
 }
 
 /// Attempt statistics of one probe.
@@ -35,7 +28,7 @@ struct ProbeStats {
     down: u64,
     unknown: u64,
     /// Number of attempts per duration bucket, not cumulative.
-    bucket_counts: [u64; BUCKETS.len()],
+    bucket_counts: [u64; PROBE_BUCKETS.len()],
     total_seconds: f64,
     /// A list suffices, because a probe only ever sees a few distinct causes.
     causes: Vec<(CauseKind, u64)>,
@@ -46,23 +39,12 @@ impl AttemptCollector {
     ///
     /// # Errors
     /// Returns an error if a metric name is invalid.
-    pub(crate) fn new() -> prometheus::Result<Self> {
-        let describe = |(name, help): (&str, &str), labels: &[&str]| {
-            let labels = labels.iter().map(|label| (*label).to_owned()).collect();
-            Desc::new(name.to_owned(), help.to_owned(), labels, std::collections::HashMap::new())
-        };
-        Ok(Self {
-            table: Arc::default(),
-            descriptions: Arc::new([
-                describe(ATTEMPTS, &["probe", "result"])?,
-                describe(FAILURES, &["probe", "cause"])?,
-                describe(DURATION, &["probe"])?,
-            ]),
-        })
+    pub(super) fn new() -> prometheus::Result<Self> {
+        Ok(Self { table: Arc::default(), declared: AttemptMetrics::new()? })
     }
 
     /// Records one finished attempt.
-    pub(crate) fn record(&self, probe: &ProbeName, observation: &Observation, elapsed: Duration) {
+    pub(super) fn record(&self, probe: &ProbeName, observation: &Observation, elapsed: Duration) {
         let mut table = self.lock();
         match table.get_mut(probe) {
             Some(stats) => stats.record(observation, elapsed),
@@ -84,7 +66,7 @@ impl ProbeStats {
         }
         let elapsed = elapsed.as_secs_f64();
         self.total_seconds += elapsed;
-        if let Some(bucket) = BUCKETS.iter().position(|bound| elapsed <= *bound) {
+        if let Some(bucket) = PROBE_BUCKETS.iter().position(|bound| elapsed <= *bound) {
             self.bucket_counts[bucket] += 1;
         }
         if let Some(cause) = observation.cause().map(|cause| cause.kind) {
@@ -102,7 +84,7 @@ impl ProbeStats {
     fn histogram(&self) -> Histogram {
         let mut histogram = Histogram::default();
         let mut cumulative = 0;
-        let buckets = BUCKETS.iter().zip(self.bucket_counts).map(|(bound, in_bucket)| {
+        let buckets = PROBE_BUCKETS.iter().zip(self.bucket_counts).map(|(bound, in_bucket)| {
             cumulative += in_bucket;
             let mut bucket = Bucket::default();
             bucket.set_upper_bound(*bound);
@@ -140,18 +122,16 @@ fn counter_metric(pairs: &[(&str, &str)], count: u64) -> Metric {
     metric
 }
 
-fn metric_family((name, help): (&str, &str), kind: MetricType, metrics: Vec<Metric>) -> MetricFamily {
-    let mut family = MetricFamily::default();
-    family.set_name(name.to_owned());
-    family.set_help(help.to_owned());
-    family.set_field_type(kind);
+/// Returns the family that `declared` describes, with `metrics` as its series.
+fn metric_family(declared: &dyn Collector, metrics: Vec<Metric>) -> MetricFamily {
+    let mut family = declared.collect().pop().unwrap_or_default();
     family.set_metric(metrics);
     family
 }
 
 impl Collector for AttemptCollector {
     fn desc(&self) -> Vec<&Desc> {
-        self.descriptions.iter().collect()
+        self.declared.families().into_iter().flat_map(Collector::desc).collect()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
@@ -173,9 +153,9 @@ impl Collector for AttemptCollector {
         }
         // The registry omits empty families.
         vec![
-            metric_family(ATTEMPTS, MetricType::COUNTER, attempts),
-            metric_family(FAILURES, MetricType::COUNTER, failures),
-            metric_family(DURATION, MetricType::HISTOGRAM, durations),
+            metric_family(&self.declared.probe_attempts_total, attempts),
+            metric_family(&self.declared.probe_failures_total, failures),
+            metric_family(&self.declared.probe_duration_seconds, durations),
         ]
     }
 }

@@ -1,0 +1,62 @@
+//! The interface between the API and the daemon.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tokio::sync::watch;
+
+use kernel::model::access::Role;
+use kernel::model::token::Token;
+use kernel::model::{IncidentId, RunId};
+use kernel::report::incident::Report;
+use kernel::report::matrix::EvidenceView;
+use kernel::report::scorecard::Scorecard;
+use kernel::report::view::{IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
+use kernel::{Answer, Command, Refusal};
+
+/// The daemon's operations, as used by the API.
+#[async_trait]
+pub trait Handle: Send + Sync + 'static {
+    /// Returns the current status.
+    async fn status(&self) -> StatusView;
+    /// Returns a page of incidents, newest first.
+    async fn incidents(&self, page: Page) -> Vec<IncidentView>;
+    /// Returns the incident with this ID.
+    async fn incident(&self, id: &IncidentId) -> Option<IncidentView>;
+    /// Returns a page of runs, newest first.
+    async fn runs(&self, page: Page) -> Vec<RunView>;
+    /// Returns the run with this ID.
+    async fn run(&self, id: &RunId) -> Option<RunView>;
+    /// Returns the undelivered notices, newest first.
+    async fn notices(&self) -> Vec<NoticeView> {
+        Vec::new()
+    }
+    /// Returns the recovery-time matrix, budgets and drills of all plans, or `None` during shutdown.
+    async fn evidence(&self) -> Option<EvidenceView>;
+    /// Returns what alert-only mode would have done, with a page of its incidents, or `None` during shutdown.
+    async fn scorecard(&self, _page: Page) -> Option<Scorecard> {
+        None
+    }
+    /// Builds the report on an incident.
+    ///
+    /// # Errors
+    /// Returns a [`Refusal`] if the incident does not exist or the journal cannot be read.
+    async fn report(&self, id: &IncidentId) -> Result<Report, Refusal>;
+    /// Executes and journals a command on behalf of a caller.
+    ///
+    /// # Errors
+    /// Returns a [`Refusal`] if a guard or the current state forbids it.
+    async fn command(&self, by: String, role: Role, command: Command) -> Result<Answer, Refusal>;
+    /// Returns the result of each plan's latest readiness check.
+    async fn readiness(&self) -> ReadinessView;
+    /// Requests a new readiness check of all plans.
+    async fn look_at_readiness(&self) -> ReadinessRequested;
+    /// Returns the currently valid API tokens.
+    fn tokens(&self) -> Vec<Token> {
+        Vec::new()
+    }
+    /// Subscribes to status changes.
+    fn watch(&self) -> watch::Receiver<Arc<StatusView>>;
+    /// Journals a request that was denied for lack of permission.
+    fn audit_refused(&self, by: String, operation: String);
+}
