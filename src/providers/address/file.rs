@@ -6,13 +6,13 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use super::{AddressRead, AddressSet};
-use crate::aws::secretsmanager::edit::with_host;
 use crate::sdk::action::phases::{
     READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, refuse_read_only, run_blocking, sanitize_output,
 };
 use crate::sdk::clients::Failure;
 use crate::sdk::config::values::server_name::{HostPort, read_url_file};
 use crate::sdk::host::private_file::replace;
+use crate::sdk::net::url_host::with_host;
 use crate::sdk::traits::{Action, ActionContext, Denied};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
@@ -33,7 +33,7 @@ impl Set {
     fn plan_change(path: &Path, host: &str) -> Result<UrlChange, Failure> {
         let url = read_url_file(path).map_err(Failure::refused)?;
         let refused = |reason: String| Failure::refused(format!("{} {reason}", path.display()));
-        let desired_url = with_host(&url, host).map_err(refused)?;
+        let desired_url = with_host(&url, host).map_err(|error| refused(error.to_string()))?;
         let address_of = |url: &str| HostPort::from_url(url).map(|server| server.to_string()).map_err(refused);
         let (from, to) = (address_of(&url)?, address_of(&desired_url)?);
         Ok(UrlChange { current_url: url, desired_url, from, to })

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::aws::secretsmanager::settings::check_host;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::action::touches::file;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::validate_host_with_optional_port;
 use crate::sdk::config::values::server_name::validate_url_file;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Syntax, Touch};
@@ -57,7 +57,7 @@ impl Parameters for AddressSet {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_url_file(report, &at.key("file"), &self.file);
-        check_host(report, &at.key("host"), &self.host);
+        validate_host_with_optional_port(report, &at.key("host"), &self.host);
     }
 }
 

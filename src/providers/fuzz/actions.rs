@@ -1,11 +1,12 @@
 //! Fuzzing entry point for the parsers that actions use.
 
-use crate::aws::{route53, secretsmanager};
+use crate::aws::route53;
 use crate::dns::sentinel;
 use crate::fuzz::input::{choose, lossy_text};
 use crate::kubernetes::actions::manifests;
 use crate::kubernetes::scaling::quota;
 use crate::postgres::backup::restore_marker;
+use crate::sdk::net::url_host::with_host;
 use crate::{cloudflare, redis};
 
 /// Runs the parser that the first byte selects.
@@ -15,7 +16,7 @@ pub fn actions(data: &[u8]) {
         |data| {
             let input = lossy_text(data);
             let (url, host) = input.split_once('\n').unwrap_or((&input, "host.example"));
-            let _changed = secretsmanager::edit::with_host(url, host);
+            let _changed = with_host(url, host);
         },
         |data| {
             let _epoch = route53::records::parse_epoch(&lossy_text(data));

@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use aws_sdk_cloudwatch::primitives::DateTime;
-use aws_sdk_cloudwatch::types::{Dimension, Metric, MetricDataQuery, MetricStat, StatusCode};
+use aws_sdk_cloudwatch::types::{Dimension, Metric, MetricDataQuery, MetricStat};
 
+use super::series::read_series;
 use super::settings::RESULT_ID;
 use super::{CloudwatchMetric, CloudwatchProbe};
 use crate::sdk::clients::Api;
@@ -121,46 +122,6 @@ fn metric_query(metric: &CloudwatchMetric, dimensions: Vec<Dimension>, return_da
         .stat(&metric.stat)
         .build();
     MetricDataQuery::builder().id(&metric.id).metric_stat(stat).return_data(return_data).build()
-}
-
-/// One value of a metric, with the start of its period.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Datapoint {
-    pub timestamp: DateTime,
-    pub value: f64,
-}
-
-/// Reads the one series that the queries return, the newest datapoint first.
-pub(super) async fn read_series(
-    account: &AwsProbeClient,
-    queries: Vec<MetricDataQuery>,
-    (start, end): (DateTime, DateTime),
-    deadline: Instant,
-) -> Result<Vec<Datapoint>, ProbeError> {
-    let client = account.clients(deadline).await?.api(aws_sdk_cloudwatch::Client::new);
-    let request = client.get_metric_data().set_metric_data_queries(Some(queries)).start_time(start).end_time(end);
-    let response = account.call("cloudwatch GetMetricData", deadline, request.send()).await?;
-    let [result] = response.metric_data_results() else {
-        let count = response.metric_data_results().len();
-        let message = format!("CloudWatch gives {count} series: write an `expression` that gives one");
-        return Err(ProbeError::local(CauseKind::QueryFailed, message));
-    };
-    match result.status_code() {
-        Some(StatusCode::InternalError) => {
-            Err(ProbeError::local(CauseKind::ControlPlane, "cloudwatch GetMetricData: an internal error"))
-        }
-        Some(StatusCode::Forbidden) => Err(ProbeError::local(
-            CauseKind::LocalPermission,
-            "cloudwatch GetMetricData: the metric is not ours to see",
-        )),
-        // Datapoints absent from partial data count as missing.
-        _ => {
-            let points = result.timestamps().iter().zip(result.values());
-            let mut series: Vec<Datapoint> = points.map(|(&at, &value)| Datapoint { timestamp: at, value }).collect();
-            series.sort_by_key(|point| std::cmp::Reverse(point.timestamp));
-            Ok(series)
-        }
-    }
 }
 
 impl Probe for Cloudwatch {

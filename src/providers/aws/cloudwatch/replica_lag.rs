@@ -7,13 +7,12 @@ use std::time::{Duration, Instant, SystemTime};
 use aws_sdk_cloudwatch::primitives::DateTime;
 use aws_sdk_cloudwatch::types::{Dimension, Metric, MetricDataQuery, MetricStat};
 
-use super::CloudwatchMetric;
-use super::probe::{Datapoint, read_series};
+use super::series::{Datapoint, read_series};
 use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use kernel::model::Lag;
 
-const NAMESPACE: &str = "AWS/RDS";
+pub(super) const NAMESPACE: &str = "AWS/RDS";
 /// Maximum age of the datapoints that are queried.
 const QUERY_WINDOW: Duration = Duration::from_secs(15 * 60);
 
@@ -28,14 +27,7 @@ pub enum LagMetric {
 }
 
 impl LagMetric {
-    /// Recognises a configured metric. It must belong to one replica, and its statistic must also be a lag.
-    pub(super) fn from_metric(metric: &CloudwatchMetric) -> Option<Self> {
-        let is_lag = metric.namespace == NAMESPACE && matches!(metric.stat.as_str(), "Average" | "Maximum" | "Minimum");
-        let mut kinds = [Self::ReadReplica, Self::AuroraGlobal].into_iter();
-        kinds.find(|kind| is_lag && metric.name == kind.name() && metric.dimensions.contains_key(kind.dimension()))
-    }
-
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::ReadReplica => "ReplicaLag",
             Self::AuroraGlobal => "AuroraGlobalDBRPOLag",

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::replica_lag::LagMetric;
-use crate::Requirements;
+use super::replica_lag::{self, LagMetric};
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -17,7 +16,7 @@ use crate::sdk::config::values::server_name::ServerName;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
+use crate::{CauseRow, ProbeParameters, Requirements};
 use kernel::model::{CauseKind, HumanDuration};
 
 /// Maximum number of datapoints that are evaluated.
@@ -86,6 +85,16 @@ pub struct CloudwatchMetric {
     pub period: HumanDuration,
 }
 
+impl CloudwatchMetric {
+    /// Recognises a lag metric. It must belong to one replica, and its statistic must also be a lag.
+    fn as_lag_metric(&self) -> Option<LagMetric> {
+        let is_lag =
+            self.namespace == replica_lag::NAMESPACE && matches!(self.stat.as_str(), "Average" | "Maximum" | "Minimum");
+        let mut kinds = [LagMetric::ReadReplica, LagMetric::AuroraGlobal].into_iter();
+        kinds.find(|kind| is_lag && self.name == kind.name() && self.dimensions.contains_key(kind.dimension()))
+    }
+}
+
 fn one() -> u32 {
     1
 }
@@ -120,7 +129,7 @@ impl CloudwatchProbe {
     /// The kind of replication lag that the probe reads, if it reads nothing else.
     pub fn lag_metric(&self) -> Option<LagMetric> {
         match (&self.metrics[..], &self.expression) {
-            ([metric], None) => LagMetric::from_metric(metric),
+            ([metric], None) => metric.as_lag_metric(),
             _ => None,
         }
     }

@@ -1,9 +1,12 @@
 //! Amazon ElastiCache.
 
 pub mod failover;
+mod failover_global;
 pub(crate) mod probe;
 mod probe_settings;
+mod reboot;
 mod settings;
+mod status;
 
 use std::sync::Arc;
 
@@ -29,8 +32,8 @@ actions! {
 /// Builds an `elasticache.*` action.
 pub fn build(action: ElasticacheAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     Ok(match action {
-        ElasticacheAction::Reboot(params) => Box::new(failover::Reboot::new(params, clients)),
+        ElasticacheAction::Reboot(params) => Box::new(reboot::Reboot::new(params, clients)),
         ElasticacheAction::Failover(params) => Box::new(failover::Failover::new(params, clients)?),
-        ElasticacheAction::FailoverGlobal(params) => Box::new(failover::FailoverGlobal::new(params, clients)),
+        ElasticacheAction::FailoverGlobal(params) => Box::new(failover_global::FailoverGlobal::new(params, clients)),
     })
 }

@@ -3,7 +3,6 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Requirements;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -11,7 +10,7 @@ use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
+use crate::{CauseRow, ProbeParameters, Requirements};
 use kernel::model::{CauseKind, HumanDuration};
 
 /// Asks AWS Health for open events of the category `issue` in a region. The region is degraded while there is one

@@ -29,8 +29,7 @@ impl DeactivateAccessKey {
     }
 
     async fn client(&self, deadline: Instant) -> Result<Arc<aws::Region>, Failure> {
-        let region = self.params.region.as_deref().unwrap_or("us-east-1");
-        self.clients.paced_aws(region, deadline).await
+        self.clients.paced_aws(self.params.api_region(), deadline).await
     }
 
     async fn fetch_status(&self, deadline: Instant) -> Result<StatusType, Failure> {
@@ -62,8 +61,7 @@ impl DeactivateAccessKey {
 
 impl Action for DeactivateAccessKey {
     async fn warm(&self) {
-        let region = self.params.region.as_deref().unwrap_or("us-east-1");
-        if let Ok(region) = self.clients.aws(region, Instant::now() + READ_TIMEOUT).await {
+        if let Ok(region) = self.clients.aws(self.params.api_region(), Instant::now() + READ_TIMEOUT).await {
             region.api(aws_sdk_iam::Client::new);
         }
     }

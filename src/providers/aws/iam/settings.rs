@@ -37,8 +37,12 @@ pub struct IamDeactivateAccessKey {
 }
 
 impl IamDeactivateAccessKey {
+    pub(super) fn api_region(&self) -> &str {
+        self.region.as_deref().unwrap_or(CONTROL_PLANE_REGION)
+    }
+
     fn user_arn(&self) -> Arn {
-        Arn::global("iam", self.region.as_deref().unwrap_or(CONTROL_PLANE_REGION), "user/", &self.user)
+        Arn::global("iam", self.api_region(), "user/", &self.user)
     }
 }
 
@@ -54,7 +58,7 @@ impl Parameters for IamDeactivateAccessKey {
     }
 
     fn region(&self) -> Option<String> {
-        Some(self.region.clone().unwrap_or_else(|| CONTROL_PLANE_REGION.into()))
+        Some(self.api_region().to_owned())
     }
 
     fn use_partition(&mut self, partition: Partition) {

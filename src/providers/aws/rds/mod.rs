@@ -1,14 +1,15 @@
 //! Amazon RDS and Aurora.
 
 mod api;
+mod backups;
 mod cluster;
 pub mod instance;
 mod placement;
 pub(crate) mod probe;
 mod probe_settings;
 mod settings;
-mod snapshot_age;
 mod status;
+mod tags;
 
 use std::sync::Arc;
 
@@ -19,9 +20,9 @@ use crate::sdk::traits::AnyAction;
 pub use probe_settings::RdsProbe;
 pub use settings::cluster::{RdsPromoteCluster, RdsRestoreCluster};
 pub use settings::cluster_failover::{RdsFailoverCluster, RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
-pub use settings::common::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
 pub use settings::fence::RdsFence;
 pub use settings::instance::{RdsCreateReadReplica, RdsFailover, RdsStop};
+pub use settings::promote::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
 pub use settings::restore::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored};
 pub use settings::scale::RdsScaleCluster;
 
@@ -85,10 +86,10 @@ pub fn build(action: RdsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyActi
         }
         RdsAction::FailoverCluster(params) => Box::new(cluster::failover::FailoverCluster::new(params, clients)),
         RdsAction::FailoverGlobalCluster(params) => {
-            Box::new(cluster::failover::MoveGlobalCluster::failover(params, clients)?)
+            Box::new(cluster::global::MoveGlobalCluster::failover(params, clients)?)
         }
         RdsAction::SwitchoverGlobalCluster(params) => {
-            Box::new(cluster::failover::MoveGlobalCluster::switchover(params, clients))
+            Box::new(cluster::global::MoveGlobalCluster::switchover(params, clients))
         }
     })
 }

@@ -6,8 +6,8 @@ use std::time::Instant;
 use aws_sdk_rds::types::{DbCluster, DbInstance, PendingMaintenanceAction};
 
 use super::RdsProbe;
-use super::instance::{fence, promote};
-use super::status::{Availability, Replication, availability};
+use super::instance::fence;
+use super::status::{Availability, Replication, availability, parent_cluster, replication_source};
 use crate::aws::cloudwatch::replica_lag::LagMetric;
 use crate::sdk::clients::Api;
 use crate::sdk::config::ServerName;
@@ -53,11 +53,11 @@ struct DatabaseState {
 impl DatabaseState {
     fn from_instance(name: &str, db_instance: &DbInstance) -> Self {
         let (source, problem) =
-            (promote::replication_source(db_instance), Replication::from_instance(db_instance).problem(name));
+            (replication_source(db_instance), Replication::from_instance(db_instance).problem(name));
         let facts = match source {
             Some(source) => replica_facts(source, problem.is_none()),
             // The description of a cluster member does not include its role.
-            None if promote::parent_cluster(db_instance).is_some() => Facts::default(),
+            None if parent_cluster(db_instance).is_some() => Facts::default(),
             None => Facts {
                 role: Some(Role::Primary),
                 read_only: fence::is_fenced(db_instance).then_some(true),
@@ -228,20 +228,5 @@ fn describe_scheduled(action: &PendingMaintenanceAction) -> Option<String> {
 impl Probe for Rds {
     async fn attempt(&self) -> Observation {
         self.check(Instant::now()).await.unwrap_or_else(Observation::from)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unrecognised_status_is_undocumented() {
-        assert_eq!(availability("available"), Availability::Serving);
-        assert_eq!(availability("modifying"), Availability::Changing);
-        assert_eq!(availability("storage-full"), Availability::Unavailable);
-        for status in ["", "incompatible-option-group", "thinking"] {
-            assert_eq!(availability(status), Availability::Undocumented, "{status}");
-        }
     }
 }

@@ -4,7 +4,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::settings::common::check_identifier;
-use crate::Requirements;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -14,7 +13,7 @@ use crate::sdk::config::values::server_name::ServerName;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
+use crate::{CauseRow, ProbeParameters, Requirements};
 use kernel::model::{CauseKind, HumanDuration};
 
 /// Checks the status that RDS reports for a DB instance or a DB cluster.

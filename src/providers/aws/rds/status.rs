@@ -1,6 +1,8 @@
-//! Interprets the status of an instance or cluster, and of its replication.
+//! Interprets the description of an instance or cluster: its status, its role and its replication.
 
 use aws_sdk_rds::types::{DbCluster, DbInstance};
+
+const READ_REPLICATION: &str = "read replication";
 
 /// The availability of a database in a given status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +69,49 @@ pub(crate) fn is_serving(status: &str) -> bool {
     availability(status) == Availability::Serving
 }
 
+/// True if an instance in this status will never become available.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/accessing-monitoring.html>
+pub(crate) fn is_unrecoverable(status: &str) -> bool {
+    matches!(status, "deleting" | "failed" | "restore-error" | "inaccessible-encryption-credentials")
+        || status.starts_with("incompatible-")
+}
+
+pub(crate) fn instance_status(instance: &DbInstance) -> &str {
+    instance.db_instance_status().unwrap_or("unknown")
+}
+
+pub(crate) fn cluster_status(db_cluster: &DbCluster) -> &str {
+    db_cluster.status().unwrap_or("unknown")
+}
+
+pub(crate) fn has_writer(db_cluster: &DbCluster) -> bool {
+    db_cluster.db_cluster_members().iter().any(|member| member.is_cluster_writer() == Some(true))
+}
+
+/// Returns the instance or cluster that a replica replicates from.
+pub(crate) fn replication_source(db_instance: &DbInstance) -> Option<&str> {
+    let sources = [
+        db_instance.read_replica_source_db_instance_identifier(),
+        db_instance.read_replica_source_db_cluster_identifier(),
+    ];
+    sources.into_iter().flatten().find(|source| !source.is_empty())
+}
+
+/// Returns the cluster that an instance belongs to: Aurora, or Multi-AZ with readable standbys.
+pub(crate) fn parent_cluster(db_instance: &DbInstance) -> Option<&str> {
+    db_instance.db_cluster_identifier().filter(|cluster| !cluster.is_empty())
+}
+
+/// True if two names refer to the same instance. A source in another region is given as an ARN, one in the same region
+/// as an identifier, and identifiers are case-insensitive.
+pub(crate) fn is_same_instance(expected: &str, actual: &str) -> bool {
+    if expected.starts_with("arn:") && actual.starts_with("arn:") {
+        return expected.eq_ignore_ascii_case(actual);
+    }
+    let name = |text: &str| text.rsplit(':').next().unwrap_or_default().to_ascii_lowercase();
+    name(expected) == name(actual)
+}
+
 /// The state of a read replica's replication. The replica itself stays `available` in all of them.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_ReadRepl.Monitoring.html>
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,4 +162,31 @@ impl<'a> Replication<'a> {
     }
 }
 
-const READ_REPLICATION: &str = "read replication";
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unrecognised_status_is_undocumented() {
+        assert_eq!(availability("available"), Availability::Serving);
+        assert_eq!(availability("modifying"), Availability::Changing);
+        assert_eq!(availability("storage-full"), Availability::Unavailable);
+        for status in ["", "incompatible-option-group", "thinking"] {
+            assert_eq!(availability(status), Availability::Undocumented, "{status}");
+        }
+    }
+
+    #[test]
+    fn source_matches_by_identifier_or_arn() {
+        let arn = "arn:aws:rds:us-east-1:123456789012:db:shop";
+        assert!(is_same_instance("shop", "shop"));
+        assert!(is_same_instance("Shop", "shop"));
+        assert!(is_same_instance("shop", arn));
+        assert!(is_same_instance(arn, arn));
+        assert!(is_same_instance(arn, "shop"));
+        assert!(!is_same_instance("shop", "shop-2"));
+        assert!(!is_same_instance("shop", "arn:aws:rds:us-east-1:123456789012:db:shop-2"));
+        assert!(!is_same_instance(arn, "arn:aws:rds:eu-west-1:123456789012:db:shop"));
+        assert!(!is_same_instance("", arn));
+    }
+}

@@ -4,7 +4,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::settings::{bucket_arn, prefix_condition};
-use crate::Requirements;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -12,7 +11,7 @@ use crate::sdk::config::validators::{validate_aws_region, validate_nonzero, vali
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
+use crate::{CauseRow, ProbeParameters, Requirements};
 use kernel::model::{CauseKind, HumanDuration};
 
 /// Checks the age of the newest object under a prefix, for example to see whether backups are still written. The

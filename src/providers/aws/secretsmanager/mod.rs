@@ -1,8 +1,8 @@
 //! AWS Secrets Manager.
 
-pub(crate) mod edit;
+mod edit;
 mod put;
-pub(crate) mod settings;
+mod settings;
 
 use std::sync::Arc;
 

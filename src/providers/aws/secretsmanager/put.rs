@@ -7,10 +7,11 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::SecretsmanagerPut;
-use super::edit::{edit_json, with_host};
+use super::edit::edit_json;
 use crate::aws::client as aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
+use crate::sdk::net::url_host::with_host;
 use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
 use kernel::model::{Applied, Finding, Observed, Verified};
 

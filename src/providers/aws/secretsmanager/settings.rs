@@ -10,7 +10,7 @@ use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
-use crate::sdk::config::validators::{validate_address, validate_aws_region, validate_not_empty};
+use crate::sdk::config::validators::{validate_aws_region, validate_host_with_optional_port, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::config::values::secret::SecretText;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -124,10 +124,10 @@ impl Parameters for SecretsmanagerPut {
             secret_validators::validate_text(report, &at.key("whole"), "", whole);
         }
         for (key, host) in &self.hosts {
-            check_host(report, &at.key("hosts").key(key), host);
+            validate_host_with_optional_port(report, &at.key("hosts").key(key), host);
         }
         if let Some(host) = &self.host {
-            check_host(report, &at.key("host"), host);
+            validate_host_with_optional_port(report, &at.key("host"), host);
         }
     }
 }
@@ -147,22 +147,5 @@ impl SecretsmanagerPut {
             (false, false, false) => Err("nothing is to be written".into()),
             _ => Err("a secret is either a JSON object or a plain text".into()),
         }
-    }
-}
-
-/// Validates a host with an optional port.
-pub(crate) fn check_host(report: &mut Report<'_>, at: &Path, text: &str) {
-    let has_port = text.rsplit_once(':').is_some_and(|(host, port)| {
-        !port.is_empty() && port.chars().all(|c| c.is_ascii_digit()) && (!host.contains(':') || host.ends_with(']'))
-    });
-    if has_port {
-        validate_address(report, at, text);
-    } else if text.is_empty() || text.contains(['/', '@', '?', '#', ' ', ',']) {
-        report.error(
-            "bad_host",
-            at,
-            format!("{text:?} is not a host"),
-            "write it like `db.example` or `db.example:5432`",
-        );
     }
 }

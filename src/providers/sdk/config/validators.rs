@@ -229,3 +229,20 @@ pub fn is_host(text: &str) -> bool {
 pub fn warn_lag_on_primary(report: &mut Report<'_>, path: &Path) {
     report.warn("lag_of_primary", path, "a primary is never behind", "move it to the probe of the replica");
 }
+
+/// Validates a host with an optional port.
+pub(crate) fn validate_host_with_optional_port(report: &mut Report<'_>, at: &Path, text: &str) {
+    let has_port = text.rsplit_once(':').is_some_and(|(host, port)| {
+        !port.is_empty() && port.chars().all(|c| c.is_ascii_digit()) && (!host.contains(':') || host.ends_with(']'))
+    });
+    if has_port {
+        validate_address(report, at, text);
+    } else if text.is_empty() || text.contains(['/', '@', '?', '#', ' ', ',']) {
+        report.error(
+            "bad_host",
+            at,
+            format!("{text:?} is not a host"),
+            "write it like `db.example` or `db.example:5432`",
+        );
+    }
+}

@@ -6,3 +6,4 @@ pub mod http;
 pub mod http_body;
 pub mod proxy;
 pub mod tls;
+pub(crate) mod url_host;

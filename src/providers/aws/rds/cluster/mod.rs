@@ -1,6 +1,7 @@
 //! Actions on DB clusters and Aurora global databases.
 
 pub(super) mod failover;
+pub(super) mod global;
 pub(super) mod promote;
 pub(super) mod restore;
 pub(super) mod scale;

@@ -7,11 +7,11 @@ use aws_sdk_rds::Client;
 use aws_sdk_rds::types::DbCluster;
 use serde_json::Value;
 
-use super::failover::{cluster_status, fetch_cluster, has_writer, verify_serving};
 use crate::aws::client as aws;
 use crate::aws::rds::RdsPromoteCluster;
-use crate::aws::rds::api::{check_epoch, paced_region, tag_epoch};
-use crate::aws::rds::status::{Replication, is_serving};
+use crate::aws::rds::api::{fetch_cluster, paced_region, verify_serving};
+use crate::aws::rds::status::{Replication, cluster_status, has_writer, is_serving};
+use crate::aws::rds::tags::{check_epoch, tag_epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};

@@ -9,15 +9,15 @@ use aws_sdk_rds::primitives::DateTime;
 use aws_sdk_rds::types::{DbCluster, DbInstance, ServerlessV2ScalingConfiguration};
 use serde_json::Value;
 
-use super::failover::{cluster_status, fetch_cluster, verify_serving};
 use crate::aws::client as aws;
-use crate::aws::rds::api as look;
-use crate::aws::rds::api::{creation_tags, find_instance, has_step_tags, paced_region};
-use crate::aws::rds::instance::promote::is_unrecoverable;
-use crate::aws::rds::instance::restore::{MAX_SNAPSHOT_PAGES, parse_restore_time, to_timestamp};
+use crate::aws::rds::RdsRestoreCluster;
+use crate::aws::rds::api::{fetch_cluster, find_instance, paced_region, verify_serving};
+use crate::aws::rds::backups::{
+    MAX_SNAPSHOT_PAGES, cluster_data_time, parse_restore_time, snapshot_types, to_timestamp,
+};
 use crate::aws::rds::placement::{Placement, if_readable};
-use crate::aws::rds::status::is_serving;
-use crate::aws::rds::{RdsRestoreCluster, snapshot_age};
+use crate::aws::rds::status::{cluster_status, instance_status, is_serving, is_unrecoverable};
+use crate::aws::rds::tags::{creation_tags, has_step_tags};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
@@ -66,7 +66,7 @@ impl RestoreCluster {
         let instance = find_instance(&self.clients, region, &writer, deadline).await?;
         let resources = [
             db_cluster.as_ref().map(|resource| (name, resource.tag_list(), cluster_status(resource))),
-            instance.as_ref().map(|resource| (&writer, resource.tag_list(), look::instance_status(resource))),
+            instance.as_ref().map(|resource| (&writer, resource.tag_list(), instance_status(resource))),
         ];
         for (name, tags, status) in resources.into_iter().flatten() {
             if !has_step_tags(tags, context) {
@@ -101,7 +101,7 @@ impl RestoreCluster {
     /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_DescribeDBClusterSnapshots.html>
     async fn select_snapshot(&self, name: &str, deadline: Instant) -> Result<SelectedBackup, Failure> {
         let (source, mut snapshots) = (&self.params.source, Vec::new());
-        for snapshot_type in crate::aws::rds::instance::restore::snapshot_types(name, source.is_some()) {
+        for snapshot_type in snapshot_types(name, source.is_some()) {
             let mut marker = None;
             for page in 0.. {
                 if page == MAX_SNAPSHOT_PAGES {
@@ -130,16 +130,12 @@ impl RestoreCluster {
         let newest = snapshots
             .into_iter()
             .filter(|snapshot| snapshot.status() == Some("available"))
-            .max_by_key(snapshot_age::cluster_data_time);
+            .max_by_key(cluster_data_time);
         let newest = newest.ok_or_else(|| {
             Failure::refused(format!("no snapshot of {} is available", source.as_deref().unwrap_or(name)))
         })?;
         let from = newest.db_cluster_snapshot_identifier().filter(|_| source.is_some()).unwrap_or(name).to_owned();
-        check_backup_age(
-            &format!("the snapshot {from}"),
-            snapshot_age::cluster_data_time(&newest),
-            self.params.max_age,
-        )?;
+        check_backup_age(&format!("the snapshot {from}"), cluster_data_time(&newest), self.params.max_age)?;
         let origin = match newest.db_cluster_identifier() {
             Some(origin) => if_readable(fetch_cluster(&self.clients, &self.params.region, origin, deadline).await)?,
             None => None,
@@ -268,7 +264,7 @@ impl RestoreCluster {
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 fn describe(db_cluster: &DbCluster, writer: &DbInstance) -> String {
-    format!("the cluster is {}, and its writer is {}", cluster_status(db_cluster), look::instance_status(writer))
+    format!("the cluster is {}, and its writer is {}", cluster_status(db_cluster), instance_status(writer))
 }
 
 impl Action for RestoreCluster {
@@ -297,7 +293,7 @@ impl Action for RestoreCluster {
             }),
             Ok((Some(_), None)) => not_done(format!("{name} has no writer yet")),
             Ok((Some(db_cluster), Some(writer)))
-                if is_serving(cluster_status(&db_cluster)) && is_serving(look::instance_status(&writer)) =>
+                if is_serving(cluster_status(&db_cluster)) && is_serving(instance_status(&writer)) =>
             {
                 Observed::Done { evidence: describe(&db_cluster, &writer) }
             }
@@ -327,7 +323,7 @@ impl Action for RestoreCluster {
 
     async fn verify(&self, context: &ActionContext) -> Verified {
         match self.fetch_created(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok((Some(db_cluster), Some(writer))) if is_serving(look::instance_status(&writer)) => {
+            Ok((Some(db_cluster), Some(writer))) if is_serving(instance_status(&writer)) => {
                 verify_serving(&db_cluster, describe(&db_cluster, &writer))
             }
             Ok((Some(db_cluster), Some(writer))) => Verified::NotYet { evidence: describe(&db_cluster, &writer) },

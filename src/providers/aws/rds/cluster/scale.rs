@@ -7,14 +7,11 @@ use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{DbCluster, ServerlessV2ScalingConfiguration};
 use serde_json::Value;
 
-use super::failover;
-use super::failover::fetch_cluster;
 use crate::aws::client as aws;
 use crate::aws::rds::RdsScaleCluster;
-use crate::aws::rds::api::{check_epoch, find_instance, instance_status, paced_region};
-use crate::aws::rds::instance::promote;
-use crate::aws::rds::instance::promote::is_unrecoverable;
-use crate::aws::rds::status::is_serving;
+use crate::aws::rds::api::{fetch_cluster, find_instance, paced_region};
+use crate::aws::rds::status::{cluster_status, instance_status, is_serving, is_unrecoverable, parent_cluster};
+use crate::aws::rds::tags::check_epoch;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{Action, ActionContext, Denied};
@@ -58,8 +55,8 @@ impl ScaleCluster {
         let RdsScaleCluster { region, cluster: name, instances, class, .. } = &self.params;
         let db_cluster = fetch_cluster(&self.clients, region, name, deadline).await?;
         check_epoch(context, name, db_cluster.tag_list())?;
-        let mut evidence = vec![format!("{name} is {}", failover::cluster_status(&db_cluster))];
-        if is_unrecoverable(failover::cluster_status(&db_cluster)) {
+        let mut evidence = vec![format!("{name} is {}", cluster_status(&db_cluster))];
+        if is_unrecoverable(cluster_status(&db_cluster)) {
             return Err(Failure::refused(evidence.concat()));
         }
         let has_range = self.params.capacity.is_some() || db_cluster.serverless_v2_scaling_configuration().is_some();
@@ -71,14 +68,14 @@ impl ScaleCluster {
             self.desired_capacity(&db_cluster)
                 .map(|[min_units, max_units]| format!("it is to have {min_units} to {max_units} capacity units")),
         );
-        let mut is_busy = !is_serving(failover::cluster_status(&db_cluster));
+        let mut is_busy = !is_serving(cluster_status(&db_cluster));
         for id in instances {
             let Some(member) = find_instance(&self.clients, region, id, deadline).await? else {
                 evidence.push(format!("{id} does not exist"));
                 changes.push(Change::Create(id.clone()));
                 continue;
             };
-            if !promote::parent_cluster(&member).is_some_and(|parent| parent.eq_ignore_ascii_case(name)) {
+            if !parent_cluster(&member).is_some_and(|parent| parent.eq_ignore_ascii_case(name)) {
                 return Err(Failure::refused(format!(
                     "{id} exists and is not a member of {name}: name another instance"
                 )));

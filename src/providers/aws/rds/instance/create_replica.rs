@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
-use super::promote::{is_same_instance, is_unrecoverable};
 use crate::aws::client as aws;
 use crate::aws::rds::RdsCreateReadReplica;
-use crate::aws::rds::api::{creation_tags, find_instance, instance_outputs, instance_status, paced_region};
-use crate::aws::rds::status::{Replication, is_serving};
+use crate::aws::rds::api::{find_instance, instance_outputs, paced_region};
+use crate::aws::rds::status::{Replication, instance_status, is_same_instance, is_serving, is_unrecoverable};
+use crate::aws::rds::tags::creation_tags;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::{Partition, region_from_arn};

@@ -7,20 +7,15 @@ use aws_sdk_rds::types::{DbInstance, SourceType, Tag};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use super::promote::is_unrecoverable;
 use crate::aws::client as aws;
 use crate::aws::rds::RdsFailover;
-use crate::aws::rds::api::{
-    EPOCH_TAG, check_epoch, fetch_instance, instance_outputs, instance_status, paced_region, sanitize_tag, tag_value,
-};
-use crate::aws::rds::status::is_serving;
+use crate::aws::rds::api::{fetch_instance, instance_outputs, paced_region};
+use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable};
+use crate::aws::rds::tags::{EPOCH_TAG, FAILOVER_TAG, check_epoch, sanitize_tag, tag_value};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::traits::{Action, ActionContext, Denied};
 use kernel::model::{Applied, Observed, Verified};
-
-/// The tag that records the state before the failover: `RUN STEP ZONE TIME`.
-const MARKER_TAG: &str = crate::aws::rds::api::FAILOVER_TAG;
 
 /// Maximum clock skew between this host and RDS. A failover that finished this shortly before the request counts as the
 /// requested one, since another would move the instance back to the failed zone.
@@ -38,7 +33,7 @@ pub struct Failover {
     clients: Arc<Clients>,
 }
 
-/// The state before the failover, as recorded in the tag.
+/// The state before the failover, as recorded in [`FAILOVER_TAG`]: `RUN STEP ZONE TIME`.
 #[derive(Debug, PartialEq)]
 struct FailoverMarker {
     zone: String,
@@ -123,7 +118,7 @@ impl Failover {
         db_instance: &DbInstance,
         deadline: Instant,
     ) -> Result<Progress, Failure> {
-        let Some(marker) = tag_value(db_instance, MARKER_TAG).and_then(|text| FailoverMarker::parse(text, context))
+        let Some(marker) = tag_value(db_instance, FAILOVER_TAG).and_then(|text| FailoverMarker::parse(text, context))
         else {
             return Ok(Progress::NotStarted);
         };
@@ -238,7 +233,7 @@ impl Action for Failover {
             Err(failure) => return Ok(failure.into_not_sent()),
         };
         let marker = Tag::builder()
-            .key(MARKER_TAG)
+            .key(FAILOVER_TAG)
             .value(FailoverMarker::encode(context, zone(&db_instance), Timestamp::now()))
             .build();
         let request = region

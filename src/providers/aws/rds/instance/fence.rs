@@ -7,14 +7,13 @@ use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{DbInstance, Tag};
 use serde_json::Value;
 
-use super::promote::{is_unrecoverable, parent_cluster, replication_source};
 use crate::aws::client as aws;
 use crate::aws::client::signed::{Request, items};
 use crate::aws::rds::RdsFence;
-use crate::aws::rds::api::{EPOCH_TAG, check_epoch, fetch_instance, instance_status, paced_region, tag_value};
+use crate::aws::rds::api::{fetch_instance, paced_region};
 use crate::aws::rds::placement::attached_groups;
-use crate::aws::rds::settings::fence::FENCE_TAG;
-use crate::aws::rds::status::is_serving;
+use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable, parent_cluster, replication_source};
+use crate::aws::rds::tags::{EPOCH_TAG, FENCE_TAG, check_epoch, tag_value};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::traits::{Action, ActionContext, Denied};

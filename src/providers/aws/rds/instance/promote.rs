@@ -7,8 +7,11 @@ use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
 use crate::aws::client as aws;
-use crate::aws::rds::api::{check_epoch, fetch_instance, instance_status, paced_region, tag_epoch};
-use crate::aws::rds::status::{Replication, is_serving};
+use crate::aws::rds::api::{fetch_instance, paced_region};
+use crate::aws::rds::status::{
+    Replication, instance_status, is_same_instance, is_serving, is_unrecoverable, parent_cluster, replication_source,
+};
+use crate::aws::rds::tags::{check_epoch, tag_epoch};
 use crate::aws::rds::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
@@ -124,37 +127,6 @@ impl PromoteReadReplica {
         (!is_same_instance(expected, source))
             .then(|| format!("{} is a replica of {source}, not of {expected}", self.params.instance))
     }
-}
-
-/// Returns the instance or cluster that a replica replicates from.
-pub(crate) fn replication_source(db_instance: &DbInstance) -> Option<&str> {
-    let sources = [
-        db_instance.read_replica_source_db_instance_identifier(),
-        db_instance.read_replica_source_db_cluster_identifier(),
-    ];
-    sources.into_iter().flatten().find(|source| !source.is_empty())
-}
-
-/// Returns the cluster that an instance belongs to: Aurora, or Multi-AZ with readable standbys.
-pub(crate) fn parent_cluster(db_instance: &DbInstance) -> Option<&str> {
-    db_instance.db_cluster_identifier().filter(|cluster| !cluster.is_empty())
-}
-
-/// True if an instance in this status will never become available.
-/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/accessing-monitoring.html>
-pub(crate) fn is_unrecoverable(status: &str) -> bool {
-    matches!(status, "deleting" | "failed" | "restore-error" | "inaccessible-encryption-credentials")
-        || status.starts_with("incompatible-")
-}
-
-/// True if two names refer to the same instance. A source in another region is given as an ARN, one in the same region
-/// as an identifier, and identifiers are case-insensitive.
-pub(crate) fn is_same_instance(expected: &str, actual: &str) -> bool {
-    if expected.starts_with("arn:") && actual.starts_with("arn:") {
-        return expected.eq_ignore_ascii_case(actual);
-    }
-    let name = |text: &str| text.rsplit(':').next().unwrap_or_default().to_ascii_lowercase();
-    name(expected) == name(actual)
 }
 
 impl Action for PromoteReadReplica {
@@ -274,24 +246,5 @@ impl Action for PromoteReadReplica {
 
     fn verify_interval(&self) -> Duration {
         Duration::from_secs(1)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn source_matches_by_identifier_or_arn() {
-        let arn = "arn:aws:rds:us-east-1:123456789012:db:shop";
-        assert!(is_same_instance("shop", "shop"));
-        assert!(is_same_instance("Shop", "shop"));
-        assert!(is_same_instance("shop", arn));
-        assert!(is_same_instance(arn, arn));
-        assert!(is_same_instance(arn, "shop"));
-        assert!(!is_same_instance("shop", "shop-2"));
-        assert!(!is_same_instance("shop", "arn:aws:rds:us-east-1:123456789012:db:shop-2"));
-        assert!(!is_same_instance(arn, "arn:aws:rds:eu-west-1:123456789012:db:shop"));
-        assert!(!is_same_instance("", arn));
     }
 }

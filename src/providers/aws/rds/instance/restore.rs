@@ -5,26 +5,22 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_rds::primitives::DateTime;
 use aws_sdk_rds::types::{DbInstance, DbInstanceAutomatedBackup, DbSnapshot};
-use jiff::Timestamp;
 use serde_json::Value;
 
-use super::promote::is_unrecoverable;
 use crate::aws::client as aws;
-use crate::aws::rds::api::{
-    RUN_TAG, SOURCE_TAG, creation_tags, fetch_instance, find_instance, instance_outputs, instance_status,
-    is_created_by_step, paced_region, tag_value,
+use crate::aws::rds::api::{fetch_instance, find_instance, instance_outputs, paced_region};
+use crate::aws::rds::backups::{
+    MAX_SNAPSHOT_PAGES, instance_data_time, parse_restore_time, snapshot_types, to_timestamp,
 };
 use crate::aws::rds::placement::{Placement, if_readable};
-use crate::aws::rds::status::is_serving;
-use crate::aws::rds::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored, snapshot_age};
+use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable};
+use crate::aws::rds::tags::{RUN_TAG, SOURCE_TAG, creation_tags, is_created_by_step, tag_value};
+use crate::aws::rds::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
 use kernel::model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
-
-/// Maximum number of pages of snapshots that are read, at 100 per page. By default RDS allows 100 manual snapshots.
-pub(crate) const MAX_SNAPSHOT_PAGES: usize = 20;
 
 /// The kind of backup that an instance is restored from, with its parameters.
 #[derive(Clone)]
@@ -51,18 +47,6 @@ struct SelectedBackup {
 pub struct Restore {
     backup: BackupSource,
     clients: Arc<Clients>,
-}
-
-/// Returns the snapshot types to query. `None` lists an instance's manual and automated snapshots. AWS Backup snapshots
-/// are listed only on request, and an automated one is found by name only if its type is given.
-/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_DescribeDBSnapshots.html>
-pub(crate) fn snapshot_types(snapshot: &str, is_newest: bool) -> Vec<Option<&'static str>> {
-    match snapshot.rsplit("snapshot:").next().unwrap_or_default() {
-        _ if is_newest => vec![None, Some("awsbackup")],
-        name if name.starts_with("rds:") => vec![Some("automated")],
-        name if name.starts_with("awsbackup:") => vec![Some("awsbackup")],
-        _ => vec![None],
-    }
 }
 
 impl Restore {
@@ -124,7 +108,7 @@ impl Restore {
             return Err(Failure::refused(format!("there is no snapshot of {subject} in {}", params.region)));
         };
         let usable = snapshots.iter().filter(|snapshot| snapshot.status() == Some("available"));
-        let Some(newest) = usable.max_by_key(|snapshot| snapshot_age::instance_data_time(snapshot)) else {
+        let Some(newest) = usable.max_by_key(|snapshot| instance_data_time(snapshot)) else {
             let (name, snapshot_status) =
                 (latest_any.db_snapshot_identifier().unwrap_or(subject), latest_any.status().unwrap_or("unknown"));
             let message = format!("the snapshot {name} is {snapshot_status}");
@@ -134,7 +118,7 @@ impl Restore {
                 Failure::refused(message)
             });
         };
-        let taken_at = snapshot_age::instance_data_time(newest);
+        let taken_at = instance_data_time(newest);
         let name = newest.db_snapshot_identifier().unwrap_or(subject).to_owned();
         check_backup_age(&format!("the snapshot {name}"), taken_at, params.max_age)?;
         // A shared snapshot is restored by its ARN.
@@ -367,20 +351,6 @@ impl Restore {
             }
         }
     }
-}
-
-/// Parses a restore time. `latest` yields `None`.
-pub(crate) fn parse_restore_time(text: &str) -> Result<Option<Timestamp>, String> {
-    match text {
-        "latest" => Ok(None),
-        text => {
-            text.parse().map(Some).map_err(|_| format!("{text:?} is not a point in time like 2026-11-01T03:30:00Z"))
-        }
-    }
-}
-
-pub(crate) fn to_timestamp(time: &DateTime) -> Option<Timestamp> {
-    Timestamp::from_second(time.secs()).ok()
 }
 
 impl Action for Restore {

@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
-use super::promote::is_unrecoverable;
 use crate::aws::client as aws;
 use crate::aws::rds::RdsStop;
-use crate::aws::rds::api::{check_epoch, fetch_instance, instance_status, paced_region, tag_epoch};
+use crate::aws::rds::api::{fetch_instance, paced_region};
+use crate::aws::rds::status::{instance_status, is_unrecoverable};
+use crate::aws::rds::tags::{check_epoch, tag_epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Api, Clients, Failure};
 use crate::sdk::traits::{Action, ActionContext, Denied};

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::cluster_failover::{ENDPOINT, PORT, cluster_arn, global_arns};
-use super::common::{check_identifier, creation_tags_condition, instance_arn, kms_permissions, marker_tags_condition};
-use super::restore::{check_tags, group_arns};
-use crate::aws::rds::instance::restore::parse_restore_time;
+use super::common::{
+    ENDPOINT, PORT, check_identifier, check_tags, cluster_arn, creation_tags_condition, global_arns, group_arns,
+    instance_arn, is_capacity_range, kms_permissions, marker_tags_condition,
+};
+use crate::aws::rds::backups::parse_restore_time;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -213,12 +214,6 @@ impl RdsRestoreCluster {
         );
         selector.map(|_| arns).unwrap_or_default()
     }
-}
-
-/// True if Aurora Serverless accepts this minimum and maximum of capacity units.
-pub(crate) fn is_capacity_range([min, max]: [f64; 2]) -> bool {
-    let is_units = |units: f64| (0.0..=256.0).contains(&units) && (units * 2.0).fract() == 0.0;
-    is_units(min) && is_units(max) && min <= max && max > 0.0
 }
 
 impl RequiredPermissions for RdsRestoreCluster {

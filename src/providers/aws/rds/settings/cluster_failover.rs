@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::common::{check_identifier, instance_arn, marker_tags_condition};
+use super::common::{ENDPOINT, PORT, check_identifier, cluster_arn, global_arns, instance_arn, marker_tags_condition};
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -12,10 +12,6 @@ use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::{Arn, region_from_arn};
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Touch};
-
-pub(crate) const ENDPOINT: Output =
-    Output { name: "endpoint", meaning: "the writer endpoint of the cluster", sample: "endpoint.sample.example" };
-pub(crate) const PORT: Output = Output { name: "port", meaning: "the port to connect to", sample: "5432" };
 
 /// `rds.failover_cluster` makes another instance the writer of its DB cluster. Done when the cluster is `available`
 /// and `instance` is its writer. If RDS chooses, it is done when the writer has changed; the tag `failoverd:failover`
@@ -46,9 +42,7 @@ pub struct RdsFailoverCluster {
 impl RdsFailoverCluster {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
-}
 
-impl RdsFailoverCluster {
     fn arns(&self) -> Vec<Arn> {
         vec![cluster_arn(&self.region, &self.cluster)]
     }
@@ -151,9 +145,7 @@ pub struct RdsFailoverGlobalCluster {
 impl RdsFailoverGlobalCluster {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
-}
 
-impl RdsFailoverGlobalCluster {
     fn arns(&self) -> Vec<Arn> {
         global_arns(&self.region, &self.global_cluster, &self.cluster)
     }
@@ -237,9 +229,7 @@ pub struct RdsSwitchoverGlobalCluster {
 impl RdsSwitchoverGlobalCluster {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
-}
 
-impl RdsSwitchoverGlobalCluster {
     fn arns(&self) -> Vec<Arn> {
         global_arns(&self.region, &self.global_cluster, &self.cluster)
     }
@@ -311,13 +301,4 @@ fn check_global_cluster(report: &mut Report<'_>, at: &Path, region: &str, global
 /// Returns the region in `arn:PARTITION:rds:REGION:ACCOUNT:cluster:NAME`.
 pub fn cluster_region(arn: &str) -> Option<&str> {
     region_from_arn(arn, "rds", "cluster:")
-}
-
-pub(crate) fn cluster_arn(region: &str, name: &str) -> Arn {
-    Arn::new("rds", region, "cluster:", name)
-}
-
-/// Returns the ARN of the global database, followed by that of its cluster.
-pub(crate) fn global_arns(region: &str, global_cluster: &str, name: &str) -> Vec<Arn> {
-    vec![Arn::global("rds", region, "global-cluster:", global_cluster), cluster_arn(region, name)]
 }

@@ -1,184 +1,28 @@
-//! Parameters of read replica promotion and switchover, and helpers shared by all `rds.*` parameters.
+//! Validators, ARNs, outputs and IAM conditions shared by the `rds.*` parameters.
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::Parameters;
-use crate::sdk::action::parameters::validate_service;
-use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::aws::rds::tags::{EPOCH_TAG, FAILOVER_TAG, RUN_TAG, SOURCE_TAG, STEP_TAG};
+use crate::sdk::action::requirements::Requirement;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use crate::{Output, Parameters};
+use kernel::model::UNRESOLVED;
 
-/// `rds.promote_read_replica` promotes a read replica to a standalone DB instance. Done when the instance is
-/// not a replica and serves, which it also does during its first backup. An instance that was never a replica therefore counts as promoted.
-///
-/// With `replica_of`, a replica of another database is refused. So is one whose replication is `terminated` or
-/// `stopped`. While the replica is being modified, maintained, rebooted or backed up, the step waits.
-/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_PromoteReadReplica.html>
-///
-/// Not guaranteed: that the replica has all data, that the old primary stops accepting writes, or how long the reboot
-/// of the replica takes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RdsPromoteReadReplica {
-    /// Region of the replica.
-    pub region: String,
-    /// DB instance identifier of the replica.
-    pub instance: String,
-    /// DB instance identifier or ARN of the primary. A replica of another instance is refused.
-    #[serde(default)]
-    pub replica_of: Option<String>,
-    /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
-    /// `instance`).
-    #[serde(default)]
-    pub service: Option<String>,
-    /// Whether to promote a replica whose replication is `stopped` or `terminated` (default: false). For a plan that
-    /// stops the replication itself.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub allow_stopped_replication: bool,
-}
+/// The outputs of every action that results in a usable instance.
+pub(crate) const INSTANCE_OUTPUTS: [Output; 3] = [
+    Output { name: "endpoint", meaning: "the host name to connect to", sample: "endpoint.sample.example" },
+    Output { name: "port", meaning: "the port to connect to", sample: "5432" },
+    Output { name: "instance", meaning: "the DB instance identifier", sample: "sample-instance" },
+];
 
-impl RdsPromoteReadReplica {
-    fn arns(&self) -> Vec<Arn> {
-        vec![instance_arn(&self.region, &self.instance)]
-    }
-}
+pub(crate) const ENDPOINT: Output =
+    Output { name: "endpoint", meaning: "the writer endpoint of the cluster", sample: "endpoint.sample.example" };
 
-impl RequiredPermissions for RdsPromoteReadReplica {
-    const NEEDS: &'static [Requirement<Self>] = &[
-        Requirement::aws(&["rds:DescribeDBInstances", "rds:PromoteReadReplica"], Self::arns),
-        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, marker_tags_condition)
-            .optional("for the epoch's tag"),
-    ];
-}
-
-impl Parameters for RdsPromoteReadReplica {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
-
-    fn service(&self) -> Option<String> {
-        Some(self.service.clone().unwrap_or_else(|| self.instance.clone()))
-    }
-
-    fn region(&self) -> Option<String> {
-        Some(self.region.clone())
-    }
-
-    fn target(&self) -> String {
-        format!("RDS instance {} in {}", self.instance, self.region)
-    }
-
-    fn touches(&self) -> Vec<Touch> {
-        self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        // AWS: "usually a few minutes", a reboot included.
-        HumanDuration::secs(300)
-    }
-
-    fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_promotion(report, at, self);
-    }
-}
-
-/// `rds.switchover_read_replica` makes a read replica the primary, and its primary a replica of it. No data is lost.
-/// Done when the instance is not a replica and serves.
-///
-/// AWS offers this for RDS for Oracle. Both instances must be healthy, the replica must replicate, and its automated
-/// backups must be on. If the primary is lost, use `rds.promote_read_replica`.
-/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_SwitchoverReadReplica.html>
-///
-/// Not guaranteed: how long it takes, or that the new primary is Multi-AZ like the old one.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RdsSwitchoverReadReplica {
-    /// Region of the replica.
-    pub region: String,
-    /// DB instance identifier of the replica.
-    pub instance: String,
-    /// DB instance identifier or ARN of the primary. A replica of another instance is refused.
-    #[serde(default)]
-    pub replica_of: Option<String>,
-    /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
-    /// `instance`).
-    #[serde(default)]
-    pub service: Option<String>,
-}
-
-impl RdsSwitchoverReadReplica {
-    /// Returns the parameters for promoting the same replica, which have the same target and checks.
-    pub(crate) fn promotion(&self) -> RdsPromoteReadReplica {
-        let Self { region, instance, replica_of, service } = self.clone();
-        RdsPromoteReadReplica { region, instance, replica_of, service, allow_stopped_replication: false }
-    }
-}
-
-impl RequiredPermissions for RdsSwitchoverReadReplica {
-    const NEEDS: &'static [Requirement<Self>] = &[
-        Requirement::aws(&["rds:DescribeDBInstances", "rds:SwitchoverReadReplica"], |params| params.promotion().arns()),
-        Requirement::aws_if(
-            &["rds:AddTagsToResource"],
-            |params: &Self| params.promotion().arns(),
-            marker_tags_condition,
-        )
-        .optional("for the epoch's tag"),
-    ];
-}
-
-impl Parameters for RdsSwitchoverReadReplica {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
-
-    fn service(&self) -> Option<String> {
-        self.promotion().service()
-    }
-
-    fn region(&self) -> Option<String> {
-        Some(self.region.clone())
-    }
-
-    fn target(&self) -> String {
-        format!("RDS instance {} in {}, switched over to", self.instance, self.region)
-    }
-
-    fn touches(&self) -> Vec<Touch> {
-        self.promotion().touches()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(300)
-    }
-
-    fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_promotion(report, at, &self.promotion());
-    }
-}
-
-fn check_promotion(report: &mut Report<'_>, at: &Path, promote: &RdsPromoteReadReplica) {
-    validate_aws_region(report, &at.key("region"), &promote.region);
-    validate_service(report, at, promote.service.as_deref());
-    let instance = &promote.instance;
-    check_identifier(report, &at.key("instance"), instance);
-    if promote.replica_of.is_none() {
-        report.warn(
-            "any_replica",
-            &at.key("replica_of"),
-            format!("`{instance}` would be promoted whatever it is a replica of"),
-            "add `replica_of = \"the primary's identifier\"`",
-        );
-    } else if promote.replica_of.as_ref() == Some(instance) {
-        report.error("any_replica", &at.key("replica_of"), "an instance is not its own replica", "name the primary");
-    }
-}
+pub(crate) const PORT: Output = Output { name: "port", meaning: "the port to connect to", sample: "5432" };
 
 /// Validates an instance or cluster identifier, which AWS would otherwise reject in the middle of an outage.
 pub(crate) fn check_identifier(report: &mut Report<'_>, at: &Path, text: &str) {
@@ -193,9 +37,46 @@ pub(crate) fn check_identifier(report: &mut Report<'_>, at: &Path, text: &str) {
     }
 }
 
+/// Validates tags against the rules of RDS.
+pub(crate) fn check_tags(report: &mut Report<'_>, at: &Path, tags: &BTreeMap<String, String>) {
+    for (key, value) in tags {
+        let reserved = ["aws:", "rds:", "failoverd:"].iter().any(|prefix| key.starts_with(prefix));
+        if key.is_empty() || key.chars().count() > 128 || value.chars().count() > 256 || reserved {
+            report.error(
+                "bad_tag",
+                &at.key("tags").key(key),
+                format!("{key:?} cannot be a tag"),
+                "at most 128 characters, not beginning with `aws:`, `rds:` or `failoverd:`; the value at most 256",
+            );
+        }
+    }
+}
+
+/// True if Aurora Serverless accepts this minimum and maximum of capacity units.
+pub(crate) fn is_capacity_range([min, max]: [f64; 2]) -> bool {
+    let is_units = |units: f64| (0.0..=256.0).contains(&units) && (units * 2.0).fract() == 0.0;
+    is_units(min) && is_units(max) && min <= max && max > 0.0
+}
+
 /// Returns the ARN of a DB instance given by identifier or ARN.
 pub(crate) fn instance_arn(region: &str, name: &str) -> Arn {
     Arn::new("rds", region, "db:", name)
+}
+
+pub(crate) fn cluster_arn(region: &str, name: &str) -> Arn {
+    Arn::new("rds", region, "cluster:", name)
+}
+
+/// Returns the ARN of the global database, followed by that of its cluster.
+pub(crate) fn global_arns(region: &str, global_cluster: &str, name: &str) -> Vec<Arn> {
+    vec![Arn::global("rds", region, "global-cluster:", global_cluster), cluster_arn(region, name)]
+}
+
+/// Returns the ARNs of a new instance's subnet, parameter and option groups, on which AWS also requires permission. The
+/// name of a default group is left open.
+pub(crate) fn group_arns(region: &str, subnet_group: Option<&str>, parameter_group: Option<&str>) -> Vec<Arn> {
+    let arn = |kind: &str, name: Option<&str>| Arn::new("rds", region, kind, name.unwrap_or(UNRESOLVED));
+    vec![arn("subgrp:", subnet_group), arn("pg:", parameter_group), arn("og:", None)]
 }
 
 /// Returns an IAM condition that allows only these tag keys.
@@ -207,12 +88,12 @@ pub(crate) fn tag_keys_condition<'k>(keys: impl IntoIterator<Item = &'k str>) ->
 
 /// Returns the IAM condition for the epoch and failover tags.
 pub(crate) fn marker_tags_condition<P>(_: &P) -> Option<Value> {
-    tag_keys_condition(["failoverd:epoch", "failoverd:failover"])
+    tag_keys_condition([EPOCH_TAG, FAILOVER_TAG])
 }
 
 /// Returns the IAM condition for the tags of a resource that a run creates.
 pub(crate) fn creation_tags_condition(configured: &BTreeMap<String, String>) -> Option<Value> {
-    let builtin = ["failoverd:epoch", "failoverd:from", "failoverd:run", "failoverd:step"];
+    let builtin = [EPOCH_TAG, SOURCE_TAG, RUN_TAG, STEP_TAG];
     tag_keys_condition(builtin.into_iter().chain(configured.keys().map(String::as_str)))
 }
 

@@ -5,15 +5,13 @@ use serde::{Deserialize, Serialize};
 
 use super::common::{check_identifier, instance_arn, tag_keys_condition};
 use crate::Parameters;
+use crate::aws::rds::tags::{EPOCH_TAG, FENCE_TAG};
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
 use kernel::model::{EffectKind, HumanDuration, Touch};
-
-/// The tag that records the fence's stage and the former security groups.
-pub(crate) const FENCE_TAG: &str = "failoverd:fence";
 
 /// `rds.fence` cuts a DB instance off from its clients. It replaces the security groups by one without inbound rules,
 /// and then reboots the instance, because open connections outlast a change of security groups. Done when the reboot
@@ -46,9 +44,7 @@ impl RdsFence {
 impl RequiredPermissions for RdsFence {
     const NEEDS: &'static [Requirement<Self>] = &[
         Requirement::aws(&["rds:DescribeDBInstances", "rds:ModifyDBInstance", "rds:RebootDBInstance"], Self::arns),
-        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |_| {
-            tag_keys_condition([crate::aws::rds::api::EPOCH_TAG, FENCE_TAG])
-        }),
+        Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |_| tag_keys_condition([EPOCH_TAG, FENCE_TAG])),
         Requirement::aws_everywhere(&["ec2:DescribeSecurityGroups"]),
     ];
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::common::{check_identifier, creation_tags_condition, instance_arn, marker_tags_condition};
-use super::restore::{INSTANCE_OUTPUTS, group_arns};
+use super::common::{
+    INSTANCE_OUTPUTS, check_identifier, check_tags, creation_tags_condition, group_arns, instance_arn, kms_permissions,
+    marker_tags_condition,
+};
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -41,9 +43,7 @@ pub struct RdsFailover {
 impl RdsFailover {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &INSTANCE_OUTPUTS;
-}
 
-impl RdsFailover {
     fn arns(&self) -> Vec<Arn> {
         vec![instance_arn(&self.region, &self.instance)]
     }
@@ -191,9 +191,7 @@ pub struct RdsCreateReadReplica {
 impl RdsCreateReadReplica {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &INSTANCE_OUTPUTS;
-}
 
-impl RdsCreateReadReplica {
     fn arns(&self) -> Vec<Arn> {
         vec![instance_arn(&self.region, &self.instance)]
     }
@@ -207,7 +205,7 @@ impl RequiredPermissions for RdsCreateReadReplica {
             [params.arns(), groups, vec![instance_arn(&params.region, &params.source)]].concat()
         }),
         Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |params| creation_tags_condition(&params.tags)),
-        super::common::kms_permissions(),
+        kms_permissions(),
     ];
 }
 
@@ -243,7 +241,7 @@ impl Parameters for RdsCreateReadReplica {
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
         check_identifier(report, &at.key("instance"), &self.instance);
-        super::restore::check_tags(report, at, &self.tags);
+        check_tags(report, at, &self.tags);
         if self.subnet_group.is_none()
             && region_from_arn(&self.source, "rds", "db:").is_some_and(|source_region| source_region != self.region)
         {

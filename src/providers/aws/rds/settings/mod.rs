@@ -5,5 +5,6 @@ pub(super) mod cluster_failover;
 pub(super) mod common;
 pub(super) mod fence;
 pub(super) mod instance;
+pub(super) mod promote;
 pub(super) mod restore;
 pub(super) mod scale;

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::common::{check_identifier, creation_tags_condition, instance_arn};
+use super::common::{
+    INSTANCE_OUTPUTS, check_identifier, check_tags, creation_tags_condition, group_arns, instance_arn, kms_permissions,
+};
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -13,13 +15,6 @@ use crate::sdk::config::validators::{validate_aws_region, validate_nonzero, vali
 use crate::sdk::config::values::arn::Arn;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
-
-/// The outputs of every action that results in a usable instance.
-pub(crate) const INSTANCE_OUTPUTS: [Output; 3] = [
-    Output { name: "endpoint", meaning: "the host name to connect to", sample: "endpoint.sample.example" },
-    Output { name: "port", meaning: "the port to connect to", sample: "5432" },
-    Output { name: "instance", meaning: "the DB instance identifier", sample: "sample-instance" },
-];
 
 /// How the restored instance is set up. If the source instance does not exist in this region, its settings cannot be
 /// inherited, and RDS uses its defaults.
@@ -90,9 +85,7 @@ impl RdsRestoreSnapshot {
         INSTANCE_OUTPUTS[2],
         Output { name: "snapshot", meaning: "the snapshot that it was restored from", sample: "sample-snapshot" },
     ];
-}
 
-impl RdsRestoreSnapshot {
     fn arns(&self) -> Vec<Arn> {
         vec![instance_arn(&self.region, &self.instance)]
     }
@@ -121,7 +114,7 @@ impl RequiredPermissions for RdsRestoreSnapshot {
         Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |params| {
             creation_tags_condition(&params.settings.tags)
         }),
-        super::common::kms_permissions(),
+        kms_permissions(),
     ];
 }
 
@@ -227,9 +220,7 @@ impl RdsRestorePointInTime {
             sample: "2026-11-01T03:30:00Z",
         },
     ];
-}
 
-impl RdsRestorePointInTime {
     fn arns(&self) -> Vec<Arn> {
         vec![instance_arn(&self.region, &self.instance)]
     }
@@ -255,7 +246,7 @@ impl RequiredPermissions for RdsRestorePointInTime {
         Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |params| {
             creation_tags_condition(&params.settings.tags)
         }),
-        super::common::kms_permissions(),
+        kms_permissions(),
     ];
 }
 
@@ -338,28 +329,6 @@ fn check_settings(report: &mut Report<'_>, at: &Path, settings: &RdsRestored, ha
         );
     }
     check_tags(report, at, &settings.tags);
-}
-
-/// Validates tags against the rules of RDS.
-pub(crate) fn check_tags(report: &mut Report<'_>, at: &Path, tags: &BTreeMap<String, String>) {
-    for (key, value) in tags {
-        let reserved = ["aws:", "rds:", "failoverd:"].iter().any(|prefix| key.starts_with(prefix));
-        if key.is_empty() || key.chars().count() > 128 || value.chars().count() > 256 || reserved {
-            report.error(
-                "bad_tag",
-                &at.key("tags").key(key),
-                format!("{key:?} cannot be a tag"),
-                "at most 128 characters, not beginning with `aws:`, `rds:` or `failoverd:`; the value at most 256",
-            );
-        }
-    }
-}
-
-/// Returns the ARNs of a new instance's subnet, parameter and option groups, on which AWS also requires permission. The
-/// name of a default group is left open.
-pub(crate) fn group_arns(region: &str, subnet_group: Option<&str>, parameter_group: Option<&str>) -> Vec<Arn> {
-    let arn = |kind: &str, name: Option<&str>| Arn::new("rds", region, kind, name.unwrap_or(UNRESOLVED));
-    vec![arn("subgrp:", subnet_group), arn("pg:", parameter_group), arn("og:", None)]
 }
 
 impl RdsRestored {

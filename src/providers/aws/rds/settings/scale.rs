@@ -3,10 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::is_capacity_range;
-use super::cluster_failover::cluster_arn;
-use super::common::{check_identifier, instance_arn};
-use super::restore::group_arns;
+use super::common::{check_identifier, cluster_arn, group_arns, instance_arn, is_capacity_range};
 use crate::Parameters;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;

@@ -1,11 +1,39 @@
-//! Determines the time of the data in a snapshot. For a copy, `SnapshotCreateTime` is only the time of copying.
+//! Helpers for selecting a backup: snapshot types, restore times, and the time of the data in a snapshot. For a copy,
+//! `SnapshotCreateTime` is only the time of copying.
 
 use aws_sdk_rds::types::{DbClusterSnapshot, DbSnapshot};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-use super::instance::restore::to_timestamp;
+/// Maximum number of pages of snapshots that are read, at 100 per page. By default RDS allows 100 manual snapshots.
+pub(crate) const MAX_SNAPSHOT_PAGES: usize = 20;
+
+/// Returns the snapshot types to query. `None` lists an instance's manual and automated snapshots. AWS Backup snapshots
+/// are listed only on request, and an automated one is found by name only if its type is given.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_DescribeDBSnapshots.html>
+pub(crate) fn snapshot_types(snapshot: &str, is_newest: bool) -> Vec<Option<&'static str>> {
+    match snapshot.rsplit("snapshot:").next().unwrap_or_default() {
+        _ if is_newest => vec![None, Some("awsbackup")],
+        name if name.starts_with("rds:") => vec![Some("automated")],
+        name if name.starts_with("awsbackup:") => vec![Some("awsbackup")],
+        _ => vec![None],
+    }
+}
+
+/// Parses a restore time. `latest` yields `None`.
+pub(crate) fn parse_restore_time(text: &str) -> Result<Option<Timestamp>, String> {
+    match text {
+        "latest" => Ok(None),
+        text => {
+            text.parse().map(Some).map_err(|_| format!("{text:?} is not a point in time like 2026-11-01T03:30:00Z"))
+        }
+    }
+}
+
+pub(crate) fn to_timestamp(time: &aws_sdk_rds::primitives::DateTime) -> Option<Timestamp> {
+    Timestamp::from_second(time.secs()).ok()
+}
 
 /// Returns the earliest time that RDS reports. For a snapshot of a lagging replica, that is the time of the newest
 /// transaction. Returns `None` for a copy that reports only the time of copying.

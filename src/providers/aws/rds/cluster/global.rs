@@ -1,0 +1,239 @@
+//! `rds.failover_global_cluster` and `rds.switchover_global_cluster`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_sdk_rds::types::{FailoverStatus, GlobalCluster, GlobalClusterMemberSynchronizationStatus as Synchronization};
+use serde_json::Value;
+
+use crate::aws::client as aws;
+use crate::aws::rds::api::{fetch_cluster, paced_region, verify_serving};
+use crate::aws::rds::{RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::{Action, ActionContext, Denied};
+use kernel::model::{Applied, Observed, Verified};
+
+/// Makes a secondary cluster of a global database its primary, by a failover, which loses unreplicated data, or by a
+/// switchover.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-global-database-disaster-recovery.html>
+pub struct MoveGlobalCluster {
+    region: String,
+    global_cluster: String,
+    cluster: String,
+    /// True for a failover, false for a switchover.
+    allow_data_loss: bool,
+    clients: Arc<Clients>,
+}
+
+/// The current state of a global database.
+struct GlobalState {
+    status: String,
+    /// The ARN of the cluster that accepts writes.
+    writer: String,
+    /// The failover or switchover in progress, with the ARN of its target cluster.
+    transition: Option<(FailoverStatus, String)>,
+    /// The engine version of the primary.
+    version: Option<String>,
+    /// True if the target has lost its connection to the primary and has to be synchronized again.
+    awaits_resync: bool,
+}
+
+impl MoveGlobalCluster {
+    /// Creates the action for `rds.failover_global_cluster`.
+    ///
+    /// # Errors
+    /// Fails unless `allow_data_loss` is set.
+    pub fn failover(params: RdsFailoverGlobalCluster, clients: Arc<Clients>) -> Result<Self, String> {
+        let RdsFailoverGlobalCluster { region, global_cluster, cluster, allow_data_loss, service: _ } = params;
+        if !allow_data_loss {
+            return Err("a failover loses what was not replicated yet: write `allow_data_loss = true`, or take \
+                        `rds.switchover_global_cluster`"
+                .into());
+        }
+        Ok(Self { region, global_cluster, cluster, allow_data_loss: true, clients })
+    }
+
+    /// Creates the action for `rds.switchover_global_cluster`.
+    pub fn switchover(params: RdsSwitchoverGlobalCluster, clients: Arc<Clients>) -> Self {
+        let RdsSwitchoverGlobalCluster { region, global_cluster, cluster, service: _ } = params;
+        Self { region, global_cluster, cluster, allow_data_loss: false, clients }
+    }
+
+    async fn fetch_global(&self, deadline: Instant) -> Result<GlobalState, Failure> {
+        let client = paced_region(&self.clients, &self.region, deadline).await?;
+        let request = client
+            .api(aws_sdk_rds::Client::new)
+            .describe_global_clusters()
+            .global_cluster_identifier(&self.global_cluster);
+        let response = aws::call("rds DescribeGlobalClusters", deadline, request.send()).await?;
+        let is_match = |listed: &&GlobalCluster| {
+            listed.global_cluster_identifier().is_some_and(|name| name.eq_ignore_ascii_case(&self.global_cluster))
+        };
+        let Some(listed) = response.global_clusters().iter().find(is_match) else {
+            return Err(Failure::unknown(format!(
+                "rds DescribeGlobalClusters: {} is not in the answer",
+                self.global_cluster
+            )));
+        };
+        let members = listed.global_cluster_members();
+        if !members.iter().any(|member| member.db_cluster_arn() == Some(&self.cluster)) {
+            let reason = format!("{} is not a member of {}", self.cluster, self.global_cluster);
+            return Err(Failure::refused(reason));
+        }
+        let writer = members.iter().find(|member| member.is_writer() == Some(true));
+        let transition = listed.failover_state().and_then(|state| {
+            Some((state.status()?.clone(), state.to_db_cluster_arn().unwrap_or("an unknown cluster").to_owned()))
+        });
+        Ok(GlobalState {
+            status: listed.status().unwrap_or("unknown").to_owned(),
+            writer: writer.and_then(|member| member.db_cluster_arn()).unwrap_or("nobody").to_owned(),
+            transition,
+            version: listed.engine_version.clone(),
+            awaits_resync: members.iter().any(|member| {
+                member.db_cluster_arn() == Some(&self.cluster)
+                    && member.synchronization_status() == Some(&Synchronization::PendingResync)
+            }),
+        })
+    }
+
+    /// Rejects a target that Aurora would not promote even though its status is `available`.
+    async fn check_target(
+        &self,
+        context: &ActionContext,
+        global: &GlobalState,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let target = fetch_cluster(&self.clients, &self.region, &self.cluster, deadline).await?;
+        let name = target.db_cluster_identifier().unwrap_or(&self.cluster);
+        let reason = match (target.engine_version(), global.version.as_deref()) {
+            _ if target.db_cluster_members().is_empty() => {
+                "has no DB instance: add one, for example with rds.scale_cluster".to_owned()
+            }
+            // During a run, leave the decision to Aurora, because its data about a lost primary may be stale.
+            _ if context.run.is_some() => return Ok(()),
+            (Some(target_version), Some(primary)) if minor_version(target_version) != minor_version(primary) => {
+                format!(
+                    "has the engine version {target_version}, and the primary {primary}: upgrade the older one, or use rds.promote_cluster"
+                )
+            }
+            _ if global.awaits_resync => "is not synchronized with the primary (pending-resync)".to_owned(),
+            _ => return Ok(()),
+        };
+        Err(Failure::refused(format!("{name} {reason}")))
+    }
+
+    fn operation_name(&self) -> &'static str {
+        if self.allow_data_loss { "failover" } else { "switchover" }
+    }
+}
+
+/// Strips the patch level from an engine version: `16.4.2` becomes `16.4`, and `8.0.mysql_aurora.3.05.2` becomes
+/// `8.0.mysql_aurora.3.05`.
+fn minor_version(version: &str) -> Vec<&str> {
+    version.split('.').take(if version.contains("mysql_aurora") { 5 } else { 2 }).collect()
+}
+
+impl Action for MoveGlobalCluster {
+    async fn warm(&self) {
+        if let Ok(region) = self.clients.aws(&self.region, Instant::now() + READ_TIMEOUT).await {
+            region.api(aws_sdk_rds::Client::new);
+        }
+    }
+
+    async fn observe(&self, context: &ActionContext) -> Observed {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let global = match self.fetch_global(deadline).await {
+            Ok(state) => state,
+            Err(failure) => return failure.into_observed(),
+        };
+        if global.writer != self.cluster
+            && global.transition.is_none()
+            && let Err(failure) = self.check_target(context, &global, deadline).await
+        {
+            return failure.into_observed();
+        }
+        let GlobalState { status, writer, transition, .. } = global;
+        let evidence = format!("{} is {status}, and its writer is {writer}", self.global_cluster);
+        match transition {
+            _ if writer == self.cluster => Observed::Done { evidence },
+            Some((FailoverStatus::Cancelling, _)) => {
+                Observed::Unknown { reason: format!("{evidence}; a move of it is being cancelled") }
+            }
+            Some((_, to)) if to == self.cluster => Observed::InProgress { evidence },
+            Some((_, to)) => Observed::Unknown { reason: format!("{evidence}; it is on its way to {to}") },
+            None if status == "available" || self.allow_data_loss => {
+                Observed::NotDone { evidence, before: serde_json::json!({ "writer": writer }) }
+            }
+            None => Observed::Unknown { reason: format!("{evidence}; it has to be available first") },
+        }
+    }
+
+    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let prepared = async {
+            let state = self.fetch_global(deadline).await?;
+            if state.writer == self.cluster || state.transition.is_some() {
+                return Err(Failure::retryable(format!("{} was moved, or is being moved", self.global_cluster)));
+            }
+            // A switchover must be requested in the old primary's region. A failover does not involve it.
+            let writer_region =
+                state.writer.split(':').nth(3).filter(|region| !self.allow_data_loss && !region.is_empty());
+            paced_region(&self.clients, writer_region.unwrap_or(&self.region), deadline).await
+        };
+        let region = match prepared.await {
+            Ok(region) => region,
+            Err(failure) => return Ok(failure.into_not_sent()),
+        };
+        let result = if self.allow_data_loss {
+            let request = region
+                .api(aws_sdk_rds::Client::new)
+                .failover_global_cluster()
+                .global_cluster_identifier(&self.global_cluster)
+                .target_db_cluster_identifier(&self.cluster)
+                .allow_data_loss(true);
+            context.permit()?;
+            aws::call("rds FailoverGlobalCluster", deadline, request.send()).await.map(drop)
+        } else {
+            let request = region
+                .api(aws_sdk_rds::Client::new)
+                .switchover_global_cluster()
+                .global_cluster_identifier(&self.global_cluster)
+                .target_db_cluster_identifier(&self.cluster);
+            context.permit()?;
+            aws::call("rds SwitchoverGlobalCluster", deadline, request.send()).await.map(drop)
+        };
+        Ok(match result {
+            Ok(()) => {
+                Applied::Accepted { evidence: format!("RDS took the {} to {}", self.operation_name(), self.cluster) }
+            }
+            Err(failure) => failure.into_applied(),
+        })
+    }
+
+    async fn verify(&self, context: &ActionContext) -> Verified {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let fetch = async {
+            let global = self.fetch_global(deadline).await?;
+            let cluster = fetch_cluster(&self.clients, &self.region, &self.cluster, deadline).await?;
+            Ok((global, cluster))
+        };
+        match fetch.await {
+            Err(failure) => Failure::into_verified(failure),
+            Ok((global, cluster)) => {
+                let evidence = format!("the writer of {} is {}", self.global_cluster, global.writer);
+                // Check the cluster too: being listed as the writer does not yet mean that it accepts writes (S6). The
+                // old primary may take long to return.
+                if global.writer == self.cluster {
+                    verify_serving(&cluster, evidence)
+                } else {
+                    Verified::NotYet { evidence: format!("{evidence}; it is {}", global.status) }
+                }
+            }
+        }
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(2)
+    }
+}

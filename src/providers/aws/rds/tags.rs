@@ -1,0 +1,120 @@
+//! The tags by which a run recognises the resources that it created, and the epoch tag that fences older runs.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use aws_sdk_rds::types::{DbInstance, Tag};
+
+use crate::aws::client as aws;
+use crate::sdk::action::phases::fenced_message;
+use crate::sdk::clients::Failure;
+use crate::sdk::traits::{ActionContext, Denied};
+
+/// The tag for the run that created a resource.
+pub(crate) const RUN_TAG: &str = "failoverd:run";
+
+/// The tag for the step that created a resource.
+pub(crate) const STEP_TAG: &str = "failoverd:step";
+
+/// The tag for the epoch that created or last changed a resource.
+pub(crate) const EPOCH_TAG: &str = "failoverd:epoch";
+
+/// The tag for the state before a failover.
+pub(crate) const FAILOVER_TAG: &str = "failoverd:failover";
+
+/// The tag for the source that a resource was created from.
+pub(crate) const SOURCE_TAG: &str = "failoverd:from";
+
+/// The tag that records the fence's stage and the former security groups.
+pub(crate) const FENCE_TAG: &str = "failoverd:fence";
+
+/// Maximum time that a change waits for the epoch tag to be written.
+const TAG_EPOCH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns the value of an instance's tag.
+pub(crate) fn tag_value<'i>(instance: &'i DbInstance, key: &str) -> Option<&'i str> {
+    instance.tag_list().iter().find(|tag| tag.key() == Some(key)).and_then(Tag::value)
+}
+
+/// True if this step of this run created the instance. Always false in a dry run.
+pub(crate) fn is_created_by_step(instance: &DbInstance, context: &ActionContext) -> bool {
+    has_step_tags(instance.tag_list(), context)
+}
+
+/// True if the tags show that this step of this run created the resource.
+pub(crate) fn has_step_tags(tags: &[Tag], context: &ActionContext) -> bool {
+    let has = |key: &str, value: &str| {
+        tags.iter().any(|tag| tag.key() == Some(key) && tag.value() == Some(&sanitize_tag(value)))
+    };
+    context.run.as_ref().is_some_and(|run| has(RUN_TAG, run.as_str())) && has(STEP_TAG, context.step.as_str())
+}
+
+/// Returns the tags for a resource that this step creates, followed by the configured ones.
+pub(crate) fn creation_tags(context: &ActionContext, source: &str, configured: &BTreeMap<String, String>) -> Vec<Tag> {
+    let run = context.run.as_ref().map_or_else(String::new, |run| sanitize_tag(run.as_str()));
+    let builtin = [
+        (RUN_TAG, run),
+        (STEP_TAG, sanitize_tag(context.step.as_str())),
+        (EPOCH_TAG, context.epoch.0.to_string()),
+        (SOURCE_TAG, sanitize_tag(source)),
+    ];
+    let configured = configured.iter().map(|(key, value)| (key.as_str(), value.clone()));
+    builtin.into_iter().chain(configured).map(|(key, value)| Tag::builder().key(key).value(value).build()).collect()
+}
+
+/// Returns the epoch in the tags of an instance or cluster, or 0 if there is no valid one.
+pub(crate) fn tagged_epoch(tags: &[Tag]) -> u64 {
+    let value = tags.iter().find(|tag| tag.key() == Some(EPOCH_TAG)).and_then(Tag::value);
+    value.and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
+/// Fails if a higher epoch than this run's has changed the resource.
+pub(crate) fn check_epoch(context: &ActionContext, subject: &str, tags: &[Tag]) -> Result<(), Failure> {
+    let resource_epoch = tagged_epoch(tags);
+    // A dry run has no epoch of its own yet.
+    if context.run.is_some() && resource_epoch > context.epoch.0 {
+        return Err(Failure::refused(fenced_message(subject, resource_epoch, context.epoch.0)));
+    }
+    Ok(())
+}
+
+/// Tags an instance or cluster with this run's epoch before it is changed. The tags must have been checked with
+/// [`check_epoch`]. RDS has no compare-and-swap, so this stops only callers that have yet to check, not a call that was
+/// delayed after its permit. A failure therefore does not block the change, and is returned as a note for the evidence.
+pub(crate) async fn tag_epoch(
+    context: &ActionContext,
+    region: &aws::Region,
+    arn: Option<&str>,
+    tags: &[Tag],
+    deadline: Instant,
+) -> Result<String, Denied> {
+    if tagged_epoch(tags) == context.epoch.0 {
+        return Ok(String::new());
+    }
+    let tag = Tag::builder().key(EPOCH_TAG).value(context.epoch.to_string()).build();
+    let request =
+        region.api(aws_sdk_rds::Client::new).add_tags_to_resource().set_resource_name(arn.map(str::to_owned)).tags(tag);
+    context.permit()?;
+    let result =
+        aws::call("rds AddTagsToResource", deadline.min(Instant::now() + TAG_EPOCH_TIMEOUT), request.send()).await;
+    Ok(result.map_or_else(|failure| format!("; the epoch could not be written down: {failure}"), |_| String::new()))
+}
+
+/// Makes a string a valid RDS tag value: at most 256 letters, digits, spaces and `_.:/=+-@`.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_Tagging.html>
+pub(crate) fn sanitize_tag(text: &str) -> String {
+    let allowed = |c: char| c.is_alphanumeric() || c == ' ' || "_.:/=+-@".contains(c);
+    text.chars().take(256).map(|c| if allowed(c) { c } else { '_' }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sanitizes_tag_values() {
+        assert_eq!(sanitize_tag("RUN-1 a_b.c:/=+-@ü"), "RUN-1 a_b.c:/=+-@ü");
+        assert_eq!(sanitize_tag("a\"b\n{"), "a_b__");
+        assert_eq!(sanitize_tag(&"x".repeat(300)).len(), 256);
+    }
+}
