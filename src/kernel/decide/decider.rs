@@ -31,7 +31,7 @@ pub(crate) struct Decider {
 
 impl Decider {
     pub(crate) fn new(monitor: Monitor, journal: Journal) -> Self {
-        let settings = Arc::clone(&monitor.settings);
+        let settings = Arc::clone(monitor.settings());
         let mut decider = Self {
             scenarios: vec![ScenarioState::default(); settings.scenarios.len()],
             related: related_scenarios(&settings),
@@ -73,7 +73,7 @@ impl Decider {
     }
 
     pub(crate) fn scenario(&self, name: &ScenarioName) -> Option<&ScenarioSettings> {
-        self.scenario_index(name).map(|index| &self.monitor.settings.scenarios[index])
+        self.scenario_index(name).map(|index| &self.monitor.settings().scenarios[index])
     }
 }
 

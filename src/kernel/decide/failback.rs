@@ -17,7 +17,7 @@ impl Decider {
     /// Returns the scenario whose service a plan moves: one that names the plan, or one with `replication` whose own
     /// plan shares a move with it. Among several, the one for which the move is due is preferred.
     pub(crate) fn scenario_moved_by(&self, plan: &Plan) -> Option<(ScenarioSettings, Direction)> {
-        let (settings, ledger) = (&self.monitor.settings, &self.journal.ledger);
+        let (settings, ledger) = (self.monitor.settings(), &self.journal.ledger);
         let find = |matches: &dyn Fn(&ScenarioSettings, &PlanName) -> bool| {
             let away = settings.scenarios.iter().map(|scenario| (scenario, &scenario.plan, Direction::Away));
             let back = settings.scenarios.iter().map(|scenario| (scenario, &scenario.failback, Direction::Back));

@@ -79,7 +79,7 @@ impl Journal {
 impl Decider {
     /// Returns the services that run outside their home region.
     pub(crate) fn moved_services(&self) -> Vec<MovedView> {
-        let settings = &self.monitor.settings;
+        let settings = self.monitor.settings();
         let moved = settings.scenarios.iter().filter(|scenario| scenario.plan.is_some()).filter_map(|scenario| {
             let run = self.journal.ledger.last_failover(&scenario.name)?;
             Some(MovedView {

@@ -1,37 +1,14 @@
 //! Monitors the side that a service has moved to, from the moment that traffic may reach it.
 
 use crate::decide::decider::Decider;
-use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::Journal;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    CauseKind, Condition, EffectKind, Health, Now, ProbeName, ScenarioName, ScenarioSettings, Subject, Truth, WallTime,
-    Work,
+    Condition, EffectKind, Health, Now, ProbeName, ScenarioName, ScenarioSettings, Subject, Truth, WallTime, Work,
 };
-
-impl Monitor {
-    /// True if the probe fails in a way that a promotion explains: it measures replication, which has stopped.
-    pub(crate) fn may_fail_by_promotion(&self, index: usize) -> bool {
-        use CauseKind as Kind;
-        let cause = self.detectors[index].latest.as_ref().and_then(|latest| latest.cause.as_ref());
-        cause.is_some_and(|cause| {
-            matches!(
-                cause.kind,
-                Kind::WrongRole
-                    | Kind::LagTooHigh
-                    | Kind::ThresholdCrossed
-                    | Kind::NoData
-                    | Kind::TooOld
-                    | Kind::QueryFailed
-                    | Kind::PluginWarning
-                    | Kind::PluginCritical
-            )
-        })
-    }
-}
 
 impl Journal {
     /// Returns the run since which the watcher's side has been serving: the last failover, or an active run that has
@@ -57,7 +34,7 @@ impl Decider {
     /// Returns the open incident of the side that this scenario's service moved to.
     pub(crate) fn new_side_incident(&self, scenario: &ScenarioName) -> Option<&Incident> {
         // Each watcher directly follows its scenario in the settings.
-        let watcher = self.monitor.settings.scenarios.get(self.scenario_index(scenario)? + 1)?;
+        let watcher = self.monitor.settings().scenarios.get(self.scenario_index(scenario)? + 1)?;
         self.journal.ledger.open_incident(&watcher.name).filter(|_| watcher.watches_after.as_ref() == Some(scenario))
     }
 
@@ -73,10 +50,10 @@ impl Decider {
             return Outage { truth: Truth::False, lacks_quorum: false };
         };
         let truth = scenario.when.evaluate(&mut |subject: &Subject| {
-            let Some(index) = self.monitor.index.get(&subject.probe) else { return Truth::False };
-            match self.monitor.verdict(*index, now.mono).health() {
+            let Some(index) = self.monitor.index_of(&subject.probe) else { return Truth::False };
+            match self.monitor.verdict(index, now.mono).health() {
                 Health::Up => Truth::False,
-                Health::Down if self.should_be_up(now, (watched, run), &subject.probe, *index) => Truth::True,
+                Health::Down if self.should_be_up(now, (watched, run), &subject.probe, index) => Truth::True,
                 // An open incident stays open until a recovery is observed, also across a restart.
                 _ if is_open => Truth::Unknown,
                 _ => Truth::False,
@@ -94,7 +71,7 @@ impl Decider {
         probe: &ProbeName,
         index: usize,
     ) -> bool {
-        let was_up_since = |at: WallTime| self.monitor.detectors[index].last_up >= Some(now.mono_of(at));
+        let was_up_since = |at: WallTime| self.monitor.detector_at(index).last_up >= Some(now.mono_of(at));
         let is_required = self.scenario(watched).is_some_and(|scenario| {
             let mut required = scenario.requires.iter().flat_map(Condition::subjects);
             required.any(|subject| subject.probe == *probe)

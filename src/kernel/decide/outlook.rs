@@ -20,7 +20,7 @@ pub(crate) fn objectives(settings: &Settings, scenario: &ScenarioSettings) -> Ob
 impl Decider {
     /// Predicts the total downtime and data loss of running the plan now.
     pub(crate) fn outlook(&self, now: Now, scenario: &ScenarioSettings, incident: &IncidentId) -> Outlook {
-        let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings.plan(plan));
+        let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings().plan(plan));
         let budget = plan.map(|plan| self.journal.plan_duration(plan)).unwrap_or_default();
         let outage = self.journal.times.since_outage(incident, now.mono).unwrap_or_default();
         let loss = self.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use crate::decide::decider::Decider;
+use crate::decide::guards::policy::startup_grace_guard;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
@@ -129,7 +130,7 @@ impl Decider {
             Decision::Hold(reason) => {
                 // Right after startup some probes have no result yet, which is not worth a page.
                 let is_starting = matches!(reason, HoldReason::Inconclusive { .. })
-                    && self.monitor.startup_grace_guard(now).hold_reason.is_some();
+                    && startup_grace_guard(&self.monitor, now).hold_reason.is_some();
                 if reason.pages() && !is_starting {
                     let acts = self.journal.effective_mode(scenario) != crate::model::Mode::AlertOnly;
                     let subject = || {
@@ -180,7 +181,7 @@ impl Decider {
         }
         let outage_start = self.monitor.outage_start(&scenario.when, now.mono).unwrap_or(now.mono);
         let extent = self.monitor.extent(&scenario.when, now.mono);
-        let mut objectives = crate::decide::outlook::objectives(&self.monitor.settings, scenario);
+        let mut objectives = crate::decide::outlook::objectives(self.monitor.settings(), scenario);
         objectives.event = self.journal.regional_event(now, scenario, objectives.region.as_ref());
         let extent_note = extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
         let entry = Entry::IncidentOpened {
@@ -230,7 +231,7 @@ impl Decider {
     pub(crate) fn find_orphans(&mut self) {
         let open = self.journal.ledger.open_incidents();
         let orphans = open.filter(|incident| {
-            incident.declared.is_none() && self.monitor.settings.scenario(&incident.scenario).is_none()
+            incident.declared.is_none() && self.monitor.settings().scenario(&incident.scenario).is_none()
         });
         self.orphans = orphans.map(|incident| incident.id.clone()).collect();
     }

@@ -1,7 +1,10 @@
 //! Evaluates conditions against the current verdicts.
 
 use crate::detect::monitor::Monitor;
-use crate::model::{Condition, ExpectedState, Health, MonoTime, Now, Subject, Truth, Verdict, VoteEvidence};
+use crate::model::{
+    Condition, ExpectedState, Health, HoldReason, MonoTime, Now, ProbeName, ScenarioSettings, Subject, Truth, Verdict,
+    VoteEvidence,
+};
 
 impl Monitor {
     /// Returns the current truth of `condition`.
@@ -77,5 +80,28 @@ impl Monitor {
             }));
         }
         evidence
+    }
+
+    /// True if an `unless` condition of the scenario is met. An unknown condition does not rule it out.
+    pub(crate) fn is_ruled_out(&self, scenario: &ScenarioSettings, now: MonoTime) -> bool {
+        scenario.unless.iter().any(|veto| self.truth(veto, now) == Truth::True)
+    }
+
+    /// Returns the flapping probe without which the condition would not be met, and the end of its suppression.
+    pub(crate) fn flapping_probe(&self, now: MonoTime, scenario: &ScenarioSettings) -> Option<(ProbeName, MonoTime)> {
+        self.settings.flap_damping?;
+        let until = |probe: &ProbeName| self.flapping_until(*self.index.get(probe)?, now);
+        let suppressed = scenario.when.down_probes().into_iter().filter_map(|probe| Some((until(&probe)?, probe)));
+        let (latest_until, probe) = suppressed.max()?;
+        let without = scenario.when.evaluate(&mut |subject: &Subject| match subject.is {
+            ExpectedState::Down if until(&subject.probe).is_some() => Truth::Unknown,
+            _ => self.evaluate_subject(subject, now),
+        });
+        (without != Truth::True).then_some((probe, latest_until))
+    }
+
+    pub(crate) fn flap_hold(&self, now: Now, scenario: &ScenarioSettings) -> Option<(HoldReason, MonoTime)> {
+        let (probe, until) = self.flapping_probe(now.mono, scenario)?;
+        Some((HoldReason::Flapping { probe, until: now.wall_of(until) }, until))
     }
 }

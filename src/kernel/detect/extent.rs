@@ -4,25 +4,9 @@
 //! verdict. Probes without a verdict do not count as down and are listed separately. If all probes of a region are in
 //! one zone, the two cannot be distinguished and the zone is reported.
 
-use std::collections::HashMap;
-
 use crate::detect::monitor::Monitor;
 use crate::model::detection::extent::MAX_STORED_NAMES;
-use crate::model::{Condition, Extent, MonoTime, ProbeName, Reach, RegionName, Settings, Verdict, ZoneName};
-
-/// The indices of each region's probes, excluding anchors.
-pub(crate) type ProbesByRegion = HashMap<Option<RegionName>, Vec<usize>>;
-
-/// Groups the probes by region.
-pub(crate) fn group_by_region(settings: &Settings) -> ProbesByRegion {
-    let mut groups = ProbesByRegion::new();
-    for (index, probe) in settings.probes.iter().enumerate() {
-        if !settings.anchors.contains(&probe.name) {
-            groups.entry(probe.region.clone()).or_default().push(index);
-        }
-    }
-    groups
-}
+use crate::model::{Condition, Extent, MonoTime, ProbeName, Reach, RegionName, Verdict, ZoneName};
 
 impl Monitor {
     /// Returns the extent of the outage that `condition` covers, or `None` if none of its probes is down.
@@ -141,5 +125,13 @@ impl Monitor {
         probes.sort_unstable();
         probes.dedup();
         probes.into_iter().map(|index| self.settings.probes[index].name.clone()).collect()
+    }
+
+    pub(crate) fn any_in_reach(&self, probes: &[usize], reach: &Reach) -> bool {
+        probes.iter().map(|index| &self.settings.probes[*index]).any(|probe| match reach {
+            Reach::Services => false,
+            Reach::Zone { zone, region } => probe.zone.as_ref() == Some(zone) && probe.region == *region,
+            Reach::Region { region } => probe.region.as_ref() == Some(region),
+        })
     }
 }

@@ -4,15 +4,11 @@
 //! Only verdict changes between Up and Down count; an inconclusive verdict in between is not a change. The state does
 //! not survive a restart, which the start-up grace period covers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::detect::monitor::Monitor;
-use crate::model::{
-    ExpectedState, FlapDamping, Health, HoldReason, MonoTime, Now, ProbeName, ScenarioSettings, Subject, Truth,
-};
+use crate::model::{FlapDamping, Health, MonoTime};
 
 /// The penalty for one change.
 const PENALTY: f64 = 1000.0;
@@ -75,41 +71,6 @@ impl FlapState {
 
 fn halvings(elapsed: Duration, damping: &FlapDamping) -> f64 {
     elapsed.as_secs_f64() / damping.half_life.get().as_secs_f64()
-}
-
-impl Monitor {
-    /// Updates the penalties from the current verdicts.
-    pub(crate) fn record_flaps(&mut self, now: MonoTime) {
-        let settings = Arc::clone(&self.settings);
-        let Some(damping) = &settings.flap_damping else { return };
-        for index in 0..self.detectors.len() {
-            let health = self.verdict(index, now).health();
-            self.detectors[index].flap.record(now, health, damping);
-        }
-    }
-
-    /// Returns the end of a probe's suppression.
-    pub(crate) fn flapping_until(&self, index: usize, now: MonoTime) -> Option<MonoTime> {
-        self.detectors[index].flap.suppressed_until(now, self.settings.flap_damping.as_ref()?)
-    }
-
-    /// Returns the flapping probe without which the condition would not be met, and the end of its suppression.
-    pub(crate) fn flapping_probe(&self, now: MonoTime, scenario: &ScenarioSettings) -> Option<(ProbeName, MonoTime)> {
-        self.settings.flap_damping?;
-        let until = |probe: &ProbeName| self.flapping_until(*self.index.get(probe)?, now);
-        let suppressed = scenario.when.down_probes().into_iter().filter_map(|probe| Some((until(&probe)?, probe)));
-        let (latest_until, probe) = suppressed.max()?;
-        let without = scenario.when.evaluate(&mut |subject: &Subject| match subject.is {
-            ExpectedState::Down if until(&subject.probe).is_some() => Truth::Unknown,
-            _ => self.evaluate_subject(subject, now),
-        });
-        (without != Truth::True).then_some((probe, latest_until))
-    }
-
-    pub(crate) fn flap_hold(&self, now: Now, scenario: &ScenarioSettings) -> Option<(HoldReason, MonoTime)> {
-        let (probe, until) = self.flapping_probe(now.mono, scenario)?;
-        Some((HoldReason::Flapping { probe, until: now.wall_of(until) }, until))
-    }
 }
 
 #[cfg(test)]

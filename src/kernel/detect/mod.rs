@@ -4,12 +4,12 @@ pub(crate) mod condition;
 pub(crate) mod detector;
 pub(crate) mod extent;
 pub(crate) mod flap;
+pub(crate) mod ingest;
 pub mod journal_anchor;
 pub(crate) mod monitor;
 pub(crate) mod replication;
 pub mod voting;
 pub(crate) mod window;
-pub(crate) mod window_probes;
 
 #[doc(hidden)]
 pub use crate::compat::detect::*;

@@ -6,32 +6,55 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::detect::detector::{Detector, Pace};
-use crate::detect::extent::{ProbesByRegion, group_by_region};
 use crate::detect::voting::quorum::PeerVote;
-use crate::model::{MonoTime, Now, ProbeName, Reach, Settings, VantageId};
+use crate::detect::window::Window;
+use crate::model::{CauseKind, MonoTime, Now, ProbeName, Reach, RegionName, Settings, VantageId};
+
+/// The indices of each region's probes, excluding anchors.
+pub(super) type ProbesByRegion = HashMap<Option<RegionName>, Vec<usize>>;
+
+/// Groups the probes by region.
+fn group_by_region(settings: &Settings) -> ProbesByRegion {
+    let mut groups = ProbesByRegion::new();
+    for (index, probe) in settings.probes.iter().enumerate() {
+        if !settings.anchors.contains(&probe.name) {
+            groups.entry(probe.region.clone()).or_default().push(index);
+        }
+    }
+    groups
+}
 
 /// The probes with their votes, and the state that invalidates votes (isolation, tilt).
 #[derive(Debug)]
 pub(crate) struct Monitor {
-    pub(crate) settings: Arc<Settings>,
+    pub(super) settings: Arc<Settings>,
     /// The index of each probe in the settings.
-    pub(crate) index: HashMap<ProbeName, usize>,
-    pub(crate) detectors: Vec<Detector>,
-    pub(crate) peers: Vec<Vec<PeerVote>>,
-    pub(crate) probes_by_region: ProbesByRegion,
+    pub(super) index: HashMap<ProbeName, usize>,
+    pub(super) detectors: Vec<Detector>,
+    pub(super) peers: Vec<Vec<PeerVote>>,
+    pub(super) probes_by_region: ProbesByRegion,
     /// The indices of the anchors.
     anchors: Vec<usize>,
     /// Caches whether a region or zone is entirely down, until the next observation.
-    pub(crate) outage_cache: RefCell<HashMap<Reach, bool>>,
+    pub(super) outage_cache: RefCell<HashMap<Reach, bool>>,
     /// For each probe, the indices of the windows that count its observations.
-    pub(crate) windows_by_source: Vec<Vec<usize>>,
+    pub(super) windows_by_source: Vec<Vec<usize>>,
     /// The indices of all window probes.
-    pub(crate) windows: Vec<usize>,
+    pub(super) windows: Vec<usize>,
     /// The time of each other vantage's last response.
-    pub(crate) last_ballot_at: HashMap<VantageId, MonoTime>,
+    pub(super) last_ballot_at: HashMap<VantageId, MonoTime>,
+    pub(super) started: Now,
+    pub(super) tilt_until: Option<MonoTime>,
+    pub(super) roles: StoredRoles,
+}
+
+/// The part of a [`Monitor`] that cannot be derived from the settings or the journal.
+pub(crate) struct MonitorState {
+    pub(crate) detectors: Vec<Detector>,
+    pub(crate) peers: Vec<Vec<PeerVote>>,
+    pub(crate) last_ballots: HashMap<VantageId, MonoTime>,
     pub(crate) started: Now,
     pub(crate) tilt_until: Option<MonoTime>,
-    pub(crate) roles: StoredRoles,
 }
 
 /// The database roles according to the journal, by probe index.
@@ -94,6 +117,97 @@ impl Monitor {
         self.rebuild_windows();
     }
 
+    /// Returns the state to store in a checkpoint.
+    pub(crate) fn state(&self) -> MonitorState {
+        MonitorState {
+            detectors: self.detectors.clone(),
+            peers: self.peers.clone(),
+            last_ballots: self.last_ballot_at.clone(),
+            started: self.started,
+            tilt_until: self.tilt_until,
+        }
+    }
+
+    /// Restores the state of a monitor that had the same settings.
+    pub(crate) fn restore(&mut self, state: MonitorState) {
+        self.detectors = state.detectors;
+        self.peers = state.peers;
+        self.last_ballot_at = state.last_ballots;
+        self.started = state.started;
+        self.tilt_until = state.tilt_until;
+    }
+
+    pub(crate) fn settings(&self) -> &Arc<Settings> {
+        &self.settings
+    }
+
+    pub(crate) fn started(&self) -> Now {
+        self.started
+    }
+
+    /// Returns the end of the tilt. It may have passed since the last [`Self::expire_tilt`].
+    pub(crate) fn tilt_until(&self) -> Option<MonoTime> {
+        self.tilt_until
+    }
+
+    /// Drops all votes and samples, and distrusts new ones for `tilt_for`.
+    pub(crate) fn tilt(&mut self, now: MonoTime) {
+        self.tilt_until = Some(now + self.settings.tilt_for.get());
+        self.detectors.iter_mut().for_each(Detector::reset_vote);
+        for &window_index in &self.windows {
+            self.detectors[window_index].window.iter_mut().for_each(|window| window.reset(now));
+        }
+        self.peers.iter_mut().for_each(Vec::clear);
+    }
+
+    pub(crate) fn expire_tilt(&mut self, now: MonoTime) {
+        self.tilt_until = self.tilt_until.filter(|until| now < *until);
+    }
+
+    /// Prepares an evaluation of the scenarios: drops cached results and updates the flap penalties.
+    pub(crate) fn begin_evaluation(&mut self, now: MonoTime) {
+        self.outage_cache.get_mut().clear();
+        self.record_flaps(now);
+    }
+
+    /// Returns the journal sequence number up to which the stored roles are current.
+    pub(crate) fn roles_seq(&self) -> Option<u64> {
+        self.roles.seq
+    }
+
+    pub(crate) fn set_roles(&mut self, roles: StoredRoles) {
+        self.roles = roles;
+    }
+
+    /// Marks the stored roles as out of date, because the journal was replaced.
+    pub(crate) fn invalidate_roles(&mut self) {
+        self.roles.seq = None;
+    }
+
+    /// Returns true if the probe had another pace.
+    pub(crate) fn set_pace(&mut self, index: usize, pace: Pace) -> bool {
+        std::mem::replace(&mut self.detectors[index].pace, pace) != pace
+    }
+
+    /// Returns the index of a probe in the settings.
+    pub(crate) fn index_of(&self, probe: &ProbeName) -> Option<usize> {
+        self.index.get(probe).copied()
+    }
+
+    /// Returns the detectors in the order of the settings.
+    pub(crate) fn detectors(&self) -> &[Detector] {
+        &self.detectors
+    }
+
+    pub(crate) fn detector_at(&self, index: usize) -> &Detector {
+        &self.detectors[index]
+    }
+
+    /// Returns the other vantages' votes on a probe, including expired ones.
+    pub(crate) fn peer_votes(&self, index: usize) -> &[PeerVote] {
+        &self.peers[index]
+    }
+
     pub(crate) fn detector(&self, probe: &ProbeName) -> Option<&Detector> {
         self.index.get(probe).map(|index| &self.detectors[*index])
     }
@@ -117,5 +231,42 @@ impl Monitor {
         });
         // A vote counts up to and including the instant at which it expires.
         local.chain(remote).map(|at| at + Duration::from_nanos(1)).chain(self.tilt_until)
+    }
+
+    /// True if the probe fails in a way that a promotion explains: it measures replication, which has stopped.
+    pub(crate) fn may_fail_by_promotion(&self, index: usize) -> bool {
+        use CauseKind as Kind;
+        let cause = self.detectors[index].latest.as_ref().and_then(|latest| latest.cause.as_ref());
+        cause.is_some_and(|cause| {
+            matches!(
+                cause.kind,
+                Kind::WrongRole
+                    | Kind::LagTooHigh
+                    | Kind::ThresholdCrossed
+                    | Kind::NoData
+                    | Kind::TooOld
+                    | Kind::QueryFailed
+                    | Kind::PluginWarning
+                    | Kind::PluginCritical
+            )
+        })
+    }
+
+    /// Updates the windows from the settings. An existing window over the same probes keeps its samples.
+    fn rebuild_windows(&mut self) {
+        self.windows_by_source = vec![Vec::new(); self.detectors.len()];
+        self.windows.clear();
+        for index in 0..self.detectors.len() {
+            let detector = &mut self.detectors[index];
+            let Some(settings) = detector.settings.window.clone() else {
+                detector.window = None;
+                continue;
+            };
+            self.windows.push(index);
+            for source in settings.of.iter().filter_map(|source| self.index.get(source)) {
+                self.windows_by_source[*source].push(index);
+            }
+            detector.window.get_or_insert_with(|| Box::new(Window::new(*settings)));
+        }
     }
 }

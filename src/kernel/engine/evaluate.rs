@@ -13,8 +13,7 @@ impl Engine {
         if self.decider.journal.is_follower() {
             return self.evaluate_as_follower(now);
         }
-        let until = self.decider.monitor.tilt_until;
-        self.decider.monitor.tilt_until = until.filter(|until| now.mono < *until);
+        self.decider.monitor.expire_tilt(now.mono);
         let is_dirty = std::mem::take(&mut self.dirty);
         self.evaluate_matching(now, |state| is_dirty || !state.is_settled);
         self.runs.run_scheduled_drills(&mut self.decider, now);
@@ -56,9 +55,8 @@ impl Engine {
         }
         self.decider.sync_roles();
         self.decider.close_orphans(now);
-        self.decider.monitor.outage_cache.borrow_mut().clear();
-        self.decider.monitor.record_flaps(now.mono);
-        let settings = Arc::clone(&self.decider.monitor.settings);
+        self.decider.monitor.begin_evaluation(now.mono);
+        let settings = Arc::clone(self.decider.monitor.settings());
         let mut cleared = Vec::new();
         for (index, scenario) in settings.scenarios.iter().enumerate() {
             if !filter(&self.decider.scenarios[index]) {

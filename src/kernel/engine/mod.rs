@@ -82,7 +82,7 @@ impl Engine {
 
     /// Recomputes which changes require several approvers, from the settings and the resources that actions change.
     fn update_approval_requirements(&mut self) {
-        let (settings, facts) = (&self.decider.monitor.settings, &self.runs.facts);
+        let (settings, facts) = (self.decider.monitor.settings(), &self.runs.facts);
         self.runs.guarded = ApprovalRequirements::new(settings, facts);
         self.decider.raised_approvals = self.runs.guarded.raised_scenarios(settings, facts);
     }
@@ -228,7 +228,7 @@ impl Engine {
 
     /// Returns the current settings.
     pub fn settings(&self) -> &Settings {
-        &self.decider.monitor.settings
+        self.decider.monitor.settings()
     }
 
     pub(crate) fn earliest_wake(&self, now: MonoTime) -> Option<MonoTime> {

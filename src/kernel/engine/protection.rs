@@ -81,7 +81,7 @@ impl Decider {
         let mut standbys = scenario.replication.iter().filter_map(|pair| self.monitor.detector(&pair.standby));
         let is_promoted = standbys.any(|standby| standby.role() == Some(Role::Primary));
         let region =
-            target_region(&self.monitor.settings, scenario).map_or("its backup".to_owned(), |name| name.to_string());
+            target_region(self.monitor.settings(), scenario).map_or("its backup".to_owned(), |name| name.to_string());
         let failback_hint = match scenario.failback {
             Some(_) => format!("only `failoverd failback {}` moves it from there", scenario.name),
             None if view.incident.is_some() || is_promoted => "no plan moves it from there".to_owned(),

@@ -28,9 +28,9 @@ use crate::run::guards::precheck::Precheck;
 impl Engine {
     /// Returns a probe's current vote and verdict, or `None` if there is no such probe.
     pub fn probe_status(&self, now: Now, probe: &ProbeName) -> Option<ProbeStatus> {
-        let index = *self.decider.monitor.index.get(probe)?;
+        let index = self.decider.monitor.index_of(probe)?;
         Some(ProbeStatus {
-            vote: self.decider.monitor.detectors[index].health(),
+            vote: self.decider.monitor.detector_at(index).health(),
             verdict: self.decider.monitor.verdict(index, now.mono).health(),
         })
     }
@@ -48,21 +48,21 @@ impl Engine {
     /// Returns the daemon's overall status.
     pub fn status(&self, now: Now) -> StatusView {
         let runs = self.active_runs(now);
-        let scenarios = self.decider.monitor.settings.scenarios.iter().enumerate();
+        let scenarios = self.decider.monitor.settings().scenarios.iter().enumerate();
         let scenarios = scenarios.filter(|(_, scenario)| !self.decider.is_dormant(scenario));
         let scenarios: Vec<ScenarioView> = scenarios.map(|(index, _)| self.decider.scenario_view(now, index)).collect();
         StatusView {
             protection: self.decider.protection(&scenarios),
-            name: self.decider.monitor.settings.name.to_string(),
+            name: self.decider.monitor.settings().name.to_string(),
             at: now.wall,
-            started: self.decider.monitor.started.wall,
+            started: self.decider.monitor.started().wall,
             mode: self.decider.journal.daemon_mode(),
             mode_by: self.decider.journal.ledger.mode.as_ref().map(|(_, by)| by.clone()),
             paused_by: self.decider.journal.ledger.paused.clone(),
             tilt_until: self
                 .decider
                 .monitor
-                .tilt_until
+                .tilt_until()
                 .filter(|until| now.mono < *until)
                 .map(|until| now.wall_of(until)),
             in_doubt: self.decider.journal.doubt.clone(),
@@ -78,9 +78,9 @@ impl Engine {
             scorecard: crate::report::scorecard::grade_counts(&self.decider.journal.ledger),
             readiness: Vec::new(),
             members: None,
-            vantages: self.decider.monitor.vantage_views(now),
-            probes: (0..self.decider.monitor.detectors.len())
-                .map(|index| self.decider.monitor.probe_view(now, index))
+            vantages: vantage_views(&self.decider.monitor, now),
+            probes: (0..self.decider.monitor.detectors().len())
+                .map(|index| probe_view(&self.decider.monitor, now, index))
                 .collect(),
             scenarios,
             moved: self.decider.moved_services(),
@@ -94,7 +94,7 @@ impl Engine {
     fn active_runs(&self, now: Now) -> Vec<RunView> {
         let mut active: Vec<&RunLedger> = self.decider.journal.ledger.active_runs().collect();
         if active.len() > 1 {
-            let scenarios = self.decider.monitor.settings.scenarios.iter().enumerate();
+            let scenarios = self.decider.monitor.settings().scenarios.iter().enumerate();
             let severity: HashMap<&ScenarioName, usize> =
                 scenarios.map(|(index, scenario)| (&scenario.name, index)).collect();
             active.sort_by_cached_key(|run| (run.outage_start + run.rto.get(), severity.get(&run.scenario).copied()));
@@ -127,7 +127,7 @@ impl Engine {
     }
 
     fn incident_view(&self, incident: &Incident) -> IncidentView {
-        let scenario = self.decider.monitor.settings.scenario(&incident.scenario);
+        let scenario = self.decider.monitor.settings().scenario(&incident.scenario);
         incident_view(incident, scenario.map_or(1, |scenario| self.decider.required_approvals(scenario)))
     }
 
@@ -149,7 +149,7 @@ impl Engine {
 
     /// Returns the measured evidence for all plans.
     pub fn plan_evidence(&self, now: Now) -> crate::report::matrix::EvidenceView {
-        crate::report::matrix::evidence(&self.decider.monitor.settings, &self.decider.journal.ledger, now.wall)
+        crate::report::matrix::evidence(self.decider.monitor.settings(), &self.decider.journal.ledger, now.wall)
     }
 
     /// Returns the run with this id.
@@ -158,97 +158,88 @@ impl Engine {
     }
 }
 
-impl Monitor {
-    /// True if some target appears down and the anchors have not responded since.
-    fn is_isolated(&self) -> bool {
-        self.detectors.iter().any(|detector| {
-            let anchor = self.settings.anchors.contains(&detector.settings.name);
-            !anchor && detector.first_bad().is_some_and(|since| self.is_isolated_since(since))
-        })
-    }
-
-    fn vantage_views(&self, now: Now) -> Vec<VantageView> {
-        let mut views = vec![self.own_vantage(now)];
-        // Witnesses do not vote on this daemon's anchors.
-        let voted = self.settings.probes.iter().filter(|probe| !self.settings.anchors.contains(&probe.name));
-        let shortest = voted.map(|probe| probe.max_age.get()).min().unwrap_or_default();
-        let silent = self.silent_witnesses(shortest, now.mono);
-        views.extend(self.settings.witnesses.iter().map(|witness| {
-            let healths = self.peers.iter().zip(&self.detectors).flat_map(|(votes, detector)| {
-                let fresh = votes.iter().filter(|vote| vote.is_fresh(now.mono, detector.settings.max_age));
-                fresh.filter(|vote| vote.vantage == witness.name).map(|vote| vote.health)
-            });
-            let (up, down, unknown) = tally(healths);
-            VantageView {
-                name: witness.name.clone(),
-                domain: witness.domain.clone(),
-                own: false,
-                heard: self.last_contact(&witness.name).map(|at| now.wall_of(at)),
-                silent: silent.iter().any(|entry| entry.name == witness.name),
-                up,
-                down,
-                unknown,
-            }
-        }));
-        views
-    }
-
-    fn own_vantage(&self, now: Now) -> VantageView {
-        let votes = self.local_votes(now);
-        let (up, down, unknown) = tally(votes.iter().map(|vote| vote.health));
-        let newest_age = votes.iter().map(|vote| vote.age_ms).min().map(std::time::Duration::from_millis);
+fn vantage_views(monitor: &Monitor, now: Now) -> Vec<VantageView> {
+    let mut views = vec![own_vantage(monitor, now)];
+    // Witnesses do not vote on this daemon's anchors.
+    let voted = monitor.settings().probes.iter().filter(|probe| !monitor.settings().anchors.contains(&probe.name));
+    let shortest = voted.map(|probe| probe.max_age.get()).min().unwrap_or_default();
+    let silent = monitor.silent_witnesses(shortest, now.mono);
+    views.extend(monitor.settings().witnesses.iter().map(|witness| {
+        let healths = monitor.detectors().iter().enumerate().flat_map(|(index, detector)| {
+            let fresh =
+                monitor.peer_votes(index).iter().filter(|vote| vote.is_fresh(now.mono, detector.settings.max_age));
+            fresh.filter(|vote| vote.vantage == witness.name).map(|vote| vote.health)
+        });
+        let (up, down, unknown) = tally(healths);
         VantageView {
-            name: self.settings.name.clone(),
-            domain: self.settings.domain.clone(),
-            own: true,
-            heard: newest_age.map(|age| now.wall.minus(age)),
-            silent: votes.is_empty(),
+            name: witness.name.clone(),
+            domain: witness.domain.clone(),
+            own: false,
+            heard: monitor.last_contact(&witness.name).map(|at| now.wall_of(at)),
+            silent: silent.iter().any(|entry| entry.name == witness.name),
             up,
             down,
             unknown,
         }
-    }
+    }));
+    views
+}
 
-    fn probe_view(&self, now: Now, index: usize) -> ProbeView {
-        let detector = &self.detectors[index];
-        let verdict = self.verdict(index, now.mono);
-        let cause = detector.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(ToString::to_string);
-        let reason = match &verdict {
-            // Show the cause even if the probe has not fallen yet.
-            Verdict::Up | Verdict::Down { .. } => cause.unwrap_or_default(),
-            Verdict::Inconclusive(reason) => self.describe_inconclusive(index, *reason, now.mono),
-        };
-        ProbeView {
-            name: detector.settings.name.clone(),
-            region: detector.settings.region.clone(),
-            zone: detector.settings.zone.clone(),
-            anchor: self.settings.anchors.contains(&detector.settings.name),
-            health: verdict.health(),
-            degraded: verdict == Verdict::Up && self.is_degraded(index, now.mono),
-            why: reason,
-            since: detector.health().map(|_| now.wall_of(detector.since())),
-            last_seen: detector.latest.as_ref().map(|latest| now.wall_of(latest.started)),
-            latency_ms: detector.latency.map(|latency| latency.as_secs_f64() * 1000.0),
-            facts: detector.facts.as_deref().cloned(),
-            fast: detector.in_doubt() && detector.window.is_none(),
-            flapping_until: self.flapping_until(index, now.mono).map(|until| now.wall_of(until)),
-        }
+fn own_vantage(monitor: &Monitor, now: Now) -> VantageView {
+    let votes = monitor.local_votes(now);
+    let (up, down, unknown) = tally(votes.iter().map(|vote| vote.health));
+    let newest_age = votes.iter().map(|vote| vote.age_ms).min().map(std::time::Duration::from_millis);
+    VantageView {
+        name: monitor.settings().name.clone(),
+        domain: monitor.settings().domain.clone(),
+        own: true,
+        heard: newest_age.map(|age| now.wall.minus(age)),
+        silent: votes.is_empty(),
+        up,
+        down,
+        unknown,
+    }
+}
+
+fn probe_view(monitor: &Monitor, now: Now, index: usize) -> ProbeView {
+    let detector = monitor.detector_at(index);
+    let verdict = monitor.verdict(index, now.mono);
+    let cause = detector.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(ToString::to_string);
+    let reason = match &verdict {
+        // Show the cause even if the probe has not fallen yet.
+        Verdict::Up | Verdict::Down { .. } => cause.unwrap_or_default(),
+        Verdict::Inconclusive(reason) => monitor.describe_inconclusive(index, *reason, now.mono),
+    };
+    ProbeView {
+        name: detector.settings.name.clone(),
+        region: detector.settings.region.clone(),
+        zone: detector.settings.zone.clone(),
+        anchor: monitor.settings().anchors.contains(&detector.settings.name),
+        health: verdict.health(),
+        degraded: verdict == Verdict::Up && monitor.is_degraded(index, now.mono),
+        why: reason,
+        since: detector.health().map(|_| now.wall_of(detector.since())),
+        last_seen: detector.latest.as_ref().map(|latest| now.wall_of(latest.started)),
+        latency_ms: detector.latency.map(|latency| latency.as_secs_f64() * 1000.0),
+        facts: detector.facts.as_deref().cloned(),
+        fast: detector.in_doubt() && detector.window.is_none(),
+        flapping_until: monitor.flapping_until(index, now.mono).map(|until| now.wall_of(until)),
     }
 }
 
 impl Decider {
     fn scenario_view(&self, now: Now, index: usize) -> ScenarioView {
-        let scenario = &self.monitor.settings.scenarios[index];
+        let scenario = &self.monitor.settings().scenarios[index];
         let incident = self.journal.ledger.open_incident(&scenario.name);
         let outage_start = match incident {
             Some(incident) => Some(incident.outage_start),
             None => self.monitor.outage_start(&scenario.when, now.mono).map(|at| now.wall_of(at)),
         };
         let loss = self.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
-        let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings.plan(plan));
-        let service = self.monitor.settings.services.iter().find(|service| service.name == scenario.service);
-        let region = crate::plan::home_region(&self.monitor.settings, scenario);
-        let target_region = incident.and_then(|_| crate::plan::target_region(&self.monitor.settings, scenario));
+        let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings().plan(plan));
+        let service = self.monitor.settings().services.iter().find(|service| service.name == scenario.service);
+        let region = crate::plan::home_region(self.monitor.settings(), scenario);
+        let target_region = incident.and_then(|_| crate::plan::target_region(self.monitor.settings(), scenario));
         ScenarioView {
             name: scenario.name.clone(),
             service: Some(scenario.service.clone()),

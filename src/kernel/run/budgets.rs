@@ -49,7 +49,7 @@ impl Runs {
         if !refresh_all && measured.is_empty() {
             return;
         }
-        let settings = std::sync::Arc::clone(&decider.monitor.settings);
+        let settings = std::sync::Arc::clone(decider.monitor.settings());
         let is_stale = |scenario: &&ScenarioSettings| {
             refresh_all || scenario.plan.as_ref().is_some_and(|plan| measured.contains(plan))
         };

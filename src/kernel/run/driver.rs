@@ -112,7 +112,7 @@ impl Runs {
         incident: Option<&Incident>,
         trigger: Trigger,
     ) -> Option<RunId> {
-        let plan = scenario.plan.as_ref().and_then(|plan| decider.monitor.settings.plan(plan))?;
+        let plan = scenario.plan.as_ref().and_then(|plan| decider.monitor.settings().plan(plan))?;
         // `check` allows a scenario to name only plans whose parameters have defaults.
         let plan = plan.bind(&Arguments::new()).ok()?;
         self.start_plan(decider, now, NewRun { scenario, incident, trigger, plan, kind: RunKind::Ungraceful })
@@ -404,7 +404,7 @@ impl Runs {
             Phase::Apply | Phase::Compensate => remaining.min(APPLY_TIMEOUT).max(MIN_CALL_TIMEOUT),
             Phase::Verify => remaining.max(MIN_CALL_TIMEOUT),
         };
-        let urgency = decider.monitor.urgency(run, phase);
+        let urgency = urgency(&decider.monitor, run, phase);
         let effect = StepCall {
             call,
             run: run.id.clone(),
@@ -446,15 +446,13 @@ impl Runs {
     }
 }
 
-impl Monitor {
-    /// Returns the priority of a call where an API is rate-limited.
-    pub(crate) fn urgency(&self, run: &RunLedger, phase: Phase) -> Urgency {
-        let severity = self.settings.scenario_index(&run.scenario);
-        Urgency {
-            is_waited_for: phase == Phase::Verify,
-            due: run.outage_start + run.rto.get(),
-            severity: severity.unwrap_or(usize::MAX),
-        }
+/// Returns the priority of a call where an API is rate-limited.
+pub(crate) fn urgency(monitor: &Monitor, run: &RunLedger, phase: Phase) -> Urgency {
+    let severity = monitor.settings().scenario_index(&run.scenario);
+    Urgency {
+        is_waited_for: phase == Phase::Verify,
+        due: run.outage_start + run.rto.get(),
+        severity: severity.unwrap_or(usize::MAX),
     }
 }
 

@@ -15,8 +15,8 @@ impl Runs {
     pub(crate) fn set_paces(&mut self, decider: &mut Decider) {
         let awaited: HashSet<ProbeName> =
             self.drivers.iter().flat_map(|driver| decider.journal.awaited_probes(driver)).collect();
-        for index in 0..decider.monitor.detectors.len() {
-            let detector = &decider.monitor.detectors[index];
+        for index in 0..decider.monitor.detectors().len() {
+            let detector = decider.monitor.detector_at(index);
             let is_fast = detector.in_doubt() || awaited.contains(&detector.settings.name);
             decider.set_pace(index, is_fast);
         }
@@ -25,7 +25,7 @@ impl Runs {
     /// Runs a probe at its fast interval exactly while it is in doubt or a step waits for it. It also slows down when a
     /// tilt, a reload or the end of a run removes the reason.
     pub(crate) fn set_pace(&mut self, decider: &mut Decider, index: usize) {
-        let detector = &decider.monitor.detectors[index];
+        let detector = decider.monitor.detector_at(index);
         let is_waiting =
             |driver: &Driver| decider.journal.awaited_probes(driver).any(|probe| probe == detector.settings.name);
         let is_fast = detector.in_doubt() || self.drivers.iter().any(is_waiting);
@@ -41,8 +41,8 @@ impl Runs {
 impl Decider {
     fn set_pace(&mut self, index: usize, fast: bool) {
         let pace = if fast { Pace::Fast } else { Pace::Normal };
-        if std::mem::replace(&mut self.monitor.detectors[index].pace, pace) != pace {
-            let probe = self.monitor.detectors[index].settings.name.clone();
+        if self.monitor.set_pace(index, pace) {
+            let probe = self.monitor.detector_at(index).settings.name.clone();
             self.journal.effects.push(Effect::Pace { probe, fast });
         }
     }

@@ -4,12 +4,11 @@
 use crate::Effect;
 use crate::decide::decider::Decider;
 use crate::journal::writer::Journal;
-use crate::model::time_format;
-use crate::model::{Health, Importance, MonoTime, NoticeKind, Now, Phase, StepEnd, Work};
+use crate::model::{Health, Importance, MonoTime, NoticeKind, Now, Phase, StepEnd, Work, time_format};
 use crate::run::Runs;
 use crate::run::activity::ActivityState;
 use crate::run::driver::{Driver, done};
-use crate::run::values::StepDisposition;
+use crate::run::values::{StepDisposition, step_disposition};
 
 impl Runs {
     /// Starts a ready step, or re-evaluates whether it has to run.
@@ -21,7 +20,7 @@ impl Runs {
         activity.deadline.get_or_insert(now.mono + step.timeout.get());
         // A step that has made an attempt continues, because its conditions were met at that time.
         if run.steps[index].attempts == 0 {
-            match decider.monitor.step_disposition(now.mono, run, index) {
+            match step_disposition(&decider.monitor, now.mono, run, index) {
                 StepDisposition::Run => {}
                 StepDisposition::Skip(by) => {
                     decider.journal.end_step(now, driver, index, StepEnd::Skipped { by });
@@ -131,7 +130,7 @@ impl Decider {
         else {
             return false;
         };
-        let Some(detector) = self.monitor.index.get(&probe).map(|index| &self.monitor.detectors[*index]) else {
+        let Some(detector) = self.monitor.detector(&probe) else {
             return self.journal.fail_step(now, driver, index, format!("there is no probe {probe} any more"));
         };
         let up = detector.health() == Some(Health::Up) && detector.seen() >= from && !detector.in_doubt();

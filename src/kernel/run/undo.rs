@@ -14,7 +14,7 @@ use crate::model::{
 use crate::run::Runs;
 use crate::run::activity::ActivityState;
 use crate::run::drills::lifecycle::may_undo_in_drill;
-use crate::run::driver::Driver;
+use crate::run::driver::{Driver, urgency};
 
 /// Maximum number of calls to undo one step, including observations.
 const MAX_UNDO_CALLS: u32 = 6;
@@ -145,7 +145,7 @@ impl Runs {
             if undoing.in_doubt { (Phase::Observe, OBSERVE_TIMEOUT) } else { (Phase::Compensate, UNDO_TIMEOUT) };
         let run = &decider.journal.ledger.runs[&driver.run];
         let (step, attempt) = (run.plan.steps[undoing.index].clone(), run.steps[undoing.index].attempts);
-        let urgency = decider.monitor.urgency(run, phase);
+        let urgency = urgency(&decider.monitor, run, phase);
         let (run, epoch, before) = (run.id.clone(), run.epoch, run.steps[undoing.index].before.clone());
         let Ok(Some(spec)) = decider.journal.ledger.runs[&run].resolved_action(undoing.index) else { return false };
         if phase == Phase::Compensate && !decider.journal.record_undo_intent(now, driver, undoing.index) {

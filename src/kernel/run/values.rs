@@ -156,36 +156,32 @@ pub(crate) enum StepDisposition {
     Unknown(String),
 }
 
-impl Monitor {
-    /// Evaluates the conditions of a step that has become ready.
-    pub(crate) fn step_disposition(&self, now: MonoTime, run: &RunLedger, index: usize) -> StepDisposition {
-        let terms = &run.plan.steps[index].terms;
-        if terms.drill == DrillPart::LeftOut {
-            return StepDisposition::Skip("the drill: it is in `skip`".to_owned());
-        }
-        if let Some(only) = terms.only_in.filter(|only| *only != run.kind) {
-            return StepDisposition::Skip(format!("the plan: it is for {only} runs, and this one is {}", run.kind));
-        }
-        for guard in &terms.when {
-            let is_met = match guard {
-                StepGuard::Parameter { value, is, .. } => to_truth(is.contains(value)),
-                StepGuard::Step { step, ended } => to_truth(has_ended_as(run, step, *ended)),
-                // An approver who substitutes for the quorum knows that some vantages are missing.
-                StepGuard::Holds(condition)
-                    if matches!(run.trigger, Trigger::Approved { without_quorum: Some(_), .. }) =>
-                {
-                    self.truth_without_quorum(condition, now)
-                }
-                StepGuard::Holds(condition) => self.truth(condition, now),
-            };
-            match is_met {
-                Truth::True => {}
-                Truth::False => return StepDisposition::Skip(format!("the plan: {guard} does not hold")),
-                Truth::Unknown => return StepDisposition::Unknown(format!("it cannot be told whether {guard}")),
-            }
-        }
-        StepDisposition::Run
+/// Evaluates the conditions of a step that has become ready.
+pub(crate) fn step_disposition(monitor: &Monitor, now: MonoTime, run: &RunLedger, index: usize) -> StepDisposition {
+    let terms = &run.plan.steps[index].terms;
+    if terms.drill == DrillPart::LeftOut {
+        return StepDisposition::Skip("the drill: it is in `skip`".to_owned());
     }
+    if let Some(only) = terms.only_in.filter(|only| *only != run.kind) {
+        return StepDisposition::Skip(format!("the plan: it is for {only} runs, and this one is {}", run.kind));
+    }
+    for guard in &terms.when {
+        let is_met = match guard {
+            StepGuard::Parameter { value, is, .. } => to_truth(is.contains(value)),
+            StepGuard::Step { step, ended } => to_truth(has_ended_as(run, step, *ended)),
+            // An approver who substitutes for the quorum knows that some vantages are missing.
+            StepGuard::Holds(condition) if matches!(run.trigger, Trigger::Approved { without_quorum: Some(_), .. }) => {
+                monitor.truth_without_quorum(condition, now)
+            }
+            StepGuard::Holds(condition) => monitor.truth(condition, now),
+        };
+        match is_met {
+            Truth::True => {}
+            Truth::False => return StepDisposition::Skip(format!("the plan: {guard} does not hold")),
+            Truth::Unknown => return StepDisposition::Unknown(format!("it cannot be told whether {guard}")),
+        }
+    }
+    StepDisposition::Run
 }
 
 fn to_truth(is_met: bool) -> Truth {

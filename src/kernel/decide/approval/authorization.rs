@@ -30,7 +30,7 @@ impl Decider {
 
     /// Returns the approvals of those who are still listed as approvers.
     fn listed_approvals<'a>(&self, incident: &'a Incident) -> impl DoubleEndedIterator<Item = &'a ApprovalResponse> {
-        let approvers = self.monitor.settings.approvers.clone();
+        let approvers = self.monitor.settings().approvers.clone();
         let is_valid =
             move |approval: &&ApprovalResponse| approvers.as_ref().is_none_or(|list| is_listed(&approval.by, list));
         incident.approvals.iter().filter(is_valid)

@@ -14,7 +14,7 @@ impl Decider {
     }
 
     fn cost_of_acting(&self, now: Now, scenario: &ScenarioSettings) -> String {
-        let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings.plan(plan));
+        let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings().plan(plan));
         let Some(plan) = plan else { return "failing over: the scenario names no plan".to_owned() };
         let duration = round_to_seconds(self.journal.plan_duration(plan));
         let loss = match (self.monitor.current_loss(scenario, now.mono), scenario.rpo) {
@@ -42,7 +42,7 @@ impl Decider {
         let down = incident.extent.as_ref().map(|extent| format!(": {} down", extent.brief())).unwrap_or_default();
         let since = time_format::format_clock(now.wall, incident.outage_start);
         let quorum_note = without_quorum.map(|reason| format!(" No quorum: {reason}.")).unwrap_or_default();
-        let settings = &self.monitor.settings;
+        let settings = self.monitor.settings();
         let target =
             target_region(settings, scenario).filter(|target| home_region(settings, scenario).as_ref() != Some(target));
         let action = match target {

@@ -19,12 +19,9 @@ use std::cmp::Reverse;
 
 use crate::decide::decider::Decider;
 use crate::decide::guards::policy::Guard;
-use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::journal::writer::Journal;
-use crate::model::{
-    Choice, Health, HoldReason, MonoTime, Now, Preference, ProbeName, Reach, ScenarioSettings, Truth, Verdict,
-};
+use crate::model::{Choice, HoldReason, MonoTime, Now, Preference, ProbeName, Reach, ScenarioSettings, Truth};
 use crate::plan::fall_budget;
 
 impl Decider {
@@ -44,7 +41,7 @@ impl Decider {
         });
         let better = incident.and_then(|incident| self.better_scenario(now, index, incident));
         let explained = better.map(|(other, reason)| HoldReason::ExplainedBy {
-            scenario: self.monitor.settings.scenarios[other].name.clone(),
+            scenario: self.monitor.settings().scenarios[other].name.clone(),
             why: reason,
             down: self.monitor.probe_names(self.explained_probes(other, now.mono)),
         });
@@ -67,7 +64,7 @@ impl Decider {
     fn active_rivals(&self, now: Now, index: usize) -> Vec<(usize, Vec<usize>)> {
         let rivals = self.related[index].rivals.iter().copied();
         let active = rivals.filter(|rival| {
-            let other = &self.monitor.settings.scenarios[*rival];
+            let other = &self.monitor.settings().scenarios[*rival];
             self.monitor.truth(&other.when, now.mono) == Truth::True && !self.monitor.is_ruled_out(other, now.mono)
         });
         active.map(|rival| (rival, self.explained_probes(rival, now.mono))).collect()
@@ -116,7 +113,7 @@ impl Decider {
         let rivals = self.active_rivals(now, index);
         let over = rivals.iter().filter_map(|(rival, rival_explained)| {
             let reason = self.preference((*rival, rival_explained), (index, &explained), reach)?;
-            Some((self.monitor.settings.scenarios[*rival].name.clone(), reason))
+            Some((self.monitor.settings().scenarios[*rival].name.clone(), reason))
         });
         let over: Vec<_> = over.collect();
         let explains_all =
@@ -137,19 +134,19 @@ impl Decider {
         let start = self.monitor.outage_start(&scenario.when, now.mono)?;
         let confirmed = (met_since + scenario.confirm_for.get()).max(grace.unwrap_or(MonoTime::ZERO));
         let possible = related.broader.iter().filter(|other| {
-            let other = &self.monitor.settings.scenarios[**other];
+            let other = &self.monitor.settings().scenarios[**other];
             !self.monitor.is_ruled_out(other, now.mono)
         });
         let probes = possible
             .flat_map(|other| &self.related[*other].down_probes)
             .filter(|probe| !related.down_probes.contains(probe));
         let pending = probes.filter_map(|probe| {
-            let fall_time = fall_budget(&self.monitor.detectors[*probe].settings);
+            let fall_time = fall_budget(&self.monitor.detector_at(*probe).settings);
             let since = self.monitor.in_doubt_since(*probe, start, now.mono)?;
             Some(((since + fall_time).min(confirmed + fall_time), *probe))
         });
         let (until, probe) = pending.max()?;
-        Some((until, self.monitor.detectors[probe].settings.name.clone()))
+        Some((until, self.monitor.detector_at(probe).settings.name.clone()))
     }
 }
 
@@ -160,36 +157,5 @@ impl Journal {
         let lower = scenario.local_failover_first.as_ref()?;
         let elapsed = self.times.since_outage(&incident.id, now.mono).unwrap_or_default();
         Some(now.mono + lower.grace.get().saturating_sub(elapsed))
-    }
-}
-
-impl Monitor {
-    /// True if an `unless` condition of the scenario is met. An unknown condition does not rule it out.
-    fn is_ruled_out(&self, scenario: &ScenarioSettings, now: MonoTime) -> bool {
-        scenario.unless.iter().any(|veto| self.truth(veto, now) == Truth::True)
-    }
-
-    fn any_in_reach(&self, probes: &[usize], reach: &Reach) -> bool {
-        probes.iter().map(|index| &self.settings.probes[*index]).any(|probe| match reach {
-            Reach::Services => false,
-            Reach::Zone { zone, region } => probe.zone.as_ref() == Some(zone) && probe.region == *region,
-            Reach::Region { region } => probe.region.as_ref() == Some(region),
-        })
-    }
-
-    /// Returns the time since which it is in doubt whether a probe is part of an outage that started at `start`. That
-    /// is the latest vantage's first failed observation, while the verdict is not yet Down; or `start`, if the probe
-    /// has not been observed healthy since.
-    pub(crate) fn in_doubt_since(&self, index: usize, start: MonoTime, now: MonoTime) -> Option<MonoTime> {
-        let verdict = self.verdict(index, now);
-        if let Verdict::Down { .. } = verdict {
-            return None;
-        }
-        let local = &self.detectors[index];
-        let peers = self.peers[index].iter().filter(|peer| peer.is_fresh(now, local.settings.max_age));
-        let first_failure = peers.clone().filter_map(|peer| peer.first_bad).chain(local.first_bad()).max();
-        let last_healthy = peers.filter(|peer| peer.health == Health::Up).map(|peer| peer.seen).chain(local.last_up);
-        let last_healthy = last_healthy.max().filter(|_| verdict == Verdict::Up);
-        first_failure.or_else(|| (last_healthy < Some(start)).then_some(start))
     }
 }

@@ -20,7 +20,7 @@ enum DependencyState {
 impl Decider {
     /// Returns the guard that makes a service wait for its dependencies, and reports one that cannot be recovered.
     pub(crate) fn dependency_guard(&self, scenario: &ScenarioSettings, now: Now) -> Guard {
-        let service = self.monitor.settings.services.iter().find(|service| service.name == scenario.service);
+        let service = self.monitor.settings().services.iter().find(|service| service.name == scenario.service);
         let dependencies = service.map(|service| service.after.as_slice()).unwrap_or_default();
         let hold_reason = dependencies.iter().find_map(|service| match self.dependency_state(service, now) {
             DependencyState::Recovered => None,
@@ -33,7 +33,7 @@ impl Decider {
     }
 
     fn dependency_state(&self, service: &ServiceName, now: Now) -> DependencyState {
-        let scenarios = self.monitor.settings.scenarios.iter().filter(|scenario| scenario.service == *service);
+        let scenarios = self.monitor.settings().scenarios.iter().filter(|scenario| scenario.service == *service);
         let mut worst = DependencyState::Recovered;
         for scenario in scenarios {
             let state = self.scenario_recovery_state(scenario, now);
@@ -53,7 +53,7 @@ impl Decider {
                 return DependencyState::Recovering("it is down".to_owned());
             }
             // A dependency that is about to be declared down may have caused this service's outage.
-            let doubt = self.monitor.in_doubt_probe(scenario, now.mono);
+            let doubt = in_doubt_probe(&self.monitor, scenario, now.mono);
             return doubt.map_or(DependencyState::Recovered, |probe| {
                 DependencyState::Recovering(format!("{probe} is in doubt"))
             });
@@ -87,18 +87,20 @@ impl Decider {
     }
 }
 
-impl Monitor {
-    /// Returns a probe of the scenario that has started to fail. A quorum gets the probe's fall time to form, so that a
-    /// probe that is down for only one vantage does not block dependents forever.
-    fn in_doubt_probe(&self, scenario: &ScenarioSettings, now: MonoTime) -> Option<&crate::model::ProbeName> {
-        let is_failing = |index: &usize| {
-            let detector = &self.detectors[*index];
-            let since = self.in_doubt_since(*index, MonoTime::ZERO, now);
-            (detector.in_doubt() && detector.first_bad().is_some())
-                || since.is_some_and(|since| now < since + fall_budget(&detector.settings))
-        };
-        let subjects = scenario.when.subjects();
-        let failing = subjects.iter().filter_map(|subject| self.index.get(&subject.probe).copied()).find(is_failing);
-        failing.map(|index| &self.detectors[index].settings.name)
-    }
+/// Returns a probe of the scenario that has started to fail. A quorum gets the probe's fall time to form, so that a
+/// probe that is down for only one vantage does not block dependents forever.
+fn in_doubt_probe<'a>(
+    monitor: &'a Monitor,
+    scenario: &ScenarioSettings,
+    now: MonoTime,
+) -> Option<&'a crate::model::ProbeName> {
+    let is_failing = |index: &usize| {
+        let detector = monitor.detector_at(*index);
+        let since = monitor.in_doubt_since(*index, MonoTime::ZERO, now);
+        (detector.in_doubt() && detector.first_bad().is_some())
+            || since.is_some_and(|since| now < since + fall_budget(&detector.settings))
+    };
+    let subjects = scenario.when.subjects();
+    let failing = subjects.iter().filter_map(|subject| monitor.index_of(&subject.probe)).find(is_failing);
+    failing.map(|index| &monitor.detector_at(index).settings.name)
 }

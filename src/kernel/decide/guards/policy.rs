@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use crate::decide::decider::Decider;
-use crate::decide::replication::predicted_loss::UnknownLoss;
+use crate::decide::replication::replica_veto::replica_veto;
 use crate::detect::monitor::Monitor;
+use crate::detect::replication::lineage::UnknownLoss;
 use crate::journal::state::incident::{ApprovalRequest, Incident};
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::Journal;
@@ -120,41 +121,32 @@ impl Journal {
     }
 }
 
-impl Monitor {
-    pub(crate) fn startup_grace_guard(&self, now: Now) -> Guard {
-        let until = self.started.mono + self.settings.startup_grace.get();
-        Guard::timed("startup_grace", now.mono, Some(until), || HoldReason::StartupGrace { until: now.wall_of(until) })
-    }
+pub(crate) fn startup_grace_guard(monitor: &Monitor, now: Now) -> Guard {
+    let until = monitor.started().mono + monitor.settings().startup_grace.get();
+    Guard::timed("startup_grace", now.mono, Some(until), || HoldReason::StartupGrace { until: now.wall_of(until) })
+}
 
-    /// Enforces S5: no promotion while the lag is unknown or above the RPO, unless an operator accepted that loss.
-    pub(crate) fn data_loss_hold(
-        &self,
-        scenario: &ScenarioSettings,
-        now: MonoTime,
-        allowed: Option<(HumanDuration, LossShown)>,
-    ) -> Option<HoldReason> {
-        let predicted = self.predicted_loss(scenario, now);
-        if let Err(foreign @ UnknownLoss::OtherCluster { .. }) = predicted {
-            // The standby holds different data. This cannot be accepted as a loss, and it blocks even without an RPO.
-            return Some(foreign.into());
-        }
-        let rpo = scenario.rpo.filter(|_| !is_broken(Sabotage::RpoGuard))?;
-        let max_loss = allowed.map_or(rpo, |(loss, _)| rpo.max(loss));
-        match predicted {
-            Ok(Some((predicted, probe))) if predicted > max_loss => {
-                Some(HoldReason::LagAboveRpo { probe, predicted, rpo })
-            }
-            Ok(_) => None,
-            // An operator who accepts a loss while the loss is unknown has accepted any loss. One who was shown a
-            // number has not.
-            Err(_) if allowed.is_some_and(|(_, shown)| shown == LossShown::Unknown) => None,
-            Err(error) => Some(error.into()),
-        }
+/// Enforces S5: no promotion while the lag is unknown or above the RPO, unless an operator accepted that loss.
+pub(crate) fn data_loss_hold(
+    monitor: &Monitor,
+    scenario: &ScenarioSettings,
+    now: MonoTime,
+    allowed: Option<(HumanDuration, LossShown)>,
+) -> Option<HoldReason> {
+    let predicted = monitor.predicted_loss(scenario, now);
+    if let Err(foreign @ UnknownLoss::OtherCluster { .. }) = predicted {
+        // The standby holds different data. This cannot be accepted as a loss, and it blocks even without an RPO.
+        return Some(foreign.into());
     }
-
-    /// Returns whether an operator who accepts a loss now is shown a number.
-    pub(crate) fn loss_shown(&self, scenario: &ScenarioSettings, now: MonoTime) -> LossShown {
-        if self.predicted_loss(scenario, now).is_err() { LossShown::Unknown } else { LossShown::Known }
+    let rpo = scenario.rpo.filter(|_| !is_broken(Sabotage::RpoGuard))?;
+    let max_loss = allowed.map_or(rpo, |(loss, _)| rpo.max(loss));
+    match predicted {
+        Ok(Some((predicted, probe))) if predicted > max_loss => Some(HoldReason::LagAboveRpo { probe, predicted, rpo }),
+        Ok(_) => None,
+        // An operator who accepts a loss while the loss is unknown has accepted any loss. One who was shown a
+        // number has not.
+        Err(_) if allowed.is_some_and(|(_, shown)| shown == LossShown::Unknown) => None,
+        Err(error) => Some(error.into()),
     }
 }
 
@@ -183,7 +175,7 @@ impl Decider {
         let state = &self.scenarios[index];
         let stages: [&dyn Fn() -> Vec<Guard>; 9] = [
             &|| vec![self.journal.already_run_guard(incident)],
-            &|| vec![self.condition_guard(now, index, scenario), self.monitor.startup_grace_guard(now)],
+            &|| vec![self.condition_guard(now, index, scenario), startup_grace_guard(&self.monitor, now)],
             &|| {
                 let (flaps, steady) = self.monitor.flap_hold(now, scenario).unzip();
                 vec![
@@ -191,7 +183,7 @@ impl Decider {
                     self.confirmation_guard(now, index, scenario),
                 ]
             },
-            &|| vec![Guard::new("replicas", self.monitor.replica_veto(now, scenario))],
+            &|| vec![Guard::new("replicas", replica_veto(&self.monitor, now, scenario))],
             &|| self.correlation_guards(now, index, scenario, incident),
             &|| self.target_guards(now, scenario, incident, state.lacks_quorum),
             &|| {
@@ -267,8 +259,8 @@ impl Decider {
             Guard::new("plan", no_plan.then_some(HoldReason::NoPlan)),
             Guard::new("state", doubt),
             Guard::new("run_active", active),
-            Guard::timed("tilt", now.mono, self.monitor.tilt_until, || HoldReason::Tilt {
-                until: self.monitor.tilt_until.map_or(now.wall, |at| now.wall_of(at)),
+            Guard::timed("tilt", now.mono, self.monitor.tilt_until(), || HoldReason::Tilt {
+                until: self.monitor.tilt_until().map_or(now.wall, |at| now.wall_of(at)),
             }),
             Guard::new("paused", paused),
         ]
@@ -298,7 +290,7 @@ impl Decider {
         vec![
             Guard::new("unless", vetoed),
             Guard::new("standby", unhealthy),
-            Guard::new("data_loss", self.monitor.data_loss_hold(scenario, now.mono, allowed)),
+            Guard::new("data_loss", data_loss_hold(&self.monitor, scenario, now.mono, allowed)),
         ]
     }
 

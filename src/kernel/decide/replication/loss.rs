@@ -1,17 +1,15 @@
-//! Predicted and measured data loss in bytes and transactions, from the log positions that both servers report.
+//! Measured data loss in bytes and transactions, from the log positions that both servers report.
 //!
 //! The RPO is in seconds, which `predicted_loss` computes. Bytes and transactions are what an operator can assess, and
 //! what can be counted afterwards.
 
 use crate::decide::decider::Decider;
-use crate::decide::replication::lineage::check_lineage;
-use crate::decide::replication::predicted_loss::same_cluster;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
-use crate::detect::replication::positions::Position;
+use crate::detect::replication::lineage::{check_lineage, same_cluster};
 use crate::model::{
-    Divergence, Entry, HoldReason, HumanDuration, Importance, MonoTime, NoticeKind, Now, PredictedLoss,
-    ReplicationPair, Role, ScenarioSettings, Writes,
+    Divergence, Entry, HoldReason, HumanDuration, Importance, NoticeKind, Now, PredictedLoss, ReplicationPair, Role,
+    ScenarioSettings, Writes,
 };
 
 /// An old primary that keeps writing is recorded again once it has diverged by this many more bytes.
@@ -28,96 +26,59 @@ pub(crate) enum Comparison {
     Unknown(String),
 }
 
-impl Monitor {
-    /// Returns the writes that a failover would lose now, according to both servers' positions; none under synchronous
-    /// commit. Writes since the primary's last observation are extrapolated from the earlier rate.
-    pub(crate) fn predicted_writes(&self, scenario: &ScenarioSettings, now: MonoTime) -> Writes {
-        let pairs = scenario.replication.iter().map(|pair| self.writes_missing(scenario, pair, now));
-        pairs.reduce(Writes::and).unwrap_or_default()
+/// Compares an old primary with the server that was promoted in its place.
+pub(crate) fn compare_primaries(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Comparison {
+    let unknown = |reason: String| Comparison::Unknown(reason);
+    let detector = |probe| monitor.detector(probe);
+    let Some(name) = &pair.primary else {
+        return unknown(format!("no `primary` is named for {} in `replication`", pair.standby));
+    };
+    let (Some(old), Some(new)) = (detector(name), detector(&pair.standby)) else {
+        return unknown(format!("{name} or {} is no probe any more", pair.standby));
+    };
+    // The position must come from the newest observation. One from before the failure may be out of date.
+    let is_fresh = |detector: &Detector| {
+        let newest = detector.positions.newest().map(|(at, _)| at);
+        let observed_at = detector.latest.as_ref().map(|latest| latest.started);
+        newest.is_some_and(|at| observed_at <= Some(at) && now.mono.since(at) <= detector.settings.max_age.get())
+    };
+    let Some(old_facts) = old.facts.as_deref().filter(|_| is_fresh(old)) else {
+        return unknown(format!("{name} does not answer"));
+    };
+    if !same_cluster(old, new) {
+        return unknown(format!("{name} and {} are not of one cluster", pair.standby));
     }
-
-    fn writes_missing(&self, scenario: &ScenarioSettings, pair: &ReplicationPair, now: MonoTime) -> Writes {
-        let writes = self.last_writes(scenario, pair, now);
-        if self.is_synchronous(scenario, pair, writes, now) {
-            return Writes::NONE;
-        }
-        let detector = |probe| self.index.get(probe).map(|index| &self.detectors[*index]);
-        let (Some(standby), Some(primary)) = (detector(&pair.standby), pair.primary.as_ref().and_then(detector)) else {
-            return Writes::default();
+    if old_facts.role == Some(Role::Replica) {
+        // It need not be streaming now, because its source may be down. But it must have been observed to follow
+        // that source.
+        let has_followed = old.received.as_ref().is_some_and(|received| received.history.is_some());
+        return match check_lineage(new, old) {
+            Err(diverged) => unknown(HoldReason::from(diverged).to_string()),
+            Ok(()) if has_followed || old_facts.streaming == Some(true) || !is_fresh(new) => Comparison::Follows,
+            Ok(()) => unknown(format!("{name} is a replica, and does not stream")),
         };
-        let end = primary.positions.extrapolate(writes.ended_at.unwrap_or(now));
-        match (end, standby.positions.newest()) {
-            (Some(end), Some((_, standby_position))) if same_cluster(primary, standby) => {
-                end.writes_beyond(standby_position)
-            }
-            _ => Writes::default(),
-        }
     }
-
-    /// Returns the predicted loss that an approver is shown and accepts.
-    pub(crate) fn current_loss(&self, scenario: &ScenarioSettings, now: MonoTime) -> Option<PredictedLoss> {
-        let writes = self.predicted_writes(scenario, now);
-        match self.predicted_loss(scenario, now) {
-            Ok(None) => None,
-            Ok(Some((time, _))) => Some(PredictedLoss { time: Some(time), writes }),
-            Err(_) => Some(PredictedLoss { time: None, writes }),
-        }
-    }
-
-    /// Compares an old primary with the server that was promoted in its place.
-    pub(crate) fn compare_primaries(&self, now: Now, pair: &ReplicationPair) -> Comparison {
-        let unknown = |reason: String| Comparison::Unknown(reason);
-        let detector = |probe| self.index.get(probe).map(|index| &self.detectors[*index]);
-        let Some(name) = &pair.primary else {
-            return unknown(format!("no `primary` is named for {} in `replication`", pair.standby));
-        };
-        let (Some(old), Some(new)) = (detector(name), detector(&pair.standby)) else {
-            return unknown(format!("{name} or {} is no probe any more", pair.standby));
-        };
-        // The position must come from the newest observation. One from before the failure may be out of date.
-        let is_fresh = |detector: &Detector| {
-            let newest = detector.positions.newest().map(|(at, _)| at);
-            let observed_at = detector.latest.as_ref().map(|latest| latest.started);
-            newest.is_some_and(|at| observed_at <= Some(at) && now.mono.since(at) <= detector.settings.max_age.get())
-        };
-        let Some(old_facts) = old.facts.as_deref().filter(|_| is_fresh(old)) else {
-            return unknown(format!("{name} does not answer"));
-        };
-        if !same_cluster(old, new) {
-            return unknown(format!("{name} and {} are not of one cluster", pair.standby));
-        }
-        if old_facts.role == Some(Role::Replica) {
-            // It need not be streaming now, because its source may be down. But it must have been observed to follow
-            // that source.
-            let has_followed = old.received.as_ref().is_some_and(|received| received.history.is_some());
-            return match check_lineage(new, old) {
-                Err(diverged) => unknown(HoldReason::from(diverged).to_string()),
-                Ok(()) if has_followed || old_facts.streaming == Some(true) || !is_fresh(new) => Comparison::Follows,
-                Ok(()) => unknown(format!("{name} is a replica, and does not stream")),
-            };
-        }
-        let Some(new_facts) = new.facts.as_deref().filter(|_| is_fresh(new)) else {
-            return unknown(format!("{} does not answer", pair.standby));
-        };
-        let Some((promoted, promoted_transaction)) = new.positions.promoted() else {
-            return unknown(format!("{} does not tell where it was promoted: it was started since", pair.standby));
-        };
-        let Some((_, old_position)) = old.positions.newest() else {
-            return unknown(format!("{name} tells no position"));
-        };
-        let writes = Writes {
-            bytes: Some(old_position.offset.saturating_sub(promoted)),
-            transactions: old_position
-                .transaction
-                .zip(promoted_transaction)
-                .map(|(old_position, at_promotion)| old_position.saturating_sub(at_promotion)),
-        };
-        let time = old_facts
-            .last_commit
-            .zip(new_facts.last_commit)
-            .map(|(last, at_promotion)| HumanDuration(last.since(at_promotion)));
-        Comparison::Diverged(Divergence { old: name.clone(), new: pair.standby.clone(), writes, time, seen: now.wall })
-    }
+    let Some(new_facts) = new.facts.as_deref().filter(|_| is_fresh(new)) else {
+        return unknown(format!("{} does not answer", pair.standby));
+    };
+    let Some((promoted, promoted_transaction)) = new.positions.promoted() else {
+        return unknown(format!("{} does not tell where it was promoted: it was started since", pair.standby));
+    };
+    let Some((_, old_position)) = old.positions.newest() else {
+        return unknown(format!("{name} tells no position"));
+    };
+    let writes = Writes {
+        bytes: Some(old_position.offset.saturating_sub(promoted)),
+        transactions: old_position
+            .transaction
+            .zip(promoted_transaction)
+            .map(|(old_position, at_promotion)| old_position.saturating_sub(at_promotion)),
+    };
+    let time = old_facts
+        .last_commit
+        .zip(new_facts.last_commit)
+        .map(|(last, at_promotion)| HumanDuration(last.since(at_promotion)));
+    Comparison::Diverged(Divergence { old: name.clone(), new: pair.standby.clone(), writes, time, seen: now.wall })
 }
 
 impl Decider {
@@ -130,7 +91,7 @@ impl Decider {
         let (id, recorded) = (run.id.clone(), run.measured.clone());
         let predicted = (run.predicted_loss, run.predicted_writes);
         for pair in &scenario.replication {
-            let Comparison::Diverged(divergence) = self.monitor.compare_primaries(now, pair) else { continue };
+            let Comparison::Diverged(divergence) = compare_primaries(&self.monitor, now, pair) else { continue };
             let previous =
                 recorded.iter().find(|recorded| (&recorded.old, &recorded.new) == (&divergence.old, &divergence.new));
             let grown = previous.is_none_or(|previous| {
@@ -162,8 +123,8 @@ impl Decider {
     /// run may be about to promote the old primary again.
     fn can_measure_loss(&self, now: Now, scenario: &ScenarioSettings) -> bool {
         let primary_index =
-            |pair: &ReplicationPair| pair.primary.as_ref().and_then(|primary| self.monitor.index.get(primary)).copied();
-        let is_reachable = |index: usize| self.monitor.detectors[index].is_fresh(now.mono);
+            |pair: &ReplicationPair| pair.primary.as_ref().and_then(|primary| self.monitor.index_of(primary));
+        let is_reachable = |index: usize| self.monitor.detector_at(index).is_fresh(now.mono);
         self.journal.ledger.active_run_of(&scenario.service).is_none()
             && scenario.replication.iter().filter_map(primary_index).any(is_reachable)
     }
@@ -176,15 +137,5 @@ fn exceeds_prediction(lost: &Divergence, (time, writes): (Option<HumanDuration>,
         _ if lost.is_none() => false,
         (Some(lost), Some(predicted)) => lost > predicted,
         _ => lost.writes.transactions.zip(writes.transactions).is_some_and(|(lost, predicted)| lost > predicted),
-    }
-}
-
-impl Position {
-    /// Returns the writes that this position has and `other` lacks.
-    fn writes_beyond(self, other: Self) -> Writes {
-        Writes {
-            bytes: Some(self.offset.saturating_sub(other.offset)),
-            transactions: self.transaction.zip(other.transaction).map(|(this, other)| this.saturating_sub(other)),
-        }
     }
 }

@@ -14,35 +14,33 @@ use crate::model::{HoldReason, Now, ReplicationPair, ScenarioSettings};
 /// the end is considered alive.
 const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(35);
 
-impl Monitor {
-    /// Returns a replica's veto, if the scenario enables `replica_veto`.
-    pub(crate) fn replica_veto(&self, now: Now, scenario: &ScenarioSettings) -> Option<HoldReason> {
-        if !scenario.replica_veto {
-            return None;
-        }
-        let required_down = scenario.when.down_probes();
-        let pairs = scenario
-            .replication
-            .iter()
-            .filter(|pair| pair.primary.as_ref().is_some_and(|primary| required_down.contains(primary)));
-        pairs.filter_map(|pair| self.pair_veto(now, pair)).next()
+/// Returns a replica's veto, if the scenario enables `replica_veto`.
+pub(crate) fn replica_veto(monitor: &Monitor, now: Now, scenario: &ScenarioSettings) -> Option<HoldReason> {
+    if !scenario.replica_veto {
+        return None;
     }
+    let required_down = scenario.when.down_probes();
+    let pairs = scenario
+        .replication
+        .iter()
+        .filter(|pair| pair.primary.as_ref().is_some_and(|primary| required_down.contains(primary)));
+    pairs.filter_map(|pair| pair_veto(monitor, now, pair)).next()
+}
 
-    fn pair_veto(&self, now: Now, pair: &ReplicationPair) -> Option<HoldReason> {
-        let primary = pair.primary.as_ref()?;
-        let index = *self.index.get(primary)?;
-        let standby = &self.detectors[*self.index.get(&pair.standby)?];
-        let (observed_at, received_at) = standby.primary_contact?;
-        // Applies only if every vantage reports the primary down, and only from the time that the last one did.
-        let failed = self.last_writes_of(index, now.mono).ended_at?;
-        // A primary that dies during a probe attempt may send until the attempt times out.
-        let dead = failed + self.detectors[index].settings.timeout.get();
-        let is_recent = now.mono.since(observed_at) <= standby.settings.max_age.get()
-            && now.mono.since(received_at) <= MAX_HEARTBEAT_AGE;
-        (received_at > dead && is_recent).then(|| HoldReason::ReplicaStreams {
-            standby: pair.standby.clone(),
-            primary: primary.clone(),
-            heard: now.wall_of(received_at),
-        })
-    }
+fn pair_veto(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Option<HoldReason> {
+    let primary = pair.primary.as_ref()?;
+    let index = monitor.index_of(primary)?;
+    let standby = monitor.detector(&pair.standby)?;
+    let (observed_at, received_at) = standby.primary_contact?;
+    // Applies only if every vantage reports the primary down, and only from the time that the last one did.
+    let failed = monitor.last_writes_of(index, now.mono).ended_at?;
+    // A primary that dies during a probe attempt may send until the attempt times out.
+    let dead = failed + monitor.detector_at(index).settings.timeout.get();
+    let is_recent = now.mono.since(observed_at) <= standby.settings.max_age.get()
+        && now.mono.since(received_at) <= MAX_HEARTBEAT_AGE;
+    (received_at > dead && is_recent).then(|| HoldReason::ReplicaStreams {
+        standby: pair.standby.clone(),
+        primary: primary.clone(),
+        heard: now.wall_of(received_at),
+    })
 }

@@ -1,36 +1,34 @@
 //! Detects split brain: two servers of one database both accept writes and increasingly diverge.
 
 use crate::decide::decider::Decider;
-use crate::decide::replication::predicted_loss::same_cluster;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
+use crate::detect::replication::lineage::same_cluster;
 use crate::model::{EffectKind, Importance, MonoTime, NoticeKind, Now, ProbeName, Role, ScenarioSettings};
 
 /// The pairs in which both servers accept writes, or `None` if that is unknown.
 type SplitPairs = Option<Vec<(ProbeName, ProbeName)>>;
 
-impl Monitor {
-    /// Returns the pairs in which both servers accepted writes when last observed. Observations from before `since` are
-    /// inconclusive.
-    fn two_primaries(&self, scenario: &ScenarioSettings, since: MonoTime, now: MonoTime) -> SplitPairs {
-        let observed_at = |detector: &Detector| detector.latest.as_ref().map(|latest| latest.started);
-        let accepts_writes = |detector: &Detector| {
-            // Do not use the vote's age, because the vote may expire while a returning server is rising.
-            let facts = detector.facts.as_deref().filter(|_| detector.has_current_facts(now));
-            facts.is_some_and(|facts| facts.role == Some(Role::Primary) && facts.read_only != Some(true))
-        };
-        let (mut is_conclusive, mut pairs) = (true, Vec::new());
-        for pair in &scenario.replication {
-            let standby = self.index.get(&pair.standby).map(|index| &self.detectors[*index]);
-            let (Some(standby), Some(primary)) = (standby, self.primary_of(scenario, pair)) else { continue };
-            if observed_at(standby).min(observed_at(primary)) < Some(since) {
-                is_conclusive = false;
-            } else if accepts_writes(standby) && accepts_writes(primary) && same_cluster(primary, standby) {
-                pairs.push((primary.settings.name.clone(), pair.standby.clone()));
-            }
+/// Returns the pairs in which both servers accepted writes when last observed. Observations from before `since` are
+/// inconclusive.
+fn two_primaries(monitor: &Monitor, scenario: &ScenarioSettings, since: MonoTime, now: MonoTime) -> SplitPairs {
+    let observed_at = |detector: &Detector| detector.latest.as_ref().map(|latest| latest.started);
+    let accepts_writes = |detector: &Detector| {
+        // Do not use the vote's age, because the vote may expire while a returning server is rising.
+        let facts = detector.facts.as_deref().filter(|_| detector.has_current_facts(now));
+        facts.is_some_and(|facts| facts.role == Some(Role::Primary) && facts.read_only != Some(true))
+    };
+    let (mut is_conclusive, mut pairs) = (true, Vec::new());
+    for pair in &scenario.replication {
+        let standby = monitor.detector(&pair.standby);
+        let (Some(standby), Some(primary)) = (standby, monitor.primary_of(scenario, pair)) else { continue };
+        if observed_at(standby).min(observed_at(primary)) < Some(since) {
+            is_conclusive = false;
+        } else if accepts_writes(standby) && accepts_writes(primary) && same_cluster(primary, standby) {
+            pairs.push((primary.settings.name.clone(), pair.standby.clone()));
         }
-        (is_conclusive || !pairs.is_empty()).then_some(pairs)
     }
+    (is_conclusive || !pairs.is_empty()).then_some(pairs)
 }
 
 impl Decider {
@@ -46,15 +44,15 @@ impl Decider {
                 return None;
             }
             let since = fences().filter_map(|fence| fence.changed).fold(run.started, Ord::max);
-            return self.monitor.two_primaries(scenario, now.mono_of(since), now.mono);
+            return two_primaries(&self.monitor, scenario, now.mono_of(since), now.mono);
         }
         // Fast path: there is almost always one primary, and the end time of the last run is then not needed.
-        if self.monitor.two_primaries(scenario, MonoTime::ZERO, now.mono).is_some_and(|pairs| pairs.is_empty()) {
+        if two_primaries(&self.monitor, scenario, MonoTime::ZERO, now.mono).is_some_and(|pairs| pairs.is_empty()) {
             return Some(Vec::new());
         }
         let ended = self.journal.times.since_run(&scenario.service, now.mono);
         let since = ended.map_or(MonoTime::ZERO, |ago| now.mono.minus(ago));
-        self.monitor.two_primaries(scenario, since, now.mono)
+        two_primaries(&self.monitor, scenario, since, now.mono)
     }
 
     /// Pages once per pair for each occurrence of two primaries. Returns the old primary until its fence has been

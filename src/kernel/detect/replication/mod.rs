@@ -1,5 +1,8 @@
-//! Tracks the log positions that primaries and replicas report.
+//! Tracks the log positions that primaries and replicas report, and predicts data loss from them.
 
+pub(crate) mod evidence;
+pub(crate) mod lineage;
 pub(crate) mod log_history;
 pub(crate) mod positions;
+pub(crate) mod predicted_loss;
 pub(crate) mod replica_position;

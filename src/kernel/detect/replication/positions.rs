@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{MonoTime, Role};
+use crate::model::{MonoTime, Role, Writes};
 
 /// A position in a database's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +29,16 @@ pub(crate) struct Positions {
 
 /// Maximum age of the first sample used to compute the write rate.
 const RATE_WINDOW: Duration = Duration::from_secs(60);
+
+impl Position {
+    /// Returns the writes that this position has and `other` lacks.
+    pub(super) fn writes_beyond(self, other: Self) -> Writes {
+        Writes {
+            bytes: Some(self.offset.saturating_sub(other.offset)),
+            transactions: self.transaction.zip(other.transaction).map(|(this, other)| this.saturating_sub(other)),
+        }
+    }
+}
 
 impl Positions {
     pub(crate) fn record(&mut self, at: MonoTime, facts: &crate::model::Facts) {

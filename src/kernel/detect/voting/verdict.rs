@@ -4,6 +4,7 @@ use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum;
 use crate::detect::voting::quorum::QuorumParams;
 use crate::model::{BallotVote, Health, Inconclusive, MonoTime, Now, VantageId, Verdict};
+use std::sync::Arc;
 
 /// The status of one probe at one instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,5 +90,59 @@ impl Monitor {
     /// Returns true if `vantage` has sent a ballot since `since`.
     pub(crate) fn has_responded_since(&self, vantage: &VantageId, since: MonoTime) -> bool {
         self.last_ballot_at.get(vantage).is_some_and(|at| *at >= since)
+    }
+
+    /// True if some target appears down and the anchors have not responded since.
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.detectors.iter().any(|detector| {
+            let anchor = self.settings.anchors.contains(&detector.settings.name);
+            !anchor && detector.first_bad().is_some_and(|since| self.is_isolated_since(since))
+        })
+    }
+
+    /// Returns the best current health among the local probes, ignoring failures that may be due to isolation.
+    pub(crate) fn best_local_health(&self, now: MonoTime) -> Option<Health> {
+        let fresh = self.detectors.iter().filter(|detector| detector.is_fresh(now));
+        let counted = fresh.filter_map(|detector| match detector.health()? {
+            Health::Up => Some(Health::Up),
+            Health::Down => {
+                // A probe that was down before this daemon was isolated has not been observed down since.
+                let since = now.minus(detector.settings.max_age.get()).max(detector.first_bad().unwrap_or_default());
+                (!self.is_isolated_since(since)).then_some(Health::Down)
+            }
+            Health::Unknown => None,
+        });
+        counted.max_by_key(|health| *health == Health::Up)
+    }
+
+    /// Returns the time since which it is in doubt whether a probe is part of an outage that started at `start`. That
+    /// is the latest vantage's first failed observation, while the verdict is not yet Down; or `start`, if the probe
+    /// has not been observed healthy since.
+    pub(crate) fn in_doubt_since(&self, index: usize, start: MonoTime, now: MonoTime) -> Option<MonoTime> {
+        let verdict = self.verdict(index, now);
+        if let Verdict::Down { .. } = verdict {
+            return None;
+        }
+        let local = &self.detectors[index];
+        let peers = self.peers[index].iter().filter(|peer| peer.is_fresh(now, local.settings.max_age));
+        let first_failure = peers.clone().filter_map(|peer| peer.first_bad).chain(local.first_bad()).max();
+        let last_healthy = peers.filter(|peer| peer.health == Health::Up).map(|peer| peer.seen).chain(local.last_up);
+        let last_healthy = last_healthy.max().filter(|_| verdict == Verdict::Up);
+        first_failure.or_else(|| (last_healthy < Some(start)).then_some(start))
+    }
+
+    /// Updates the penalties from the current verdicts.
+    pub(crate) fn record_flaps(&mut self, now: MonoTime) {
+        let settings = Arc::clone(&self.settings);
+        let Some(damping) = &settings.flap_damping else { return };
+        for index in 0..self.detectors.len() {
+            let health = self.verdict(index, now).health();
+            self.detectors[index].flap.record(now, health, damping);
+        }
+    }
+
+    /// Returns the end of a probe's suppression.
+    pub(crate) fn flapping_until(&self, index: usize, now: MonoTime) -> Option<MonoTime> {
+        self.detectors[index].flap.suppressed_until(now, self.settings.flap_damping.as_ref()?)
     }
 }

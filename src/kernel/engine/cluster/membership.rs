@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::decide::decider::Decider;
 use crate::decide::state::ScenarioState;
-use crate::detect::monitor::Monitor;
 use crate::engine::Engine;
 use crate::event::{Answer, Effect, Refusal, refuse};
 use crate::journal::notifications::schedule::ScenarioNotices;
@@ -84,7 +83,7 @@ impl Engine {
         let keeps_epoch = is_broken(Sabotage::OldEpochAtTakeOver);
         let epoch = (active > 0).then(|| self.decider.journal.ledger.epoch.next()).filter(|_| !keeps_epoch);
         let former = self.decider.journal.ledger.leader.as_ref().map(|(name, _)| name.clone());
-        let member = self.decider.monitor.settings.name.clone();
+        let member = self.decider.monitor.settings().name.clone();
         let extra_epochs = active.saturating_sub(1) as u64;
         if !self
             .decider
@@ -136,7 +135,7 @@ impl Engine {
             self.decider.journal.times = MonotonicTimes::from_ledger(&journal, now);
         }
         self.decider.journal.ledger = journal;
-        self.decider.monitor.roles.seq = None;
+        self.decider.monitor.invalidate_roles();
         self.runs.drivers.clear();
         self.pending_approval = None;
         self.decider.journal.doubt = None;
@@ -151,7 +150,7 @@ impl Engine {
             StepDownReason::ByHand | StepDownReason::Rejoins => Importance::Info,
             StepDownReason::Blind | StepDownReason::Lost { .. } => Importance::Page,
         };
-        let name = &self.decider.monitor.settings.name;
+        let name = &self.decider.monitor.settings().name;
         let subject =
             format!("{name} leads no more: {reason}; it goes on probing and starts nothing until a member leads");
         self.decider.journal.notify(now, NoticeKind::Daemon, importance, None, subject);
@@ -161,10 +160,10 @@ impl Engine {
 
     /// A follower's evaluation: tracks the conditions, so that it is ready to lead.
     pub(crate) fn evaluate_as_follower(&mut self, now: Now) {
-        self.decider.monitor.tilt_until = self.decider.monitor.tilt_until.filter(|until| now.mono < *until);
+        self.decider.monitor.expire_tilt(now.mono);
         self.decider.monitor.record_flaps(now.mono);
         self.decider.sync_roles();
-        let settings = std::sync::Arc::clone(&self.decider.monitor.settings);
+        let settings = std::sync::Arc::clone(self.decider.monitor.settings());
         for (index, scenario) in settings.scenarios.iter().enumerate() {
             let outage = self.decider.monitor.outage(&scenario.when, now.mono);
             self.decider.scenarios[index].confirm(now.mono, outage);
@@ -222,9 +221,9 @@ impl Runs {
         if decider.journal.is_standalone() {
             return Err(refuse("not_now", "the lead cannot be handed over until etcd is back"));
         }
-        let is_member = |name: &VantageId| decider.monitor.settings.witnesses.iter().any(|other| other.name == *name);
+        let is_member = |name: &VantageId| decider.monitor.settings().witnesses.iter().any(|other| other.name == *name);
         match &to {
-            Some(to) if *to == decider.monitor.settings.name => {
+            Some(to) if *to == decider.monitor.settings().name => {
                 return Ok(Answer { text: format!("{to} leads already"), run: None });
             }
             Some(to) if !is_member(to) => {
@@ -239,7 +238,7 @@ impl Runs {
         let successor = to.as_ref().map_or("another member".to_owned(), ToString::to_string);
         decider.journal.effects.push(Effect::HandOver { to, why: StepDownReason::ByHand });
         Ok(Answer {
-            text: format!("{} gives the lead back; {successor} takes it", decider.monitor.settings.name),
+            text: format!("{} gives the lead back; {successor} takes it", decider.monitor.settings().name),
             run: None,
         })
     }
@@ -276,22 +275,5 @@ impl Runs {
         {
             *leader = Some(name.clone());
         }
-    }
-}
-
-impl Monitor {
-    /// Returns the best current health among the local probes, ignoring failures that may be due to isolation.
-    fn best_local_health(&self, now: MonoTime) -> Option<Health> {
-        let fresh = self.detectors.iter().filter(|detector| detector.is_fresh(now));
-        let counted = fresh.filter_map(|detector| match detector.health()? {
-            Health::Up => Some(Health::Up),
-            Health::Down => {
-                // A probe that was down before this daemon was isolated has not been observed down since.
-                let since = now.minus(detector.settings.max_age.get()).max(detector.first_bad().unwrap_or_default());
-                (!self.is_isolated_since(since)).then_some(Health::Down)
-            }
-            Health::Unknown => None,
-        });
-        counted.max_by_key(|health| *health == Health::Up)
     }
 }

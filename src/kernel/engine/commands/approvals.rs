@@ -1,6 +1,7 @@
 //! Handles approvals and denials of an incident's approval request.
 
 use crate::engine::Engine;
+use crate::engine::commands::dispatch::require_scenario;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, refuse};
 use crate::model::{Entry, Epoch, HumanDuration, IncidentId, Now, PlanHash, ScenarioSettings};
@@ -77,7 +78,7 @@ impl Engine {
                 format!("{id} was declared: nothing waits for an answer; `failoverd execute PLAN --incident {id}`");
             return Err(refuse("not_now", message));
         }
-        let scenario = self.decider.monitor.require_scenario(&incident.scenario)?;
+        let scenario = require_scenario(&self.decider.monitor, &incident.scenario)?;
         let plan_hash = self.decider.plan_hash(&scenario).cloned();
         let plan_hash =
             plan_hash.ok_or_else(|| refuse("guard", format!("scenario {} names no plan", scenario.name)))?;

@@ -2,6 +2,7 @@
 
 use crate::decide::decider::Decider;
 use crate::decide::failback::Direction;
+use crate::decide::guards::policy::data_loss_hold;
 use crate::detect::monitor::Monitor;
 use crate::engine::Engine;
 use crate::event::permissions::Authorized;
@@ -15,6 +16,7 @@ use crate::model::{
 };
 use crate::run::Runs;
 use crate::run::activity::ActivityState;
+use crate::run::drills::start::synthetic_scenario;
 use crate::run::driver::{Driver, NewRun, done, find_step};
 use crate::run::parameters::bind_parameters;
 
@@ -70,7 +72,7 @@ impl Engine {
             Command::Deny { incident } => self.respond(now, by, &incident, false, (None, None), None),
             Command::Failover { .. } => self.failover(now, by, &command),
             Command::Failback { scenario, .. } => {
-                let scenario = self.decider.monitor.require_scenario(&scenario)?;
+                let scenario = require_scenario(&self.decider.monitor, &scenario)?;
                 self.failback(now, by, &scenario, &command)
             }
             Command::Execute { .. } => self.execute(now, by, &command),
@@ -109,8 +111,8 @@ impl Engine {
     /// limit, but not the guards that protect data.
     fn failover(&mut self, now: Now, by: Authorized<'_>, command: &Command) -> Result<Answer, Refusal> {
         let Command::Failover { scenario: name, .. } = command else { return Err(refuse("internal", "no failover")) };
-        let scenario = self.decider.monitor.require_scenario(name)?;
-        let plan = scenario.plan.as_ref().and_then(|plan| self.decider.monitor.settings.plan(plan));
+        let scenario = require_scenario(&self.decider.monitor, name)?;
+        let plan = scenario.plan.as_ref().and_then(|plan| self.decider.monitor.settings().plan(plan));
         let plan = plan.ok_or_else(|| refuse("guard", format!("scenario {name} names no plan")))?;
         let plan = plan.bind(&Arguments::new()).map_err(|reason| refuse("guard", reason))?;
         self.start_manual_run(now, by, &scenario, plan, command)
@@ -122,9 +124,9 @@ impl Engine {
         let Command::Execute { plan: name, parameters, allow_data_loss, .. } = command else {
             return Err(refuse("internal", "no plan to carry out"));
         };
-        let Some(plan) = self.decider.monitor.settings.plan(name) else {
+        let Some(plan) = self.decider.monitor.settings().plan(name) else {
             let plan_names: Vec<&str> =
-                self.decider.monitor.settings.plans.iter().map(|plan| plan.name.as_str()).collect();
+                self.decider.monitor.settings().plans.iter().map(|plan| plan.name.as_str()).collect();
             return Err(refuse("not_found", format!("there is no plan {name}; there are: {}", plan_names.join(", "))));
         };
         let plan =
@@ -144,7 +146,7 @@ impl Engine {
         }
         let scenario = scenario.unwrap_or_else(|| ScenarioSettings {
             service: self.owning_service(&plan),
-            ..self.decider.monitor.synthetic_scenario(&plan)
+            ..synthetic_scenario(&self.decider.monitor, &plan)
         });
         self.start_manual_run(now, by, &scenario, plan, command)
     }
@@ -152,7 +154,7 @@ impl Engine {
     /// Returns the service whose resources a plan without a scenario changes, so that its run excludes other runs of
     /// that service. A plan that changes no service's resources is its own service.
     fn owning_service(&self, plan: &Plan) -> ServiceName {
-        let settings = &self.decider.monitor.settings;
+        let settings = self.decider.monitor.settings();
         let touches = self.runs.facts.touched_by(plan);
         let owner = settings.scenarios.iter().find(|scenario| {
             let other_touches = scenario.plan.as_ref().and_then(|plan| settings.plan(plan));
@@ -188,7 +190,7 @@ impl Engine {
         let mut guards = self.decider.base_guards(now, scenario);
         guards.extend(self.decider.target_guards(now, scenario, incident.as_ref(), true));
         let allowed = allow_data_loss.map(|loss| (loss, self.decider.monitor.loss_shown(scenario, now.mono)));
-        let loss = self.decider.monitor.data_loss_hold(scenario, now.mono, allowed);
+        let loss = data_loss_hold(&self.decider.monitor, scenario, now.mono, allowed);
         let reason =
             guards.into_iter().filter(|guard| guard.name != "data_loss").find_map(|guard| guard.hold_reason).or(loss);
         if let Some(reason) = reason {
@@ -571,12 +573,10 @@ fn join_messages(refused: &[Refusal]) -> String {
     refused.iter().map(|refusal| refusal.message.as_str()).collect::<Vec<_>>().join("; ")
 }
 
-impl Monitor {
-    pub(crate) fn require_scenario(&self, name: &ScenarioName) -> Result<ScenarioSettings, Refusal> {
-        self.settings.scenario(name).cloned().ok_or_else(|| {
-            let scenario_names: Vec<&str> =
-                self.settings.scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
-            refuse("not_found", format!("there is no scenario {name}; there are: {}", scenario_names.join(", ")))
-        })
-    }
+pub(crate) fn require_scenario(monitor: &Monitor, name: &ScenarioName) -> Result<ScenarioSettings, Refusal> {
+    monitor.settings().scenario(name).cloned().ok_or_else(|| {
+        let scenario_names: Vec<&str> =
+            monitor.settings().scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
+        refuse("not_found", format!("there is no scenario {name}; there are: {}", scenario_names.join(", ")))
+    })
 }

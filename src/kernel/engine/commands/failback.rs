@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use crate::decide::decider::Decider;
-use crate::decide::replication::loss::Comparison;
-use crate::decide::replication::predicted_loss::UnknownLoss;
+use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::monitor::Monitor;
+use crate::detect::replication::lineage::UnknownLoss;
 use crate::engine::Engine;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal};
@@ -45,7 +45,7 @@ impl Engine {
         command: &Command,
     ) -> Result<Answer, Refusal> {
         let name = &scenario.name;
-        let plan = scenario.failback.as_ref().and_then(|plan| self.decider.monitor.settings.plan(plan));
+        let plan = scenario.failback.as_ref().and_then(|plan| self.decider.monitor.settings().plan(plan));
         let plan = plan.ok_or_else(|| guard_refusal(format!("scenario {name} names no `failback` plan")))?;
         let plan = plan.bind(&Arguments::new()).map_err(guard_refusal)?;
         if self.decider.journal.ledger.last_failover(name).is_none() {
@@ -53,7 +53,7 @@ impl Engine {
         }
         // The home region must be healthy according to all vantages. An old primary that is now a standby counts as
         // healthy, although it is no longer a primary.
-        let follows = |pair| self.decider.monitor.compare_primaries(now, pair) == Comparison::Follows;
+        let follows = |pair| compare_primaries(&self.decider.monitor, now, pair) == Comparison::Follows;
         let all_follow = !scenario.replication.is_empty() && scenario.replication.iter().all(follows);
         if !all_follow && self.decider.monitor.outage(&scenario.when, now.mono).truth == Truth::True {
             return Err(guard_refusal(format!("what {name} waits for still holds: {}", scenario.when)));
@@ -88,7 +88,7 @@ impl Engine {
         let incident = incident.map(|id| journal.require_open_for_scenario(id, &scenario.name)).transpose()?;
         // Without a recorded failover, no run has stranded writes on the home side.
         let divergence_check = match journal.ledger.last_failover(&scenario.name) {
-            Some(_) => self.decider.monitor.check_divergence(now, scenario, discard)?,
+            Some(_) => check_divergence(&self.decider.monitor, now, scenario, discard)?,
             None => DivergenceCheck { discards: Vec::new(), summary: "no failover is on record".to_owned() },
         };
         let reversed = self.decider.failback_scenario(scenario);
@@ -110,7 +110,7 @@ impl Engine {
     /// Fences an old primary that accepts writes alongside the promoted server, if the scenario has a plan for that.
     /// Operators have already been paged, and must act themselves while a guard blocks the plan.
     pub(crate) fn fence_returned(&mut self, now: Now, index: usize, scenario: &ScenarioSettings, old: ProbeName) {
-        let plan = scenario.fence_returned.as_ref().and_then(|plan| self.decider.monitor.settings.plan(plan));
+        let plan = scenario.fence_returned.as_ref().and_then(|plan| self.decider.monitor.settings().plan(plan));
         let Some(Ok(plan)) = plan.map(|plan| plan.bind(&Arguments::new())) else { return };
         let journal = &self.decider.journal;
         let active = journal.ledger.active_run_of(&scenario.service);
@@ -215,46 +215,44 @@ impl Decider {
     }
 }
 
-impl Monitor {
-    fn check_divergence(
-        &self,
-        now: Now,
-        scenario: &ScenarioSettings,
-        discard: bool,
-    ) -> Result<DivergenceCheck, Refusal> {
-        let mut divergence_check = DivergenceCheck { discards: Vec::new(), summary: String::new() };
-        let mut summaries = Vec::new();
-        for pair in &scenario.replication {
-            let summary = match self.compare_primaries(now, pair) {
-                Comparison::Follows => format!("{} follows {} already", primary_name(pair), pair.standby),
-                Comparison::Diverged(divergence) if divergence.is_none() => divergence.to_string(),
-                Comparison::Diverged(divergence) if discard => {
-                    let summary = format!("given up: {divergence}");
-                    divergence_check.discards.push(divergence);
-                    summary
-                }
-                Comparison::Unknown(reason) if discard => format!("given up, whatever it is: {reason}"),
-                Comparison::Diverged(divergence) => {
-                    return Err(guard_refusal(format!(
-                        "{divergence}; look at it before it is overwritten (pg_waldump on the old primary shows it), \
-                         then `failoverd failback {} --discard` gives it up",
-                        scenario.name
-                    )));
-                }
-                Comparison::Unknown(reason) => {
-                    return Err(guard_refusal(format!(
-                        "nobody can tell what the old primary has that the new one lacks: {reason}; \
-                         `failoverd failback {} --discard` gives it up, whatever it is",
-                        scenario.name
-                    )));
-                }
-            };
-            summaries.push(summary);
-        }
-        divergence_check.summary =
-            if summaries.is_empty() { "no replication is named to compare".to_owned() } else { summaries.join("; ") };
-        Ok(divergence_check)
+fn check_divergence(
+    monitor: &Monitor,
+    now: Now,
+    scenario: &ScenarioSettings,
+    discard: bool,
+) -> Result<DivergenceCheck, Refusal> {
+    let mut divergence_check = DivergenceCheck { discards: Vec::new(), summary: String::new() };
+    let mut summaries = Vec::new();
+    for pair in &scenario.replication {
+        let summary = match compare_primaries(monitor, now, pair) {
+            Comparison::Follows => format!("{} follows {} already", primary_name(pair), pair.standby),
+            Comparison::Diverged(divergence) if divergence.is_none() => divergence.to_string(),
+            Comparison::Diverged(divergence) if discard => {
+                let summary = format!("given up: {divergence}");
+                divergence_check.discards.push(divergence);
+                summary
+            }
+            Comparison::Unknown(reason) if discard => format!("given up, whatever it is: {reason}"),
+            Comparison::Diverged(divergence) => {
+                return Err(guard_refusal(format!(
+                    "{divergence}; look at it before it is overwritten (pg_waldump on the old primary shows it), \
+                     then `failoverd failback {} --discard` gives it up",
+                    scenario.name
+                )));
+            }
+            Comparison::Unknown(reason) => {
+                return Err(guard_refusal(format!(
+                    "nobody can tell what the old primary has that the new one lacks: {reason}; \
+                     `failoverd failback {} --discard` gives it up, whatever it is",
+                    scenario.name
+                )));
+            }
+        };
+        summaries.push(summary);
     }
+    divergence_check.summary =
+        if summaries.is_empty() { "no replication is named to compare".to_owned() } else { summaries.join("; ") };
+    Ok(divergence_check)
 }
 
 /// Returns a guard's hold reason if it also blocks a failback. A scenario without a failover plan does not.

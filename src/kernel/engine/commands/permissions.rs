@@ -41,7 +41,7 @@ impl Engine {
 
     /// Returns the reason that the command could lead to an unapproved action, or `None` if it cannot.
     fn autonomy_increase(&self, by: &str, command: &Command) -> Option<String> {
-        let (journal, settings) = (&self.decider.journal, &self.decider.monitor.settings);
+        let (journal, settings) = (&self.decider.journal, self.decider.monitor.settings());
         match command {
             Command::Mode { mode } => {
                 let (requested, current) = (mode.unwrap_or(settings.mode), journal.daemon_mode());

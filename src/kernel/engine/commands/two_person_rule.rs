@@ -93,7 +93,7 @@ impl Engine {
                 existing.command == *command && existing.plan_hash == plan_hash && is_next
             })
             .unwrap_or_else(|| PendingCommand { command: command.clone(), plan_hash, epoch, by: Vec::new() });
-        let approvers = self.decider.monitor.settings.approvers.as_ref();
+        let approvers = self.decider.monitor.settings().approvers.as_ref();
         pending.by.retain(|(approver, at)| {
             let is_approver = approvers.is_none_or(|list| is_listed(approver, list));
             is_approver && now.mono.since(*at) <= APPROVAL_TTL && !is_same_person(approver, by)

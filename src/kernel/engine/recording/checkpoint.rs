@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::decide::decider::Decider;
 use crate::decide::state::ScenarioState;
 use crate::detect::detector::Detector;
+use crate::detect::monitor::MonitorState;
 use crate::detect::voting::quorum::PeerVote;
 use crate::engine::Engine;
 use crate::engine::cluster::membership::Visibility;
@@ -167,20 +168,21 @@ impl Engine {
     /// Returns a snapshot of the state that is not in the journal.
     pub fn checkpoint(&self, now: Now, version: &str) -> Checkpoint {
         let Decider { monitor, journal, scenarios, orphans, .. } = &self.decider;
+        let MonitorState { detectors, peers, last_ballots, started, tilt_until } = monitor.state();
         let volatile = VolatileState {
-            detectors: monitor.detectors.clone(),
-            peers: monitor.peers.clone(),
+            detectors,
+            peers,
             scenarios: scenarios.iter().zip(&journal.notices).map(ScenarioSnapshot::from_parts).collect(),
             times: journal.times.clone(),
-            last_ballots: monitor.last_ballot_at.clone(),
+            last_ballots,
             orphans: orphans.clone(),
             driver: self.runs.drivers.first().cloned(),
             more_drivers: self.runs.drivers.iter().skip(1).cloned().collect(),
-            started: monitor.started,
+            started,
             store_error: journal.store_error.clone(),
             serial_runs_only: journal.serial_runs_only,
             visibility: self.leader_visibility,
-            tilt_until: monitor.tilt_until,
+            tilt_until,
             doubt: journal.doubt.clone(),
             shutting_down: journal.shutting_down,
             reminders: journal.reminders.clone(),
@@ -204,8 +206,8 @@ impl Engine {
             seq: self.decider.journal.ledger.seq,
             now,
             lost: 0,
-            created_at: self.decider.monitor.started,
-            settings: Arc::clone(&self.decider.monitor.settings),
+            created_at: self.decider.monitor.started(),
+            settings: Arc::clone(self.decider.monitor.settings()),
             membership: self.decider.journal.membership.clone(),
             volatile: None,
         }
@@ -222,11 +224,8 @@ impl Engine {
         let Decider { monitor, journal, scenarios, orphans, .. } = &mut engine.decider;
         (*scenarios, journal.notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();
         *orphans = saved.orphans;
-        monitor.detectors = saved.detectors;
-        monitor.peers = saved.peers;
-        monitor.last_ballot_at = saved.last_ballots;
-        monitor.started = saved.started;
-        monitor.tilt_until = saved.tilt_until;
+        let VolatileState { detectors, peers, last_ballots, started, tilt_until, .. } = saved;
+        monitor.restore(MonitorState { detectors, peers, last_ballots, started, tilt_until });
         journal.times = saved.times;
         journal.times.rebuild_indexes(&journal.ledger);
         journal.store_error = saved.store_error;
@@ -253,7 +252,7 @@ impl Engine {
 
     /// Returns the index of a probe in the settings.
     pub fn probe_index(&self, probe: &ProbeName) -> Option<usize> {
-        self.decider.monitor.index.get(probe).copied()
+        self.decider.monitor.index_of(probe)
     }
 
     /// True if an incident is open or a run is active.

@@ -206,7 +206,7 @@ impl Runs {
             || decider.journal.ledger.paused.is_some()
             || decider.journal.doubt.is_some()
             || decider.journal.shutting_down
-            || decider.monitor.tilt_until.is_some()
+            || decider.monitor.tilt_until().is_some()
         {
             return;
         }

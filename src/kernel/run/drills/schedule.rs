@@ -51,7 +51,7 @@ fn next_due(drill: &DrillSettings, after: WallTime) -> Option<WallTime> {
 impl Runs {
     /// Starts the drills that are due and announces upcoming ones.
     pub(crate) fn run_scheduled_drills(&mut self, decider: &mut Decider, now: Now) {
-        let settings = std::sync::Arc::clone(&decider.monitor.settings);
+        let settings = std::sync::Arc::clone(decider.monitor.settings());
         let drills = &settings.drills.all;
         if decider.journal.shutting_down || drills.iter().all(|drill| drill.schedule.is_none()) {
             self.drill_clock.wake = None;
@@ -104,7 +104,7 @@ impl Runs {
     /// Reports the drills that were due while no daemon was running.
     pub(crate) fn report_missed_drills(&mut self, decider: &mut Decider, now: Now) {
         let Some(since) = self.drill_clock.last_record_at.take() else { return };
-        let settings = std::sync::Arc::clone(&decider.monitor.settings);
+        let settings = std::sync::Arc::clone(decider.monitor.settings());
         for drill in &settings.drills.all {
             let (mut count, mut last) = (0, None);
             let mut at = since;

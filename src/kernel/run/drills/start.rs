@@ -44,7 +44,7 @@ impl Runs {
         plan: &PlanName,
         target: Option<&DrillTarget>,
     ) -> Result<Answer, Refusal> {
-        let drill = decider.monitor.choose_drill(plan, target)?.clone();
+        let drill = choose_drill(&decider.monitor, plan, target)?.clone();
         let run = self.start_drill(decider, now, by.name(), &drill)?;
         let text = format!("run {run} started: a drill of {plan} on {}", drill.terms.target);
         Ok(Answer { text, run: Some(run) })
@@ -58,9 +58,9 @@ impl Runs {
         by: &str,
         drill: &DrillSettings,
     ) -> Result<RunId, Refusal> {
-        let configured = decider.monitor.settings.scenario_of_plan(&drill.plan.name).cloned();
-        let scenario = configured.unwrap_or_else(|| decider.monitor.synthetic_scenario(&drill.plan));
-        let isolation_error = isolation_error(&decider.monitor.settings, drill, &self.facts);
+        let configured = decider.monitor.settings().scenario_of_plan(&drill.plan.name).cloned();
+        let scenario = configured.unwrap_or_else(|| synthetic_scenario(&decider.monitor, &drill.plan));
+        let isolation_error = isolation_error(decider.monitor.settings(), drill, &self.facts);
         if let Some(reason) = isolation_error.or_else(|| decider.drill_blocker(now, &scenario, drill)) {
             return Err(refuse("guard", reason));
         }
@@ -72,31 +72,33 @@ impl Runs {
     }
 }
 
-impl Monitor {
-    fn choose_drill<'a>(&'a self, plan: &PlanName, target: Option<&DrillTarget>) -> Result<&'a DrillSettings, Refusal> {
-        let drills = &self.settings.drills;
-        if self.settings.plan(plan).is_none() {
-            let plan_names: Vec<&str> = self.settings.plans.iter().map(|plan| plan.name.as_str()).collect();
-            return Err(refuse("not_found", format!("there is no plan {plan}; there are: {}", plan_names.join(", "))));
-        }
-        let targets: Vec<&str> = drills.for_plan(plan).map(|drill| drill.terms.target.as_str()).collect();
-        let chosen = match (target, targets.as_slice()) {
-            (Some(target), _) => drills.find(plan, target),
-            (None, [_]) => drills.for_plan(plan).next(),
-            (None, _) => None,
-        };
-        chosen.ok_or_else(|| match (target, targets.is_empty()) {
-            (_, true) => {
-                let message = format!("plan {plan} has no drill: add [plans.{plan}.drills.NAME] to the configuration");
-                refuse("not_found", message)
-            }
-            (Some(target), false) => {
-                let message = format!("plan {plan} has no drill on {target}; there is: {}", targets.join(", "));
-                refuse("not_found", message)
-            }
-            (None, false) => refuse("guard", format!("name one of its targets with --target: {}", targets.join(", "))),
-        })
+fn choose_drill<'a>(
+    monitor: &'a Monitor,
+    plan: &PlanName,
+    target: Option<&DrillTarget>,
+) -> Result<&'a DrillSettings, Refusal> {
+    let drills = &monitor.settings().drills;
+    if monitor.settings().plan(plan).is_none() {
+        let plan_names: Vec<&str> = monitor.settings().plans.iter().map(|plan| plan.name.as_str()).collect();
+        return Err(refuse("not_found", format!("there is no plan {plan}; there are: {}", plan_names.join(", "))));
     }
+    let targets: Vec<&str> = drills.for_plan(plan).map(|drill| drill.terms.target.as_str()).collect();
+    let chosen = match (target, targets.as_slice()) {
+        (Some(target), _) => drills.find(plan, target),
+        (None, [_]) => drills.for_plan(plan).next(),
+        (None, _) => None,
+    };
+    chosen.ok_or_else(|| match (target, targets.is_empty()) {
+        (_, true) => {
+            let message = format!("plan {plan} has no drill: add [plans.{plan}.drills.NAME] to the configuration");
+            refuse("not_found", message)
+        }
+        (Some(target), false) => {
+            let message = format!("plan {plan} has no drill on {target}; there is: {}", targets.join(", "));
+            refuse("not_found", message)
+        }
+        (None, false) => refuse("guard", format!("name one of its targets with --target: {}", targets.join(", "))),
+    })
 }
 
 impl Decider {
@@ -156,30 +158,28 @@ pub(crate) fn expected_duration(drill: &DrillSettings) -> std::time::Duration {
     critical_path(&drill.plan, |step| step.estimate.get()).total
 }
 
-impl Monitor {
-    /// Builds a synthetic scenario for a plan that no scenario names.
-    pub(crate) fn synthetic_scenario(&self, plan: &Plan) -> ScenarioSettings {
-        let estimate = || crate::plan::critical_path(plan, |step| step.estimate.get()).total;
-        ScenarioSettings {
-            name: plan.name.as_str().into(),
-            severity: crate::model::Severity("by hand".into()),
-            service: self.settings.name.as_str().into(),
-            mode: Mode::Auto,
-            on_no_answer: crate::model::OnNoAnswer::Hold,
-            when: Condition::Any(Vec::new()),
-            unless: Vec::new(),
-            requires: Vec::new(),
-            confirm_for: HumanDuration::ZERO,
-            local_failover_first: None,
-            rto: plan.rto.unwrap_or_else(|| HumanDuration(estimate())),
-            rpo: None,
-            replication: Vec::new(),
-            replica_veto: false,
-            approvals: 1,
-            failback: None,
-            fence_returned: None,
-            watches_after: None,
-            plan: Some(plan.name.clone()),
-        }
+/// Builds a synthetic scenario for a plan that no scenario names.
+pub(crate) fn synthetic_scenario(monitor: &Monitor, plan: &Plan) -> ScenarioSettings {
+    let estimate = || crate::plan::critical_path(plan, |step| step.estimate.get()).total;
+    ScenarioSettings {
+        name: plan.name.as_str().into(),
+        severity: crate::model::Severity("by hand".into()),
+        service: monitor.settings().name.as_str().into(),
+        mode: Mode::Auto,
+        on_no_answer: crate::model::OnNoAnswer::Hold,
+        when: Condition::Any(Vec::new()),
+        unless: Vec::new(),
+        requires: Vec::new(),
+        confirm_for: HumanDuration::ZERO,
+        local_failover_first: None,
+        rto: plan.rto.unwrap_or_else(|| HumanDuration(estimate())),
+        rpo: None,
+        replication: Vec::new(),
+        replica_veto: false,
+        approvals: 1,
+        failback: None,
+        fence_returned: None,
+        watches_after: None,
+        plan: Some(plan.name.clone()),
     }
 }

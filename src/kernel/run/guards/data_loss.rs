@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::decide::replication::loss::Comparison;
-use crate::decide::replication::predicted_loss::{UnknownLoss, same_cluster};
+use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::detector::Detector;
+use crate::detect::replication::lineage::{UnknownLoss, same_cluster};
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::format_span;
@@ -208,7 +208,7 @@ impl RunGuards<'_> {
         }
         // The interval may have been downtime. Transactions and commit times show what the source really has.
         let mut writes_note = String::new();
-        if let Comparison::Diverged(divergence) = self.decider.monitor.compare_primaries(self.now, sides.pair) {
+        if let Comparison::Diverged(divergence) = compare_primaries(&self.decider.monitor, self.now, sides.pair) {
             let predicted = divergence.writes.transactions.zip(self.run.predicted_writes.transactions);
             if divergence.is_none()
                 || divergence.time.is_some_and(|time| time.get() <= self.loss_limit(sides))

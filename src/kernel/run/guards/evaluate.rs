@@ -225,8 +225,8 @@ impl<'a> RunGuards<'a> {
 
     fn target_truth(&self, subject: &Subject) -> Truth {
         let monitor = &self.decider.monitor;
-        let Some(&index) = monitor.index.get(&subject.probe) else { return Truth::Unknown };
-        let detector = &monitor.detectors[index];
+        let Some(index) = monitor.index_of(&subject.probe) else { return Truth::Unknown };
+        let detector = monitor.detector_at(index);
         let has_promoted = self.run.is_failback() || self.run.may_have_promoted();
         match subject.is {
             ExpectedState::Up if has_promoted && monitor.may_fail_by_promotion(index) => Truth::True,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::decider::Decider;
+use crate::decide::replication::replica_veto::replica_veto;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum;
@@ -148,7 +149,7 @@ impl Runs {
         started: MonoTime,
         health: Health,
     ) {
-        let probe = &decider.monitor.detectors[index].settings.name;
+        let probe = &decider.monitor.detector_at(index).settings.name;
         for driver in &mut self.drivers {
             match &mut driver.precheck {
                 Precheck::Running(attempt)
@@ -177,7 +178,7 @@ impl Decider {
             driver.precheck = Precheck::Open;
             return false;
         }
-        if self.monitor.tilt_until.is_some() {
+        if self.monitor.tilt_until().is_some() {
             return self.fail_precheck(now, driver, "the clock jumped or the loop stalled before the first change");
         }
         if let Precheck::Passed { anchored_since: Some(since), is_stale, .. } = &mut driver.precheck {
@@ -225,14 +226,14 @@ impl Decider {
 
     /// A replica may have received a message from the primary since the run started.
     fn replica_veto_reason(&self, now: Now, run: &RunId) -> Option<String> {
-        let scenario = self.monitor.settings.scenario(&self.journal.ledger.runs[run].scenario)?;
-        self.monitor.replica_veto(now, scenario).map(|reason| reason.to_string())
+        let scenario = self.monitor.settings().scenario(&self.journal.ledger.runs[run].scenario)?;
+        replica_veto(&self.monitor, now, scenario).map(|reason| reason.to_string())
     }
 
     fn fail_precheck(&mut self, now: Now, driver: &Driver, reason: &str) -> bool {
         let scenario = self.journal.ledger.runs[&driver.run].scenario.clone();
         let entry = Entry::RunAborting { run: driver.run.clone(), by: reason.to_owned(), compensate: false };
-        let index = self.monitor.settings.scenario_index(&scenario);
+        let index = self.monitor.settings().scenario_index(&scenario);
         if self.journal.commit(now, entry)
             && let Some(index) = index
         {
@@ -249,7 +250,7 @@ impl Decider {
         let without_quorum =
             matches!(self.journal.ledger.runs[run].trigger, Trigger::Approved { without_quorum: Some(_), .. });
         let is_down = |probe: &ProbeName| {
-            self.monitor.index.get(probe).is_some_and(|index| self.monitor.down_since(*index, now).is_some())
+            self.monitor.index_of(probe).is_some_and(|index| self.monitor.down_since(index, now).is_some())
         };
         attempt.when.evaluate(&mut |subject: &Subject| {
             if subject.is != ExpectedState::Down {
@@ -271,7 +272,7 @@ impl Decider {
                 }
                 // This daemon cannot observe the probe itself. A quorum of other vantages suffices (S4).
                 Some(Health::Down | Health::Unknown) | None if now >= attempt.deadline => {
-                    if self.monitor.peers_confirm_down(attempt, &subject.probe, now) {
+                    if peers_confirm_down(&self.monitor, attempt, &subject.probe, now) {
                         Truth::True
                     } else {
                         Truth::Unknown
@@ -283,27 +284,25 @@ impl Decider {
     }
 }
 
-impl Monitor {
-    /// True if a quorum of other vantages sees the probe down *now*. A verdict accepts votes that are several intervals
-    /// old, but this is the last check before a change. A vote counts only if it was observed since the precheck
-    /// started, or is as recent as a live witness can provide: one interval, one attempt and the transit time. A silent
-    /// witness does not count.
-    fn peers_confirm_down(&self, attempt: &PrecheckAttempt, probe: &ProbeName, now: MonoTime) -> bool {
-        let Some(&index) = self.index.get(probe) else { return false };
-        let empty_detector = Detector::new(self.detectors[index].settings.clone());
-        let query = QuorumParams {
-            now,
-            required: self.settings.quorum,
-            domain: &self.settings.domain,
-            isolated: None,
-            tilt: false,
-        };
-        let settings = &empty_detector.settings;
-        let max_age = settings.interval.get().saturating_add(settings.timeout.get()).saturating_add(TIMEOUT_MARGIN);
-        let is_current = |observed_at: MonoTime| observed_at >= attempt.since || now.since(observed_at) <= max_age;
-        // A witness in the same failure domain shares this daemon's view, so only other domains count.
-        let elsewhere = self.peers[index].iter().filter(|peer| peer.domain != self.settings.domain);
-        let others: Vec<_> = elsewhere.filter(|peer| is_current(peer.seen)).cloned().collect();
-        matches!(quorum::verdict(&query, &empty_detector, &others), Verdict::Down { .. })
-    }
+/// True if a quorum of other vantages sees the probe down *now*. A verdict accepts votes that are several intervals
+/// old, but this is the last check before a change. A vote counts only if it was observed since the precheck
+/// started, or is as recent as a live witness can provide: one interval, one attempt and the transit time. A silent
+/// witness does not count.
+fn peers_confirm_down(monitor: &Monitor, attempt: &PrecheckAttempt, probe: &ProbeName, now: MonoTime) -> bool {
+    let Some(index) = monitor.index_of(probe) else { return false };
+    let empty_detector = Detector::new(monitor.detector_at(index).settings.clone());
+    let query = QuorumParams {
+        now,
+        required: monitor.settings().quorum,
+        domain: &monitor.settings().domain,
+        isolated: None,
+        tilt: false,
+    };
+    let settings = &empty_detector.settings;
+    let max_age = settings.interval.get().saturating_add(settings.timeout.get()).saturating_add(TIMEOUT_MARGIN);
+    let is_current = |observed_at: MonoTime| observed_at >= attempt.since || now.since(observed_at) <= max_age;
+    // A witness in the same failure domain shares this daemon's view, so only other domains count.
+    let elsewhere = monitor.peer_votes(index).iter().filter(|peer| peer.domain != monitor.settings().domain);
+    let others: Vec<_> = elsewhere.filter(|peer| is_current(peer.seen)).cloned().collect();
+    matches!(quorum::verdict(&query, &empty_detector, &others), Verdict::Down { .. })
 }

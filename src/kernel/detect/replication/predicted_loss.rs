@@ -8,11 +8,12 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::decide::replication::lineage::check_lineage;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
+use crate::detect::replication::lineage::{UnknownLoss, check_lineage, same_cluster};
 use crate::model::{
-    ExpectedState, Health, HoldReason, HumanDuration, Lag, MonoTime, ProbeName, ReplicationPair, ScenarioSettings,
+    ExpectedState, Health, HumanDuration, Lag, LossShown, MonoTime, PredictedLoss, ProbeName, ReplicationPair, Role,
+    ScenarioSettings, Writes,
 };
 
 /// The time bounds of a primary's last writes.
@@ -22,33 +23,6 @@ pub(crate) struct LastWrites {
     pub(crate) trusted_until: Option<MonoTime>,
     /// The time at which writes ended. `None` if the primary is not known to be down and may still accept writes.
     pub(crate) ended_at: Option<MonoTime>,
-}
-
-/// The reason that the data loss cannot be predicted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum UnknownLoss {
-    /// The standby's lag was never measured, or not since the daemon started.
-    NotMeasured(ProbeName),
-    /// The logs have diverged, so positions are not comparable.
-    OtherHistory { standby: ProbeName, why: String },
-    /// The standby has lost all its data.
-    Emptied { standby: ProbeName },
-    /// The servers belong to different clusters.
-    OtherCluster { standby: ProbeName, primary: ProbeName },
-}
-
-impl From<UnknownLoss> for HoldReason {
-    fn from(unknown: UnknownLoss) -> Self {
-        match unknown {
-            UnknownLoss::NotMeasured(probe) => Self::LagUnknown { probe, why: String::new() },
-            UnknownLoss::OtherHistory { standby, why: reason } => Self::LagUnknown { probe: standby, why: reason },
-            UnknownLoss::Emptied { standby } => Self::LagUnknown {
-                probe: standby,
-                why: "it is empty: its primary had come back without its data, and it followed".into(),
-            },
-            UnknownLoss::OtherCluster { standby, primary } => Self::OtherCluster { standby, primary },
-        }
-    }
 }
 
 impl Monitor {
@@ -196,13 +170,96 @@ impl Monitor {
         }
         Ok(worst)
     }
-}
 
-/// True unless both servers report a cluster identity and the two differ.
-pub(crate) fn same_cluster(first: &Detector, second: &Detector) -> bool {
-    let cluster = |detector: &Detector| detector.cluster.clone();
-    match (cluster(first), cluster(second)) {
-        (Some(first), Some(second)) => first == second,
-        _ => true,
+    /// Returns the writes of the pair's primary that its standby lacks, if the standby is now a primary itself. `None`
+    /// if it is not, or if there are no positions to compare.
+    pub(crate) fn detached_loss(
+        &self,
+        scenario: &ScenarioSettings,
+        pair: &ReplicationPair,
+        writes: LastWrites,
+        now: MonoTime,
+    ) -> Option<Result<Duration, UnknownLoss>> {
+        let index = *self.index.get(&pair.standby)?;
+        let target = &self.detectors[index];
+        if target.role() != Some(Role::Primary) {
+            return None;
+        }
+        let source = self.primary_of(scenario, pair);
+        let is_silent = source.is_none_or(|source| source.facts_at.is_none());
+        if source.is_some_and(|source| source.role() == Some(Role::Replica) && same_cluster(source, target))
+            || (is_silent && self.roles.promoted.contains(&index))
+        {
+            return Some(Ok(Duration::ZERO));
+        }
+        let unknown = || UnknownLoss::OtherHistory {
+            standby: pair.standby.clone(),
+            why: "it is not a replica, and it is not known since when; make it follow the other server".to_owned(),
+        };
+        let Some(source) = source.filter(|source| !source.log_history.is_empty()) else {
+            return target.replica_at.is_none().then(|| Err(unknown()));
+        };
+        let diverged_at = if source.has_replaced(target) {
+            if source.has_current_facts(now) && source.is_unused() {
+                return Some(Ok(Duration::ZERO));
+            }
+            source.replica_at
+        } else if let Err(error) = check_lineage(source, target) {
+            return Some(Err(error));
+        } else if !target.has_shortfall() && self.is_synchronous(scenario, pair, writes, now) {
+            return Some(Ok(Duration::ZERO));
+        } else {
+            target.forked_at().and_then(|fork| source.log_history.complete_until(fork))
+        };
+        let is_observed = source.has_current_facts(now) || source.is_fenced();
+        let last_write = source.log_history.last_write().filter(|_| is_observed).or(writes.ended_at).unwrap_or(now);
+        Some(diverged_at.map(|since| last_write.since(since)).ok_or_else(unknown))
+    }
+
+    /// True if the standby has every write that the primary had acknowledged at `since`.
+    pub(crate) fn has_caught_up(&self, primary: &Detector, standby: &Detector, since: MonoTime) -> bool {
+        let complete_until =
+            standby.received.as_ref().and_then(|received| primary.log_history.complete_until(received.proven()));
+        complete_until >= Some(since) && check_lineage(primary, standby).is_ok()
+    }
+
+    /// Returns the writes that a failover would lose now, according to both servers' positions; none under synchronous
+    /// commit. Writes since the primary's last observation are extrapolated from the earlier rate.
+    pub(crate) fn predicted_writes(&self, scenario: &ScenarioSettings, now: MonoTime) -> Writes {
+        let pairs = scenario.replication.iter().map(|pair| self.writes_missing(scenario, pair, now));
+        pairs.reduce(Writes::and).unwrap_or_default()
+    }
+
+    fn writes_missing(&self, scenario: &ScenarioSettings, pair: &ReplicationPair, now: MonoTime) -> Writes {
+        let writes = self.last_writes(scenario, pair, now);
+        if self.is_synchronous(scenario, pair, writes, now) {
+            return Writes::NONE;
+        }
+        let detector = |probe| self.index.get(probe).map(|index| &self.detectors[*index]);
+        let (Some(standby), Some(primary)) = (detector(&pair.standby), pair.primary.as_ref().and_then(detector)) else {
+            return Writes::default();
+        };
+        let end = primary.positions.extrapolate(writes.ended_at.unwrap_or(now));
+        match (end, standby.positions.newest()) {
+            (Some(end), Some((_, standby_position))) if same_cluster(primary, standby) => {
+                end.writes_beyond(standby_position)
+            }
+            _ => Writes::default(),
+        }
+    }
+
+    /// Returns the predicted loss that an approver is shown and accepts.
+    pub(crate) fn current_loss(&self, scenario: &ScenarioSettings, now: MonoTime) -> Option<PredictedLoss> {
+        let writes = self.predicted_writes(scenario, now);
+        match self.predicted_loss(scenario, now) {
+            Ok(None) => None,
+            Ok(Some((time, _))) => Some(PredictedLoss { time: Some(time), writes }),
+            Err(_) => Some(PredictedLoss { time: None, writes }),
+        }
+    }
+
+    /// Returns whether an operator who accepts a loss now is shown a number.
+    pub(crate) fn loss_shown(&self, scenario: &ScenarioSettings, now: MonoTime) -> LossShown {
+        if self.predicted_loss(scenario, now).is_err() { LossShown::Unknown } else { LossShown::Known }
     }
 }

@@ -1,16 +1,47 @@
-//! Checks that two servers share a log, and computes what a server lacks once it no longer replicates from the other
-//! (S17).
+//! Checks that two servers share a log (S17).
 //!
 //! Positions are comparable only on one timeline. Equal timeline numbers do not prove that: two servers that were
 //! promoted separately both have a timeline 2.
 
-use std::time::Duration;
-
-use crate::decide::replication::predicted_loss::{LastWrites, UnknownLoss, same_cluster};
 use crate::detect::detector::Detector;
-use crate::detect::monitor::Monitor;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{MonoTime, ReplicationPair, Role, ScenarioSettings};
+use crate::model::{HoldReason, ProbeName, Role};
+
+/// The reason that the data loss cannot be predicted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum UnknownLoss {
+    /// The standby's lag was never measured, or not since the daemon started.
+    NotMeasured(ProbeName),
+    /// The logs have diverged, so positions are not comparable.
+    OtherHistory { standby: ProbeName, why: String },
+    /// The standby has lost all its data.
+    Emptied { standby: ProbeName },
+    /// The servers belong to different clusters.
+    OtherCluster { standby: ProbeName, primary: ProbeName },
+}
+
+impl From<UnknownLoss> for HoldReason {
+    fn from(unknown: UnknownLoss) -> Self {
+        match unknown {
+            UnknownLoss::NotMeasured(probe) => Self::LagUnknown { probe, why: String::new() },
+            UnknownLoss::OtherHistory { standby, why: reason } => Self::LagUnknown { probe: standby, why: reason },
+            UnknownLoss::Emptied { standby } => Self::LagUnknown {
+                probe: standby,
+                why: "it is empty: its primary had come back without its data, and it followed".into(),
+            },
+            UnknownLoss::OtherCluster { standby, primary } => Self::OtherCluster { standby, primary },
+        }
+    }
+}
+
+/// True unless both servers report a cluster identity and the two differ.
+pub(crate) fn same_cluster(first: &Detector, second: &Detector) -> bool {
+    let cluster = |detector: &Detector| detector.cluster.clone();
+    match (cluster(first), cluster(second)) {
+        (Some(first), Some(second)) => first == second,
+        _ => true,
+    }
+}
 
 /// Refuses a standby whose log is not a prefix of the primary's.
 pub(crate) fn check_lineage(primary: &Detector, standby: &Detector) -> Result<(), UnknownLoss> {
@@ -69,7 +100,7 @@ impl Detector {
     }
 
     /// True if it has had no transaction since its promotion but the one that verified it.
-    fn is_unused(&self) -> bool {
+    pub(super) fn is_unused(&self) -> bool {
         let taken_over = self.positions.promoted().and_then(|(_, transaction)| transaction);
         let next = self.positions.newest().and_then(|(_, position)| position.transaction);
         next.zip(taken_over).is_some_and(|(next, taken_over)| next.saturating_sub(taken_over) <= 1)
@@ -81,59 +112,5 @@ impl Detector {
         promoted.or_else(|| {
             self.received.as_ref().map(crate::detect::replication::replica_position::ReplicaPosition::proven)
         })
-    }
-}
-
-impl Monitor {
-    /// Returns the writes of the pair's primary that its standby lacks, if the standby is now a primary itself. `None`
-    /// if it is not, or if there are no positions to compare.
-    pub(crate) fn detached_loss(
-        &self,
-        scenario: &ScenarioSettings,
-        pair: &ReplicationPair,
-        writes: LastWrites,
-        now: MonoTime,
-    ) -> Option<Result<Duration, UnknownLoss>> {
-        let index = *self.index.get(&pair.standby)?;
-        let target = &self.detectors[index];
-        if target.role() != Some(Role::Primary) {
-            return None;
-        }
-        let source = self.primary_of(scenario, pair);
-        let is_silent = source.is_none_or(|source| source.facts_at.is_none());
-        if source.is_some_and(|source| source.role() == Some(Role::Replica) && same_cluster(source, target))
-            || (is_silent && self.roles.promoted.contains(&index))
-        {
-            return Some(Ok(Duration::ZERO));
-        }
-        let unknown = || UnknownLoss::OtherHistory {
-            standby: pair.standby.clone(),
-            why: "it is not a replica, and it is not known since when; make it follow the other server".to_owned(),
-        };
-        let Some(source) = source.filter(|source| !source.log_history.is_empty()) else {
-            return target.replica_at.is_none().then(|| Err(unknown()));
-        };
-        let diverged_at = if source.has_replaced(target) {
-            if source.has_current_facts(now) && source.is_unused() {
-                return Some(Ok(Duration::ZERO));
-            }
-            source.replica_at
-        } else if let Err(error) = check_lineage(source, target) {
-            return Some(Err(error));
-        } else if !target.has_shortfall() && self.is_synchronous(scenario, pair, writes, now) {
-            return Some(Ok(Duration::ZERO));
-        } else {
-            target.forked_at().and_then(|fork| source.log_history.complete_until(fork))
-        };
-        let is_observed = source.has_current_facts(now) || source.is_fenced();
-        let last_write = source.log_history.last_write().filter(|_| is_observed).or(writes.ended_at).unwrap_or(now);
-        Some(diverged_at.map(|since| last_write.since(since)).ok_or_else(unknown))
-    }
-
-    /// True if the standby has every write that the primary had acknowledged at `since`.
-    pub(crate) fn has_caught_up(&self, primary: &Detector, standby: &Detector, since: MonoTime) -> bool {
-        let complete_until =
-            standby.received.as_ref().and_then(|received| primary.log_history.complete_until(received.proven()));
-        complete_until >= Some(since) && check_lineage(primary, standby).is_ok()
     }
 }

@@ -1,0 +1,71 @@
+//! Exports the replication state of a scenario's servers for the journal, and restores it after a restart.
+
+use crate::detect::monitor::Monitor;
+use crate::detect::replication::predicted_loss::LastWrites;
+use crate::model::{ExpectedState, Now, ProbeName, ReplicationEvidence, ScenarioSettings};
+
+impl Monitor {
+    /// Returns the current evidence for each pair.
+    pub(crate) fn replication_evidence(&self, scenario: &ScenarioSettings, now: Now) -> Vec<ReplicationEvidence> {
+        let pair_evidence = |pair: &crate::model::ReplicationPair| {
+            let writes = self.last_writes(scenario, pair, now.mono);
+            let standby = self.index.get(&pair.standby).map(|index| &self.detectors[*index])?;
+            let lag = self.measured_lag(scenario, pair, writes).ok();
+            let end = self.primary_of(scenario, pair).and_then(|primary| primary.log_history.newest());
+            Some(ReplicationEvidence {
+                standby: pair.standby.clone(),
+                lag: lag.map(|(at, lag)| (now.wall_of(at), lag)),
+                primary_up: writes.trusted_until.map(|at| now.wall_of(at)),
+                down_since: writes.ended_at.map(|at| now.wall_of(at)),
+                // While a primary still accepts writes, it is unknown whether its last commit will be synchronous.
+                synchronous: writes.ended_at.is_some() && self.is_synchronous(scenario, pair, writes, now.mono),
+                written: end.map(|(at, offset)| (now.wall_of(at), offset)),
+                received: standby.received.as_ref().map(|received| (now.wall_of(received.at), received.offset)),
+                source: standby.source.clone(),
+            })
+        };
+        scenario.replication.iter().filter_map(pair_evidence).collect()
+    }
+
+    /// Retains each standby's lag from the time that its primary failed.
+    pub(crate) fn retain_lag(&mut self, now: Now, scenario: &ScenarioSettings) {
+        for pair in &scenario.replication {
+            let LastWrites { trusted_until: Some(trusted_until), ended_at: Some(_) } =
+                self.last_writes(scenario, pair, now.mono)
+            else {
+                continue;
+            };
+            if let Some(index) = self.index.get(&pair.standby) {
+                self.detectors[*index].pin_lag(trusted_until);
+            }
+        }
+    }
+
+    pub(crate) fn restore_pair(&mut self, now: Now, scenario: &ScenarioSettings, evidence: &ReplicationEvidence) {
+        let Some(pair) = scenario.replication.iter().find(|pair| pair.standby == evidence.standby) else { return };
+        let primaries: Vec<ProbeName> = match &pair.primary {
+            Some(primary) => vec![primary.clone()],
+            None => {
+                let subjects = scenario.when.subjects();
+                subjects
+                    .iter()
+                    .filter(|subject| subject.is == ExpectedState::Down)
+                    .map(|subject| subject.probe.clone())
+                    .collect()
+            }
+        };
+        for index in primaries.iter().filter_map(|primary| self.index.get(primary)) {
+            // Prefer this process's own observations to times from another machine's clock. A fast clock would extend
+            // the trust in a standby past the primary's failure.
+            if let Some(at) = evidence.primary_up.filter(|_| self.detectors[*index].last_up.is_none()) {
+                self.detectors[*index].restore_last_up(now.mono_of(at).min(now.mono));
+            }
+            if evidence.synchronous && evidence.down_since.is_some() {
+                self.detectors[*index].restore_waits_for(now.mono, &evidence.standby);
+            }
+        }
+        if let (Some((at, lag)), Some(index)) = (evidence.lag, self.index.get(&pair.standby)) {
+            self.detectors[*index].restore_lag(now.mono_of(at).min(now.mono), lag);
+        }
+    }
+}
