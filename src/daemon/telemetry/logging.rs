@@ -550,6 +550,18 @@ mod tests {
         assert!(error.starts_with("FAILOVERD_LOG: `failoverd=loud` is not a log filter"), "{error}");
     }
 
+    #[test]
+    fn filter_for_failoverd_covers_the_providers_crate() {
+        let log = Log { filter: Some("failoverd=debug,warn".into()), format: None };
+        let (output, filter) = (CapturedOutput::default(), build_filter(&log, |_| None).unwrap());
+        let subscriber = Registry::default().with(Style::Journald.layer(output.clone()).with_filter(filter));
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::debug!(target: "failoverd_providers::aws", "ours");
+            tracing::debug!(target: "hyper", "theirs");
+        });
+        assert_eq!(output.text(), "<7>failoverd_providers::aws: ours\n");
+    }
+
     /// A writer that blocks until it is released.
     struct BlockedWriter(Receiver<()>, CapturedOutput);
 

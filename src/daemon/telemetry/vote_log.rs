@@ -7,6 +7,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use kernel::model::{Now, ProbeName};
 use kernel::{Engine, Event, ProbeStatus};
 
+/// The log target by which operators enable these lines.
+const TARGET: &str = "failoverd::daemon::sight_log";
+
 /// Remembers the last logged status of each probe.
 #[derive(Debug, Default)]
 pub(crate) struct VoteLog {
@@ -23,7 +26,7 @@ pub(crate) enum ChangeScope {
 impl VoteLog {
     /// Returns the probes to check after the engine handles this event, or none if debug logging is off.
     pub(crate) fn scope_of(event: &Event) -> ChangeScope {
-        if !tracing::enabled!(tracing::Level::DEBUG) {
+        if !tracing::enabled!(target: TARGET, tracing::Level::DEBUG) {
             return ChangeScope::Nothing;
         }
         match event {
@@ -50,7 +53,7 @@ impl VoteLog {
             let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let unix_us = u64::try_from(since_epoch.as_micros()).unwrap_or(u64::MAX);
             let vote = status.vote.map_or_else(|| "none".to_owned(), |vote| vote.to_string());
-            tracing::debug!(%probe, vote, verdict = %status.verdict, unix_us, "sight");
+            tracing::debug!(target: TARGET, %probe, vote, verdict = %status.verdict, unix_us, "sight");
         }
     }
 }
