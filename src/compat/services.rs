@@ -23,7 +23,16 @@ pub mod action {
         pub use providers::sdk::action::family::{Family, Kind};
     }
     pub mod like {
-        pub use providers::sdk::action::capacity_mirror::{Scaling, build_scaling_action as scaled};
+        pub use providers::sdk::action::capacity_mirror::Scaling;
+        #[deprecated = "use `build_scaling_action`"]
+        pub fn scaled(
+            count: super::count::Count,
+            scaling: impl Scaling,
+            clients: std::sync::Arc<providers::sdk::clients::Clients>,
+        ) -> Result<Box<dyn providers::sdk::traits::AnyAction>, String> {
+            providers::sdk::action::capacity_mirror::build_scaling_action(count, scaling, clients)
+                .map_err(|error| error.to_string())
+        }
     }
     pub mod needs {
         pub use providers::sdk::action::requirements::{

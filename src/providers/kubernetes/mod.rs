@@ -76,7 +76,9 @@ actions! {
 /// Fails if the parameters are inconsistent.
 pub fn build(action: KubernetesAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     Ok(api::throttle::retrying(match action {
-        KubernetesAction::Scale(params) => build_scaling_action(params.replicas.clone(), params, clients)?,
+        KubernetesAction::Scale(params) => {
+            build_scaling_action(params.replicas.clone(), params, clients).map_err(|error| error.to_string())?
+        }
         KubernetesAction::Suspend(params) => {
             Box::new(RetryOnConflict(actions::suspend::Suspend::new(&params, true, clients)?))
         }

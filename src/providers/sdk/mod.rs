@@ -11,4 +11,5 @@ pub mod probe;
 pub mod prober;
 pub mod readiness;
 pub mod sanitize;
+pub(crate) mod sync;
 pub mod traits;

@@ -26,5 +26,5 @@ pub fn build(
     AutoscalingAction::SetDesired(params): AutoscalingAction,
     clients: Arc<Clients>,
 ) -> Result<Box<dyn AnyAction>, String> {
-    build_scaling_action(params.desired.clone(), params, clients)
+    build_scaling_action(params.desired.clone(), params, clients).map_err(|error| error.to_string())
 }

@@ -25,7 +25,7 @@ actions! {
 /// Builds an `ecs.*` action.
 pub fn build(EcsAction::UpdateService(params): EcsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
     match params.desired_count.clone() {
-        Some(count) => build_scaling_action(count, params, clients),
+        Some(count) => build_scaling_action(count, params, clients).map_err(|error| error.to_string()),
         None if params.force_new_deployment => {
             Ok(Box::new(update_service::UpdateService { params, desired: None, clients }))
         }

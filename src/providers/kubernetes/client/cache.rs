@@ -4,31 +4,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use jiff::Timestamp;
 use kube::config::Kubeconfig;
 
 use super as kubernetes;
-use crate::sdk::clients::{Clients, Failure, lock};
+use crate::sdk::clients::cached_cluster::CachedClient;
+use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::KubernetesCluster;
 use crate::sdk::config::diagnostics::diagnostic::Level;
 use crate::sdk::config::trust;
 use crate::sdk::config::trust::FilePurpose;
 use crate::sdk::host::watched_files::Fingerprint;
-
-/// A client, and the time at which the token that failoverd signed for it must be replaced.
-#[derive(Clone)]
-pub(crate) struct CachedClient {
-    client: kube::Client,
-    token_expiry: Option<Instant>,
-}
-
-impl CachedClient {
-    /// `valid_until` is the expiry of a client certificate from a credentials plugin, which kube does not renew.
-    fn is_expired(&self) -> bool {
-        self.token_expiry.is_some_and(|expiry| expiry <= Instant::now())
-            || self.client.valid_until().is_some_and(|expiry| expiry <= Timestamp::now())
-    }
-}
+use crate::sdk::sync::lock;
 
 impl Clients {
     /// Returns the client of a Kubernetes cluster.

@@ -14,7 +14,7 @@ use super::count::{Count, Like};
 use super::phases::{READ_TIMEOUT, call_deadline, run_blocking};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::host::private_file;
-use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext};
+use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ParameterError, ReadyContext};
 
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
@@ -49,17 +49,13 @@ pub fn build_scaling_action(
     count: Count,
     scaling: impl Scaling,
     clients: Arc<Clients>,
-) -> Result<Box<dyn AnyAction>, String> {
+) -> Result<Box<dyn AnyAction>, ParameterError> {
+    let build = |count| scaling.action(count, &clients).map_err(|reason| ParameterError::Provider(reason.into()));
     match count {
-        Count::Fixed(count) => {
-            scaling.action(i32::try_from(count).map_err(|_| format!("{count} is too many"))?, &clients)
+        Count::Fixed(count) => build(i32::try_from(count).map_err(|_| ParameterError::CountTooLarge(count.into()))?),
+        Count::Like(like) => {
+            Ok(Box::new(MirroredCapacity { prototype: build(1)?, like: *like, scaling: Box::new(scaling), clients }))
         }
-        Count::Like(like) => Ok(Box::new(MirroredCapacity {
-            prototype: scaling.action(1, &clients)?,
-            like: *like,
-            scaling: Box::new(scaling),
-            clients,
-        })),
     }
 }
 

@@ -1,33 +1,32 @@
 //! Clients for external services, with rate limits, TLS and error classification.
 //!
-//! This module builds the AWS, Kubernetes, HTTP, PostgreSQL and Redis clients, limits the request rate of each API,
-//! determines whether a failed call changed anything ([`Failure`]), and redacts secrets. The requests themselves are
-//! made by `actions`, `notify` and `probes`. It imports `model` and `config`.
+//! [`Clients`] caches the AWS, Kubernetes and HTTP clients and limits the request rate of each API. The requests
+//! themselves are made by the providers.
 //!
 //! No client retries on its own: the engine decides whether a call may be repeated (S8), and each call needs a permit
 //! first (S3).
 
+pub(crate) mod cached_cluster;
 mod rate_limiter;
 
 use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use governor::Quota;
 
 use crate::sdk::config::values::arn::Partition;
 use crate::sdk::config::{KubernetesCluster, Limits};
+use crate::sdk::sync::lock;
+use cached_cluster::CachedClient;
 use kernel::model::AwsRole;
 
 pub use super::failure::{Failure, FailureKind};
+pub use super::net::CONNECT_TIMEOUT;
 pub use super::sanitize::redactor::Redactor;
 pub use rate_limiter::with_urgency;
-
-/// Timeout for establishing a connection. Regional endpoints connect much faster, and a target that drops packets must
-/// not consume a step's whole timeout.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The rate-limited APIs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -107,7 +106,7 @@ pub(crate) struct Shared {
     kubernetes: RateLimit,
     aws: RateLimit,
     aws_regions: tokio::sync::Mutex<AwsRegions>,
-    pub(crate) clusters: ClientCache<KubernetesCluster, crate::kubernetes::client::cache::CachedClient>,
+    pub(crate) clusters: ClientCache<KubernetesCluster, CachedClient>,
     /// Keyed by `ca_file`.
     http_clients: ClientCache<Option<PathBuf>, reqwest::Client>,
     changes: std::sync::Mutex<BTreeMap<String, String>>,
@@ -274,13 +273,10 @@ impl Clients {
     }
 }
 
-/// Ignores poisoning: the mutexes guard caches, and each write is atomic.
-pub(crate) fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[tokio::test]

@@ -3,10 +3,28 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
 
-/// Replaces the content of a file, preserving its owner and mode. A symlink is followed, not replaced. A new file is
-/// readable only by its owner.
+use crate::sdk::action::phases::run_blocking;
+use crate::sdk::failure::{Failure, WriteFailure};
+use crate::sdk::traits::Permit;
+
+/// Replaces a file that is the target of a step. See [`replace`].
+pub fn replace_target(
+    permit: Permit,
+    path: PathBuf,
+    bytes: Vec<u8>,
+    deadline: Instant,
+) -> impl Future<Output = Result<(), WriteFailure>> + Send {
+    let write = move || {
+        replace(&path, &bytes).map_err(|error| Failure::refused(format!("cannot write {}: {error}", path.display())))
+    };
+    permit.send(async move { run_blocking(deadline, write).await? })
+}
+
+/// Replaces the content of one of failoverd's own files, preserving its owner and mode. A symlink is followed, not
+/// replaced. A new file is readable only by its owner.
 ///
 /// # Errors
 /// Returns the I/O error. The file is then unchanged.

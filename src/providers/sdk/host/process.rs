@@ -13,7 +13,8 @@ use rustix::process::{Pid, Signal};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
-use crate::sdk::clients::Failure;
+use crate::sdk::failure::{Failure, WriteFailure};
+use crate::sdk::traits::Permit;
 
 /// The default `PATH` of a program.
 pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -109,8 +110,18 @@ impl CapturedOutput {
     }
 }
 
-/// Runs a program until `deadline`. Its descendants are killed unless it exits with one of the `success` codes.
-/// Dropping the future kills everything immediately.
+/// Runs a program that changes something. See [`run`].
+pub fn execute(
+    permit: Permit,
+    program: &Program,
+    success: &[u8],
+    deadline: Instant,
+) -> impl Future<Output = Result<ExecOutput, WriteFailure>> + Send {
+    permit.send(run(program, success, deadline))
+}
+
+/// Runs a read-only program until `deadline`. Its descendants are killed unless it exits with one of the `success`
+/// codes. Dropping the future kills everything immediately.
 ///
 /// # Errors
 /// Returns [`Failure`] if the program could not be started.

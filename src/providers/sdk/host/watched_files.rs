@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::sdk::clients::lock;
 use crate::sdk::config::text_file;
+use crate::sdk::sync::lock;
 
 /// Two writes within this time may get the same timestamp.
 const TIMESTAMP_RESOLUTION: Duration = Duration::from_secs(2);

@@ -156,7 +156,7 @@ pub async fn exchange_udp(server: SocketAddr, query: &Message, bytes: &[u8]) -> 
 /// Sends a message over TCP once and reads the response.
 ///
 /// # Errors
-/// Returns `Retryable` if no connection was made, and `Unknown` if the message may have arrived.
+/// Returns `Again` if no connection was made, and `Unknown` if the message may have arrived.
 pub async fn exchange_tcp(server: SocketAddr, message: &[u8], deadline: Instant) -> Result<Vec<u8>, Failure> {
     let connect_deadline = deadline.min(Instant::now() + CONNECT_TIMEOUT);
     if Instant::now() >= deadline {

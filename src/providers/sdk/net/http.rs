@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use reqwest::redirect::Policy;
 
+use super::CONNECT_TIMEOUT;
 use super::proxy::PROXIES;
-use crate::sdk::clients::CONNECT_TIMEOUT;
 use crate::sdk::config::text_file;
 use crate::sdk::failure::{Failure, format_error_chain};
 
@@ -67,7 +67,7 @@ pub(crate) fn build_client(ca_file: Option<&Path>) -> Result<reqwest::Client, Fa
 /// Sends a request and reads the start of the response, until `deadline`.
 ///
 /// # Errors
-/// Returns [`Failure`]: `Retryable` if no connection was made, `Refused` if the request could not be built, otherwise
+/// Returns [`Failure`]: `Again` if no connection was made, `Refused` if the request could not be built, otherwise
 /// `Unknown`. The reason omits the URL, which may be secret.
 pub async fn send(
     operation: &str,

@@ -7,3 +7,7 @@ pub mod http_body;
 pub mod proxy;
 pub mod tls;
 pub(crate) mod url_host;
+
+/// Timeout for establishing a connection. Regional endpoints connect much faster, and a target that drops packets must
+/// not consume a step's whole timeout.
+pub const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);

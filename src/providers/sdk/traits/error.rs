@@ -77,6 +77,9 @@ pub enum ParameterError {
     /// The parameters break the given rule, such as "`body` and `json` exclude each other".
     #[error("{0}")]
     Constraint(&'static str),
+    /// A count exceeds the range that the APIs accept.
+    #[error("{0} is too many")]
+    CountTooLarge(u64),
     /// An error that is specific to the provider.
     #[error(transparent)]
     Provider(Box<dyn Error + Send + Sync>),
