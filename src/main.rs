@@ -6,9 +6,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use failoverd::cli::args::{Cli, CliCommand, Global};
-use failoverd::cli::commands::setup::check::load_options;
+use failoverd::cli::args::{Cli, CliCommand};
+use failoverd::cli::context::load_options;
 use failoverd::cli::exit::{Exit, Failure};
+use failoverd::cli::options::Global;
 use failoverd::daemon::{RunOptions, StartError};
 use failoverd::{cli, config, daemon};
 

@@ -1,18 +1,26 @@
-//! State and helpers shared by the subcommands that connect to the daemon.
+//! The environment of a subcommand: the configuration, the connection to the daemon, the clock and the terminal.
 
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-use super::args::{DEFAULT_CONFIG, Global};
-use super::exit::{Exit, Failure};
+use serde::Serialize;
+use serde_json::json;
+
+use super::build_check;
+use super::exit::{Exit, Failure, print, print_json};
+use super::options::{DEFAULT_CONFIG, Global};
 use super::render::Style;
 use crate::api::Client;
-use crate::config::{self, LoadOptions};
+use crate::config::{LoadOptions, Loaded, load};
 use kernel::model::WallTime;
-use providers::sdk::config::text_file;
+use kernel::{Answer, Command};
+use providers::sdk::config::{Diagnostics, text_file};
 
 /// The default path of the control socket.
 const DEFAULT_SOCKET: &str = "/run/failoverd/failoverd.sock";
+
+/// The default number of table rows at a terminal.
+pub(crate) const DEFAULT_ROW_LIMIT: usize = 100;
 
 /// The daemon client and output settings of one invocation.
 pub struct Context {
@@ -41,6 +49,32 @@ impl Context {
         };
         Ok(Self { client, json: global.json, style: Style::detect() })
     }
+
+    /// Sends a command to the daemon and prints the response.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] if the daemon is unreachable or rejects the command.
+    pub async fn send_command(&self, command: Command) -> Result<Answer, Failure> {
+        let response = self.client.command(&command).await?;
+        if self.json {
+            print_json(&response)?;
+        } else {
+            print(&format!("{}\n", kernel::model::text::escape_lines(&response.text)))?;
+        }
+        Ok(response)
+    }
+
+    /// Prints `value` as JSON, or else the text that `render` returns.
+    pub(crate) fn print_view(&self, value: &impl Serialize, render: impl FnOnce() -> String) -> Result<(), Failure> {
+        if self.json { print_json(value) } else { print(&render()) }
+    }
+
+    /// Returns the length of a list: `limit`, or else the newest rows at a terminal and all rows elsewhere.
+    pub(crate) fn row_limit(&self, limit: Option<usize>) -> usize {
+        limit.unwrap_or_else(
+            || if self.json || !std::io::stdout().is_terminal() { usize::MAX } else { DEFAULT_ROW_LIMIT },
+        )
+    }
 }
 
 /// Returns the path of the configuration file.
@@ -48,14 +82,44 @@ pub fn config_path(global: &Global) -> PathBuf {
     global.config.clone().unwrap_or_else(|| DEFAULT_CONFIG.into())
 }
 
+/// Returns the load options for the given command line.
+pub fn load_options(global: &Global, inspect: bool) -> LoadOptions {
+    LoadOptions { inspect, further: Some(build_check::validate), ..LoadOptions::new(config_path(global)) }
+}
+
+/// Loads the configuration, printing any diagnostics with their locations and fixes.
+///
+/// # Errors
+/// Returns a [`Failure`] with exit code 2 after the diagnostics have been printed.
+pub fn load_or_report(global: &Global, options: &LoadOptions) -> Result<Loaded, Failure> {
+    match load(options) {
+        Ok(loaded) => Ok(loaded),
+        Err(diagnostics) => {
+            print_diagnostics(global, &diagnostics)?;
+            Err(Failure::silent(Exit::Usage))
+        }
+    }
+}
+
+fn print_diagnostics(global: &Global, diagnostics: &Diagnostics) -> Result<(), Failure> {
+    if global.json {
+        return print_json(&json!({ "ok": false, "faults": diagnostics.to_json() }));
+    }
+    print(&diagnostics.render(Style::detect().colour))
+}
+
 /// Returns the path of the journal according to the configuration. Referenced files are not inspected.
 ///
 /// # Errors
 /// Returns a [`Failure`] if the configuration is invalid.
 pub fn state_path(options: &LoadOptions) -> Result<PathBuf, Failure> {
-    let loaded =
-        config::load(options).map_err(|faults| Failure::new(Exit::Usage, "configuration", faults.render(false)))?;
+    let loaded = load(options).map_err(|faults| Failure::new(Exit::Usage, "configuration", faults.render(false)))?;
     Ok(loaded.file.local_state().unwrap_or_else(|| loaded.file.daemon.state.as_str().into()))
+}
+
+/// Returns the state file that `--state` names, or else the configured one.
+pub(crate) fn state_file(global: &Global, file: Option<&Path>) -> Result<PathBuf, Failure> {
+    file.map_or_else(|| state_path(&load_options(global, false)), |file| Ok(file.to_owned()))
 }
 
 /// Returns the socket path from the command line, the configuration or the default. The configuration is not validated
@@ -93,12 +157,17 @@ pub fn now() -> WallTime {
     WallTime(jiff::Timestamp::now().as_millisecond())
 }
 
+/// Returns true if there is a terminal to prompt on.
+pub(crate) fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+}
+
 /// Asks for confirmation on the terminal. The prompt goes to standard error to keep the output clean.
 ///
 /// # Errors
 /// Returns a [`Failure`] if the user declines, or if there is no terminal, in which case `--yes` is required.
 pub fn confirm(prompt: &str) -> Result<(), Failure> {
-    if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
+    if !is_interactive() {
         return Err(Failure::usage("there is no terminal to ask on: say --yes if it is meant"));
     }
     let io_failure = |error: std::io::Error| Failure::new(Exit::Failed, "input", format!("cannot ask: {error}"));

@@ -1,9 +1,10 @@
-//! Exit codes, and error output as text or JSON.
+//! The end of a subcommand: its output, its [`Failure`] and its exit code.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
 
 use crate::api::ClientError;
+use providers::sdk::traits::JournalError;
 
 /// The exit codes. Documented in `--help`; scripts rely on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +92,29 @@ impl From<ClientError> for Failure {
     }
 }
 
+impl From<JournalError> for Failure {
+    fn from(error: JournalError) -> Self {
+        Self::new(Exit::Failed, "journal", error.to_string())
+    }
+}
+
+/// Returns a not-found error that suggests the nearest name.
+pub fn not_found<'a>(kind: &str, name: &str, candidates: impl Iterator<Item = &'a str>) -> Failure {
+    let candidates: Vec<&str> = candidates.collect();
+    let nearest = candidates
+        .iter()
+        .map(|candidate| (strsim::jaro_winkler(candidate, name), candidate))
+        .filter(|(nearest, _)| *nearest > 0.8);
+    let nearest =
+        nearest.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, candidate)| format!("; did you mean `{candidate}`?"));
+    let list_all = || match candidates.as_slice() {
+        [] => "; there is none".into(),
+        names => format!("; there is: {}", names.iter().take(10).copied().collect::<Vec<_>>().join(", ")),
+    };
+    let hint = nearest.unwrap_or_else(list_all);
+    Failure::new(Exit::Failed, "not_found", format!("there is no {kind} `{name}`{hint}"))
+}
+
 /// Writes to standard output. A closed pipe (`failoverd status | head`) ends the command successfully.
 ///
 /// # Errors
@@ -113,6 +137,12 @@ pub fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
     print(&format!("{text}\n"))
 }
 
+/// Writes to standard error, apart from the command's output.
+pub(crate) fn print_stderr(text: &str) {
+    // Standard error may be closed, which must not fail the command.
+    let _closed = io::stderr().write_all(text.as_bytes());
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -132,5 +162,17 @@ mod tests {
         let failure = Failure::from(not_running);
         assert_eq!(failure.exit, Exit::Unreachable);
         assert!(failure.message.contains("systemctl status failoverd"));
+    }
+
+    #[test]
+    fn offers_the_nearest_name() {
+        let candidates = ["regional-outage", "database"];
+        assert!(
+            not_found("scenario", "regional-outge", candidates.into_iter())
+                .message
+                .ends_with("mean `regional-outage`?")
+        );
+        assert!(not_found("scenario", "zzz", candidates.into_iter()).message.ends_with("regional-outage, database"));
+        assert!(not_found("scenario", "zzz", std::iter::empty()).message.ends_with("there is none"));
     }
 }

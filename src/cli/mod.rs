@@ -1,29 +1,29 @@
-//! The command-line interface, for operators and (with `--json`) for programs.
+//! The command-line interface, for operators and (with `--json`) for programs. It makes no decisions: a subcommand
+//! reads a view or sends a command.
 //!
-//! This module holds argument parsing, output and exit codes. It makes no decisions: a subcommand reads a view or sends
-//! a command. It may import everything except the daemon's internals.
+//! [`args`] lists the subcommands, and [`dispatch`] calls their code in [`commands`]. They share [`options`], the
+//! configuration and the daemon's client in [`context`], the failures and exit codes in [`exit`], and the text output
+//! in [`render`]. `manual` generates the man pages and the reference.
 
 pub mod args;
-mod args_backtest;
-pub mod args_declare;
-mod args_records;
-pub mod args_region;
 mod build_check;
-pub mod cluster;
 pub mod commands;
 pub mod context;
 pub mod exit;
-mod manual;
+pub(crate) mod manual;
+pub mod options;
+mod progress;
 mod reference;
 mod remote;
 pub mod render;
 
 use clap::CommandFactory;
 
-use self::args::{Cli, CliCommand, Global};
+use self::args::{Cli, CliCommand};
 use self::commands::operate::watch::Until;
 use self::context::Context;
 use self::exit::{Exit, Failure, print, print_json};
+use self::options::Global;
 use kernel::Command;
 
 #[doc(hidden)]
@@ -39,7 +39,7 @@ pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Fa
             Err(Failure::new(Exit::Failed, "internal", "this verb is not carried out here"))
         }
         CliCommand::Certs(subcommand) => commands::setup::certs::run(subcommand, global.json),
-        CliCommand::Cluster(subcommand) => cluster::run(global, subcommand).await,
+        CliCommand::Cluster(subcommand) => commands::cluster::run(global, subcommand).await,
         CliCommand::Audit(subcommand) => commands::history::audit::run(global, subcommand),
         CliCommand::Init(args) => commands::setup::init::run(global, args).await,
         CliCommand::Check { no_inspect, explain } => commands::setup::check::check(global, !no_inspect, *explain),
@@ -59,7 +59,7 @@ pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Fa
         CliCommand::Man(args) => manual::run(args),
         CliCommand::Readiness(args) => commands::operate::readiness::readiness(global, args).await,
         CliCommand::Backtest(args) => commands::history::backtest::backtest(global, args).await,
-        CliCommand::Matrix(args) => commands::operate::drill::matrix(global, args).await,
+        CliCommand::Matrix(args) => commands::history::matrix::matrix(global, args).await,
         CliCommand::Scorecard(args) => commands::history::scorecard::scorecard(global, args).await,
         CliCommand::Report(args) => commands::history::report::report(global, args).await,
         CliCommand::Replay(args) => commands::history::replay::run(global, args),

@@ -1,22 +1,39 @@
 //! Former paths below `cli`.
 
 pub mod args {
-    pub use crate::cli::args::{CliCommand as Verb, FollowUpCommand as FollowUpVerb, StepCommand as StepVerb};
+    pub use crate::cli::args::CliCommand as Verb;
+    pub use crate::cli::commands::history::{
+        audit::AuditCommand as Audit, backtest::BacktestArgs as Backtest, matrix::MatrixArgs, replay::ReplayArgs,
+        report::ReportArgs,
+    };
+    pub use crate::cli::commands::operate::failover::{FailbackArgs as Failback, FailoverArgs as Failover};
+    pub use crate::cli::commands::operate::step::{StepArgs as StepName, StepCommand as StepVerb};
+    pub use crate::cli::commands::operate::{
+        approve::ApproveArgs as Approve, drill::DrillArgs, execute::ExecuteArgs as Execute,
+        follow_up::FollowUpCommand as FollowUpVerb, mode::ModeArg, readiness::ReadinessArgs as Readiness,
+    };
+    pub use crate::cli::commands::setup::certs::CertsCommand as Certs;
+    pub use crate::cli::manual::options::ManArgs;
+    pub use crate::cli::options::{DEFAULT_CONFIG, Global};
+}
+pub mod args_declare {
+    pub use crate::cli::commands::operate::declare::{DeclareArgs as Declare, Since};
 }
 pub mod args_region {
-    pub use crate::cli::args_region::RegionArgs as OfRegion;
+    pub use crate::cli::options::RegionArgs as OfRegion;
 }
 pub mod backtest {
     pub use crate::cli::commands::history::backtest::backtest;
 }
 pub mod check {
-    pub use crate::cli::commands::setup::check::{check, load_options, load_or_report as load_or_tell};
+    pub use crate::cli::commands::setup::check::check;
+    pub use crate::cli::context::{load_options, load_or_report as load_or_tell};
 }
 pub mod cluster {
-    pub use crate::cli::cluster::ClusterCommand as ClusterVerb;
+    pub use crate::cli::commands::cluster::ClusterCommand as ClusterVerb;
 }
 pub mod drill {
-    pub use crate::cli::commands::operate::drill::matrix;
+    pub use crate::cli::commands::history::matrix::matrix;
 }
 pub mod dryrun {
     pub use crate::cli::commands::setup::dry_run::plan;
@@ -91,13 +108,14 @@ pub mod render {
     }
 }
 pub mod scorecard {
-    pub use crate::cli::commands::history::scorecard::{GradeArg, GradeArgs, ScorecardArgs, scorecard};
+    pub use crate::cli::commands::history::grade::{GradeArg, GradeArgs};
+    pub use crate::cli::commands::history::scorecard::{ScorecardArgs, scorecard};
 }
 pub mod show {
-    pub use crate::cli::commands::operate::show::not_found as unknown;
+    pub use crate::cli::exit::not_found as unknown;
 }
 pub mod token {
-    pub use crate::cli::commands::operate::token::{RoleArg, TokenCommand as TokenVerb};
+    pub use crate::cli::commands::setup::token::{RoleArg, TokenCommand as TokenVerb};
 }
 pub mod watch {
     pub use crate::cli::commands::operate::watch::Until;

@@ -1,15 +1,10 @@
 //! The reference page of the control API: its routes, and each command as JSON.
 
-use super::super::reference::{Rows, Section};
-use super::Page;
+use super::page::Page;
 use crate::api::openapi::{ROUTES, Route};
+use crate::cli::reference::{Rows, Section};
 use kernel::Command;
 use kernel::event::permissions::rule_for;
-
-/// Returns an example `Grade` command.
-pub(super) fn example_grade() -> Command {
-    Command::Grade { incident: "INC-20261221-001".into(), grade: kernel::model::Grade::Right, note: None }
-}
 
 pub(super) fn page() -> Page {
     let routes = ROUTES.iter().map(|Route { method, path, about: description, .. }| {

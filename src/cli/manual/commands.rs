@@ -2,11 +2,13 @@
 
 use clap::{Arg, CommandFactory};
 
-use super::super::args::{Cli, ModeArg};
-use super::super::reference::{Rows, Section};
-use super::Page;
+use super::page::Page;
+use crate::cli::args::Cli;
+use crate::cli::commands::operate::mode::ModeArg;
+use crate::cli::reference::{Rows, Section};
 use kernel::Command;
 use kernel::event::permissions::rule_for;
+use kernel::model::Grade;
 use kernel::model::access::Role;
 
 /// The way in which a subcommand uses the daemon.
@@ -51,7 +53,9 @@ fn daemon_access(subcommand: &str) -> DaemonAccess {
             anyway: false,
         },
         "drill" => Command::Drill { plan: "failover".into(), target: None },
-        "grade" => return DaemonAccess::Sends(vec![super::api::example_grade()]),
+        "grade" => {
+            return DaemonAccess::Sends(vec![Command::Grade { incident: incident(), grade: Grade::Right, note: None }]);
+        }
         "token create" => Command::TokenCreate {
             name: "ci".into(),
             role: Role::Viewer,

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::super::reference::{Rows, Section, fields, resolve_ref};
-use super::Page;
+use super::page::Page;
+use crate::cli::reference::{Rows, Section, fields, resolve_ref};
 use crate::config::load::EMBEDDED;
 use providers::ProbeKind;
 use providers::registry::actions::FAMILIES;
@@ -73,7 +73,7 @@ impl SchemaWalker {
             let default = if field.required && default.is_empty() { "required".to_owned() } else { default };
             rows.push(vec![format!("`{}`", field.name), field.kind.clone(), default, about]);
         }
-        let mut text = super::super::reference::unwrap_paragraphs(table["description"].as_str().unwrap_or_default());
+        let mut text = crate::cli::reference::unwrap_paragraphs(table["description"].as_str().unwrap_or_default());
         if path == "probes.NAME" {
             text.push_str("\n\nThe kinds are on the page on probes.");
         } else if path.ends_with(".steps.NAME") {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Parser;
 use regex::Regex;
 
-use super::super::args::Cli;
+use crate::cli::args::Cli;
 use crate::config::{LoadOptions, load};
 use providers::sdk::config::Level;
 

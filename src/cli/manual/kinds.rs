@@ -1,6 +1,6 @@
 //! The reference pages of actions and probes.
 
-use super::Page;
+use super::page::Page;
 use crate::cli::commands::setup::{actions, probes};
 
 pub(super) fn actions() -> Page {

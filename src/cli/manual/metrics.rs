@@ -2,8 +2,8 @@
 
 use prometheus::proto::MetricType;
 
-use super::super::reference::{Rows, Section};
-use super::Page;
+use super::page::Page;
+use crate::cli::reference::{Rows, Section};
 use crate::metrics::Metrics;
 
 pub(super) fn page() -> prometheus::Result<Page> {

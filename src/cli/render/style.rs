@@ -166,6 +166,12 @@ pub fn sanitize(text: &str) -> String {
     kernel::model::text::escape_line(text).into_owned()
 }
 
+/// Returns the note to print below a truncated table.
+pub(crate) fn truncation_note(shown: usize, max_rows: usize, limit: Option<usize>) -> String {
+    let is_truncated = limit.is_none() && shown == max_rows;
+    if is_truncated { format!("These are the newest {max_rows}. More: --limit N\n") } else { String::new() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

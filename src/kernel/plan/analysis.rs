@@ -206,16 +206,22 @@ fn is_skipped_by_parameters(plan: &Plan, step: &Step) -> bool {
 
 /// Returns all direct and indirect dependencies of `step`.
 pub fn ancestors(plan: &Plan, step: &StepName) -> BTreeSet<StepName> {
+    ancestors_by_distance(plan, step).into_iter().cloned().collect()
+}
+
+/// Returns all direct and indirect dependencies of `step`, nearest first.
+pub fn ancestors_by_distance<'a>(plan: &'a Plan, step: &StepName) -> Vec<&'a StepName> {
     let mut visited = BTreeSet::new();
-    let mut stack: Vec<&StepName> = plan.step(step).map(|step| step.after.iter().collect()).unwrap_or_default();
-    while let Some(name) = stack.pop() {
-        if visited.insert(name.clone())
-            && let Some(step) = plan.step(name)
-        {
-            stack.extend(&step.after);
-        }
+    let mut unvisited_dependencies = |name: &StepName| -> Vec<&'a StepName> {
+        plan.step(name).into_iter().flat_map(|step| &step.after).filter(|name| visited.insert(*name)).collect()
+    };
+    let mut found = unvisited_dependencies(step);
+    let mut next = 0;
+    while let Some(&name) = found.get(next) {
+        found.extend(unvisited_dependencies(name));
+        next += 1;
     }
-    visited
+    found
 }
 
 /// Returns the detection budget (L1): the maximum time from the start of an outage until the condition is met.

@@ -1,35 +1,52 @@
 //! `failoverd audit`: verifies the journal and lists its records.
 
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use clap::Subcommand;
 use serde_json::json;
 
-use crate::cli::args::Global;
-use crate::cli::args_records::Audit;
-use crate::cli::commands::setup::check::load_options;
+use crate::cli::context::state_file;
 use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::options::Global;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
-
-use crate::store as state;
+use crate::store;
 use kernel::detect::journal_anchor::{Anchor, AnchorStatus, verify_anchors};
 use kernel::model::Record;
-use providers::sdk::traits::JournalError;
+
+/// What an auditor asks.
+#[derive(Clone, Debug, Subcommand)]
+pub enum AuditCommand {
+    /// Verify the checksums of all records, even while the daemon runs; store the printed line elsewhere for `--checkpoint`
+    Verify {
+        /// Line printed by an earlier verification: shows if records up to it were changed, rewritten or cut off
+        #[arg(long, alias = "anchor", value_name = "RECORD:CHECKSUM")]
+        checkpoint: Option<Anchor>,
+        /// File with the checkpoints that `[audit]` sent: one per line, as RECORD:CHECKSUM or as the JSON of a webhook
+        #[arg(long, alias = "anchors-from", value_name = "FILE", conflicts_with = "checkpoint")]
+        checkpoints_from: Option<PathBuf>,
+    },
+    /// List the records: decisions, intents, outcomes and commands
+    List {
+        /// Show only the newest N records
+        #[arg(long, value_name = "N")]
+        last: Option<usize>,
+    },
+}
 
 /// Runs `failoverd audit`.
 ///
 /// # Errors
 /// Returns a [`Failure`] if the configuration is invalid, or if the journal is unreadable or has been altered.
-pub fn run(global: &Global, subcommand: &Audit) -> Result<(), Failure> {
-    let path = &crate::cli::context::state_path(&load_options(global, false))?;
+pub(crate) fn run(global: &Global, subcommand: &AuditCommand) -> Result<(), Failure> {
+    let path = &state_file(global, None)?;
     match subcommand {
-        Audit::Verify { checkpoints_from: Some(file), .. } => verify_checkpoints(global, path, file),
-        Audit::Verify { checkpoint, checkpoints_from: None } => {
+        AuditCommand::Verify { checkpoints_from: Some(file), .. } => verify_checkpoints(global, path, file),
+        AuditCommand::Verify { checkpoint, checkpoints_from: None } => {
             let summary = match checkpoint {
-                Some(anchor) => state::audit_against(path, anchor.record, &anchor.checksum),
-                None => state::audit(path),
-            };
-            let summary = summary.map_err(journal_failure)?;
+                Some(anchor) => store::audit_against(path, anchor.record, &anchor.checksum),
+                None => store::audit(path),
+            }?;
             if global.json {
                 return print_json(&json!({ "records": summary.records, "checksum": summary.head }));
             }
@@ -43,8 +60,8 @@ pub fn run(global: &Global, subcommand: &Audit) -> Result<(), Failure> {
                 summary.head
             ))
         }
-        Audit::List { last } => {
-            let records = state::read_newest(path, *last).map_err(journal_failure)?;
+        AuditCommand::List { last } => {
+            let records = store::read_newest(path, *last)?;
             if global.json { print_json(&records) } else { print(&render_records(&records, &Style::detect())) }
         }
     }
@@ -66,7 +83,7 @@ fn verify_checkpoints(global: &Global, path: &Path, file: &Path) -> Result<(), F
     if anchors.is_empty() {
         return Err(read_error("there are none in it".into()));
     }
-    let checksums = state::read_checksums(path).map_err(journal_failure)?;
+    let checksums = store::read_checksums(path)?;
     let results = verify_anchors(anchors, &checksums);
     if global.json {
         let line = |(anchor, fit): &(Anchor, AnchorStatus)| json!({ "record": anchor.record, "checksum": anchor.checksum, "fit": fit });
@@ -114,10 +131,6 @@ fn render_checkpoints(results: &[(Anchor, AnchorStatus)], style: &Style) -> Stri
         ]);
     }
     render_table(&table)
-}
-
-fn journal_failure(error: JournalError) -> Failure {
-    Failure::new(Exit::Failed, "journal", error.to_string())
 }
 
 fn render_records(records: &[Record], style: &Style) -> String {

@@ -1,19 +1,17 @@
 //! `failoverd backtest`: replays recorded history through the configured detection settings and variants of them.
 
-use std::io::IsTerminal;
-use std::path::Path;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use clap::Args;
 
 use crate::backtest::history::History;
 use crate::backtest::report::{Advice, Job, Report, run};
 use crate::backtest::sweep::Sweep;
 use crate::backtest::{BacktestError, labels, moment, page, source_csv, source_daemon, source_prometheus};
-use crate::cli::args::{Backtest, Global};
-use crate::cli::commands::setup::check::{load_options, load_or_report};
-use crate::cli::context::now;
+use crate::cli::context::{load_options, load_or_report, now};
 use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::options::Global;
+use crate::cli::progress::progress_bar;
 use crate::cli::render::Style;
 use crate::cli::render::history::backtest::render_backtest;
 use crate::config::{LoadOptions, Loaded};
@@ -21,6 +19,48 @@ use crate::store::{history_path, read_history};
 use providers::prometheus::client::Server;
 use providers::sdk::clients::{Clients, Failure as ClientFailure};
 use providers::sdk::config::text_file;
+
+/// `failoverd backtest`.
+#[derive(Clone, Debug, Args)]
+#[command(group = clap::ArgGroup::new("source").required(true).args(["history", "csv", "prometheus"]))]
+pub struct BacktestArgs {
+    /// Replay what the daemon of this configuration recorded [default file: the one beside its state]
+    #[arg(long, value_name = "FILE", require_equals = true)]
+    pub history: Option<Option<PathBuf>>,
+    /// Replay checks from a CSV file: `time,probe,health[,latency_ms][,cause]`
+    #[arg(long, value_name = "FILE")]
+    pub csv: Option<PathBuf>,
+    /// Replay checks from this Prometheus server
+    #[arg(long, value_name = "URL", requires = "from")]
+    pub prometheus: Option<String>,
+    /// Query for the history of a probe: 1 is up, 0 is down; can be repeated [default: failoverd_probe_health]
+    #[arg(long, value_name = "PROBE=QUERY", requires = "prometheus")]
+    pub metric: Vec<String>,
+    /// File with a bearer token for Prometheus
+    #[arg(long, value_name = "FILE", requires = "prometheus")]
+    pub token_file: Option<PathBuf>,
+    /// Certificate authorities that verify the certificate of Prometheus [default: the system's]
+    #[arg(long, value_name = "FILE", requires = "prometheus")]
+    pub ca_file: Option<PathBuf>,
+    /// Start of the period to replay: RFC 3339, or seconds since 1970
+    #[arg(long, value_name = "TIME")]
+    pub from: Option<String>,
+    /// End of the period to replay
+    #[arg(long, value_name = "TIME")]
+    pub to: Option<String>,
+    /// CSV file with the real outages: `from,to,scenario[,note]`
+    #[arg(long, value_name = "FILE")]
+    pub outages: Option<PathBuf>,
+    /// Other settings to try, for example fall=2..6,interval=1s..10s,confirm_for=10s|30s
+    #[arg(long, value_name = "WHAT")]
+    pub sweep: Option<String>,
+    /// Replay each setting with this many different start times of the probes, and show the worst result
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub phases: u32,
+    /// Write an HTML page with timelines to this file
+    #[arg(long, value_name = "FILE")]
+    pub html: Option<PathBuf>,
+}
 
 impl From<BacktestError> for Failure {
     fn from(error: BacktestError) -> Self {
@@ -35,7 +75,7 @@ impl From<BacktestError> for Failure {
 ///
 /// # Errors
 /// Returns a [`Failure`], with exit code 1 if outages are labelled and no variant handles all of them.
-pub async fn backtest(global: &Global, args: &Backtest) -> Result<(), Failure> {
+pub async fn backtest(global: &Global, args: &BacktestArgs) -> Result<(), Failure> {
     // A backtest contacts no target, so neither targets nor secrets are inspected.
     let options = LoadOptions { further: None, ..load_options(global, false) };
     let loaded = load_or_report(global, &options)?;
@@ -44,8 +84,8 @@ pub async fn backtest(global: &Global, args: &Backtest) -> Result<(), Failure> {
     let mut notes = Vec::new();
     let history = load_history(args, &loaded, global.json, &mut notes).await?;
     let variants = sweep.variants(&loaded.file);
-    let bar = progress_bar(global.json, "{spinner} played {pos} of {len} settings, {elapsed}");
-    bar.set_length(u64::try_from(variants.len()).unwrap_or(u64::MAX).saturating_add(1));
+    let bar =
+        progress_bar(global.json, Some(variants.len() + 1), "{spinner} played {pos} of {len} settings, {elapsed}");
     let job = Job {
         options: &options,
         settings: &loaded.settings,
@@ -79,7 +119,7 @@ fn exit_status(report: &Report) -> Result<(), Failure> {
 }
 
 async fn load_history(
-    args: &Backtest,
+    args: &BacktestArgs,
     loaded: &Loaded,
     quiet: bool,
     notes: &mut Vec<String>,
@@ -116,7 +156,7 @@ async fn load_history(
                 .into(),
         );
     }
-    let bar = progress_bar(quiet, "{spinner} asked {msg} for {pos} of {len} pieces, {elapsed}");
+    let bar = progress_bar(quiet, None, "{spinner} asked {msg} for {pos} of {len} pieces, {elapsed}");
     bar.set_message(server.host().to_owned());
     let progress = |done: u64, total: u64| {
         bar.set_length(total);
@@ -157,36 +197,26 @@ fn read_token(path: Option<&Path>) -> Result<Option<String>, Failure> {
     }
 }
 
-fn progress_bar(quiet: bool, template: &str) -> ProgressBar {
-    if quiet || !std::io::stderr().is_terminal() {
-        return ProgressBar::hidden();
-    }
-    let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
-    bar.set_style(ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner()));
-    bar.enable_steady_tick(Duration::from_millis(100));
-    bar
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(text: &[u8]) -> Result<Option<String>, String> {
+    fn read(text: &[u8]) -> Result<Option<String>, Failure> {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("token");
         std::fs::write(&path, text).expect("written");
-        read_token(Some(&path)).map_err(|failure| failure.message)
+        read_token(Some(&path))
     }
 
     #[test]
     fn token_file_must_hold_one_token() {
-        assert_eq!(read(b"  sesame.x_y-z==\n"), Ok(Some("sesame.x_y-z==".into())));
-        assert_eq!(read_token(None).map_err(|failure| failure.message), Ok(None));
-        assert!(read(b" \n").expect_err("empty").contains("there is nothing in it"));
-        let two = read(b"sesame\nopen").expect_err("two");
+        assert_eq!(read(b"  sesame.x_y-z==\n").expect("one"), Some("sesame.x_y-z==".into()));
+        assert_eq!(read_token(None).expect("no file"), None);
+        assert!(read(b" \n").expect_err("empty").message.contains("there is nothing in it"));
+        let two = read(b"sesame\nopen").expect_err("two").message;
         assert!(two.contains("more than one token") && !two.contains("sesame"), "{two}");
         assert!(read(&[0xff, 0xfe]).is_err());
-        let missing = read_token(Some(Path::new("/nowhere/token"))).map_err(|failure| failure.message);
-        assert!(missing.expect_err("gone").starts_with("--token-file /nowhere/token: "));
+        let missing = read_token(Some(Path::new("/nowhere/token")));
+        assert!(missing.expect_err("gone").message.starts_with("--token-file /nowhere/token: "));
     }
 }

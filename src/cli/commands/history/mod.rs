@@ -1,7 +1,10 @@
-//! Subcommands that analyse recorded history: the journal, incidents and probe results.
+//! Subcommands that analyse recorded history: the journal, incidents, drills and probe results.
 
-pub(crate) mod audit;
+pub mod audit;
 pub mod backtest;
-pub(crate) mod replay;
-pub(crate) mod report;
+pub mod grade;
+pub mod matrix;
+pub mod replay;
+pub mod report;
 pub mod scorecard;
+mod slo;

@@ -1,14 +1,14 @@
 //! `failoverd replay`: runs an incident's recorded inputs through this binary's engine.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use clap::Args;
 use serde::Serialize;
 
-use crate::cli::args::{Global, ReplayArgs};
-use crate::cli::commands::operate::show::not_found;
-use crate::cli::commands::setup::check::load_options;
-use crate::cli::context::state_path;
-use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::context::state_file;
+use crate::cli::exit::{Exit, Failure, not_found, print, print_json};
+use crate::cli::options::Global;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::store::{Segment, inputs_path, read_segments};
 use kernel::Checkpoint;
@@ -18,6 +18,16 @@ use kernel::model::{IncidentId, Record, WallTime};
 use kernel::report::incident::{IncidentScope, incidents};
 use providers::sdk::clients::Clients;
 use providers::sdk::config::Limits;
+
+/// `failoverd replay`.
+#[derive(Clone, Debug, Args)]
+pub struct ReplayArgs {
+    /// Incident to replay
+    pub incident: String,
+    /// State file whose journal and recording are read [default: that of the configuration]
+    #[arg(long, value_name = "FILE")]
+    pub state: Option<PathBuf>,
+}
 
 /// The result of a replay.
 #[derive(Debug, Serialize)]
@@ -48,11 +58,8 @@ struct SegmentResult {
 /// # Errors
 /// Returns a [`Failure`] with exit code 1 if the incident or recording does not exist, has been altered, or replays
 /// differently.
-pub fn run(global: &Global, args: &ReplayArgs) -> Result<(), Failure> {
-    let path = match &args.state {
-        Some(path) => path.clone(),
-        None => state_path(&load_options(global, false))?,
-    };
+pub(crate) fn run(global: &Global, args: &ReplayArgs) -> Result<(), Failure> {
+    let path = state_file(global, args.state.as_deref())?;
     let journal = super::report::read_journal(&path)?;
     let id = IncidentId::from(args.incident.as_str());
     let span = IncidentScope::from_journal(&journal, &id).map(|scope| (scope.first, scope.last));

@@ -1,21 +1,42 @@
 //! `failoverd report`: generates an incident report for operators to read, complete and file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
 
 use crate::api::ClientError;
-use crate::cli::args::{Global, ReportArgs};
-use crate::cli::commands::operate::show::{DEFAULT_ROW_LIMIT, not_found};
-use crate::cli::commands::setup::check::load_options;
-use crate::cli::context::{Context, state_path};
-use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::context::{Context, DEFAULT_ROW_LIMIT, state_file};
+use crate::cli::exit::{Exit, Failure, not_found, print, print_json};
+use crate::cli::options::Global;
 use crate::report::page;
-use crate::store as state;
+use crate::store;
 use kernel::model::{IncidentId, Record};
 use kernel::report::incident::{ChainedRecord, Report};
 use kernel::report::incident_context::IncidentContext;
 use kernel::report::view::IncidentView;
 use providers::sdk::sanitize::escape;
-use providers::sdk::traits::JournalError;
+
+/// `failoverd report`.
+#[derive(Clone, Debug, Args)]
+pub struct ReportArgs {
+    /// Incident to report on
+    pub incident: String,
+    /// Report on all services that fell together with it in its region, each in a part of its own
+    #[arg(long, conflicts_with_all = ["html", "state"])]
+    pub event: bool,
+    /// Print an HTML page that needs no other files
+    #[arg(long, conflicts_with = "markdown")]
+    pub html: bool,
+    /// Print Markdown (the default)
+    #[arg(long)]
+    pub markdown: bool,
+    /// Write the report to this file
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
+    /// Read the journal from a state file; the daemon need not run [default file: that of the configuration]
+    #[arg(long, value_name = "FILE", require_equals = true)]
+    pub state: Option<Option<PathBuf>>,
+}
 
 impl From<page::TemplateError> for Failure {
     fn from(error: page::TemplateError) -> Self {
@@ -28,7 +49,7 @@ impl From<page::TemplateError> for Failure {
 /// # Errors
 /// Returns a [`Failure`] if the daemon is unreachable, the incident does not exist, the journal has been altered, or
 /// the file cannot be written.
-pub async fn report(global: &Global, args: &ReportArgs) -> Result<(), Failure> {
+pub(crate) async fn report(global: &Global, args: &ReportArgs) -> Result<(), Failure> {
     if args.event {
         return report_event(global, args).await;
     }
@@ -104,25 +125,17 @@ async fn report_from_daemon(global: &Global, incident: &str) -> Result<Report, F
 }
 
 fn report_from_state(global: &Global, path: Option<&Path>, incident: &str) -> Result<Report, Failure> {
-    let path = match path {
-        Some(path) => path.to_owned(),
-        None => state_path(&load_options(global, false))?,
-    };
-    let ledger = state::read_ledger(&path).map_err(journal_failure)?;
+    let path = state_file(global, path)?;
+    let ledger = store::read_ledger(&path)?;
     let id = IncidentId::from(incident);
     let Some(summary) = IncidentContext::from_ledger(&ledger, &id) else {
         let newest: Vec<_> =
             ledger.incidents.newest(None).take(DEFAULT_ROW_LIMIT).map(|summary| summary.id.clone()).collect();
         return Err(not_found("incident", incident, newest.iter().map(|id| id.as_str())));
     };
-    let records =
-        state::read_range(&path, summary.records(), |entry| summary.is_relevant(entry)).map_err(journal_failure)?;
+    let records = store::read_range(&path, summary.records(), |entry| summary.is_relevant(entry))?;
     let missing = || not_found("incident", incident, std::iter::empty());
     Report::new(&summary, &to_linked(records)).ok_or_else(missing)
-}
-
-fn journal_failure(error: JournalError) -> Failure {
-    Failure::new(Exit::Failed, "journal", error.to_string())
 }
 
 fn to_linked(records: Vec<(Record, String)>) -> Vec<ChainedRecord> {
@@ -133,6 +146,6 @@ fn to_linked(records: Vec<(Record, String)>) -> Vec<ChainedRecord> {
 ///
 /// # Errors
 /// Returns a [`Failure`] if the journal is unreadable or has been altered.
-pub fn read_journal(path: &Path) -> Result<Vec<ChainedRecord>, Failure> {
-    state::read_with_checksums(path).map(to_linked).map_err(journal_failure)
+pub(crate) fn read_journal(path: &Path) -> Result<Vec<ChainedRecord>, Failure> {
+    Ok(to_linked(store::read_with_checksums(path)?))
 }

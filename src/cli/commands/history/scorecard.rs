@@ -1,20 +1,16 @@
-//! `failoverd scorecard`, `failoverd grade` and `failoverd slo`: the quality of past decisions, and the error budgets.
+//! `failoverd scorecard`: the decisions of alert-only mode, and their grades.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 
-use crate::cli::args::Global;
-use crate::cli::commands::operate::show::DEFAULT_ROW_LIMIT;
-use crate::cli::commands::setup::check::load_options;
-use crate::cli::context::{Context, now, state_path};
-use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::context::{Context, DEFAULT_ROW_LIMIT, now, state_file};
+use crate::cli::exit::{Failure, print, print_json};
+use crate::cli::options::Global;
 use crate::cli::render::Style;
-use crate::cli::render::history::scorecard::{render_markdown, render_scorecard, render_slo};
-use crate::store as state;
-use kernel::Command;
-use kernel::model::Grade;
+use crate::cli::render::history::scorecard::{render_markdown, render_scorecard};
+use crate::store;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::Page;
 
@@ -30,40 +26,6 @@ pub struct ScorecardArgs {
     /// Read a state file; the daemon need not run [default file: that of the configuration]
     #[arg(long, value_name = "FILE", require_equals = true)]
     pub state: Option<Option<PathBuf>>,
-}
-
-/// `failoverd grade`.
-#[derive(Clone, Debug, Args)]
-pub struct GradeArgs {
-    /// Incident to grade; it must be over
-    pub incident: String,
-    /// Would a failover have been right?
-    pub grade: GradeArg,
-    /// Reason for the grade
-    #[arg(long, value_name = "TEXT")]
-    pub note: Option<String>,
-}
-
-/// What `failoverd grade` takes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum GradeArg {
-    /// Yes
-    Right,
-    /// No
-    Wrong,
-    /// It cannot be determined
-    Unsure,
-}
-
-impl GradeArg {
-    /// Converts the argument into a grade.
-    pub fn grade(self) -> Grade {
-        match self {
-            Self::Right => Grade::Right,
-            Self::Wrong => Grade::Wrong,
-            Self::Unsure => Grade::Unsure,
-        }
-    }
 }
 
 /// Runs `failoverd scorecard`.
@@ -87,31 +49,7 @@ pub async fn scorecard(global: &Global, args: &ScorecardArgs) -> Result<(), Fail
 }
 
 fn scorecard_from_state(global: &Global, file: Option<&Path>, limit: Option<usize>) -> Result<Scorecard, Failure> {
-    let path = match file {
-        Some(file) => file.to_owned(),
-        None => state_path(&load_options(global, false))?,
-    };
-    let ledger = state::read_ledger(&path);
-    let ledger = ledger.map_err(|error| Failure::new(Exit::Failed, "journal", error.to_string()))?;
+    let path = state_file(global, file)?;
+    let ledger = store::read_ledger(&path)?;
     Ok(kernel::report::scorecard::scorecard(&ledger, &Page { limit, ..Page::default() }))
-}
-
-impl Context {
-    /// Runs `failoverd grade`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the request fails.
-    pub async fn grade(&self, args: &GradeArgs) -> Result<(), Failure> {
-        let (incident, grade) = (args.incident.as_str().into(), args.grade.grade());
-        self.send_command(Command::Grade { incident, grade, note: args.note.clone() }).await.map(drop)
-    }
-
-    /// Runs `failoverd slo`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the request fails.
-    pub async fn slo(&self) -> Result<(), Failure> {
-        let services = self.client.status().await?.services;
-        if self.json { print_json(&services) } else { print(&render_slo(&services, &self.style)) }
-    }
 }

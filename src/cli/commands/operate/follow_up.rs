@@ -1,10 +1,28 @@
 //! The subcommands `follow-up` and `notices`.
 
-use crate::cli::args_records::FollowUpCommand;
+use clap::Subcommand;
+
 use crate::cli::context::{Context, now};
-use crate::cli::exit::{Failure, print, print_json};
+use crate::cli::exit::Failure;
 use crate::cli::render::operate::follow_ups::{render_follow_ups, render_notices};
 use kernel::Command;
+
+/// `failoverd follow-up`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum FollowUpCommand {
+    /// List the open follow-ups
+    List,
+    /// Mark a follow-up as done
+    Done {
+        /// Incident that it belongs to
+        incident: String,
+        /// Name of the follow-up
+        name: String,
+        /// Comment to record
+        #[arg(long)]
+        note: Option<String>,
+    },
+}
 
 impl Context {
     /// Runs `failoverd follow-up`.
@@ -19,10 +37,7 @@ impl Context {
             }
             FollowUpCommand::List => {
                 let follow_ups = self.client.status().await?.duties;
-                if self.json {
-                    return print_json(&follow_ups);
-                }
-                print(&render_follow_ups(&follow_ups, now(), &self.style))
+                self.print_view(&follow_ups, || render_follow_ups(&follow_ups, now(), &self.style))
             }
         }
     }
@@ -33,9 +48,6 @@ impl Context {
     /// Returns a [`Failure`] if the request fails.
     pub async fn notices(&self) -> Result<(), Failure> {
         let notices = self.client.notices().await?;
-        if self.json {
-            return print_json(&notices);
-        }
-        print(&render_notices(&notices, now(), &self.style))
+        self.print_view(&notices, || render_notices(&notices, now(), &self.style))
     }
 }

@@ -1,11 +1,16 @@
 //! Subcommands that inspect and control a running daemon.
 
-pub mod control;
+pub mod approve;
+pub mod declare;
 pub mod drill;
-pub(crate) mod follow_up;
-pub(crate) mod members;
+pub mod execute;
+pub mod failover;
+pub mod follow_up;
+mod incidents;
+pub mod mode;
 pub mod readiness;
 pub(crate) mod region;
-pub mod show;
-pub mod token;
+mod runs;
+mod status;
+pub mod step;
 pub mod watch;

@@ -4,25 +4,41 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::show::not_found;
-use crate::cli::args::{Global, Readiness as Args};
-use crate::cli::commands::setup::check::{load_options, load_or_report};
-use crate::cli::context::{Context, now};
-use crate::cli::exit::{Exit, Failure, print, print_json};
+use clap::Args;
+
+use crate::cli::context::{Context, load_options, load_or_report, now};
+use crate::cli::exit::{Exit, Failure, not_found, print, print_json};
+use crate::cli::options::Global;
 use crate::cli::render::Style;
 use crate::cli::render::operate::readiness::render_readiness;
 use crate::readiness::{Baseline, Evaluator, PeerCertificates, ReadinessConfig, baseline_path};
-use kernel::model::{PlanReadiness, Readiness};
+use kernel::model::{HumanDuration, PlanReadiness};
 use kernel::report::view::ReadinessView;
 
 /// The interval at which the daemon is polled for the result of a check.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// `failoverd readiness`.
+#[derive(Clone, Debug, Args)]
+pub struct ReadinessArgs {
+    /// Show only this plan
+    pub plan: Option<String>,
+    /// Make the daemon check now, and wait for the result (role: operator)
+    #[arg(long, conflicts_with = "local")]
+    pub now: bool,
+    /// Check from this machine, with your own permissions and without a daemon
+    #[arg(long)]
+    pub local: bool,
+    /// Maximum time to wait for the result
+    #[arg(long, value_name = "TIME", default_value = "5m", requires = "now")]
+    pub within: HumanDuration,
+}
+
 /// Runs `failoverd readiness [PLAN]`.
 ///
 /// # Errors
 /// Returns a [`Failure`], with exit code 5 if a plan is not ready, or 6 if one could not be checked completely.
-pub async fn readiness(global: &Global, args: &Args) -> Result<(), Failure> {
+pub async fn readiness(global: &Global, args: &ReadinessArgs) -> Result<(), Failure> {
     let view = if args.local {
         check_locally(global, args).await?
     } else {
@@ -74,7 +90,7 @@ async fn check_now(context: &Context, timeout: Duration) -> Result<ReadinessView
 }
 
 /// Checks readiness locally with the caller's permissions. Checks that depend on the daemon's probes are skipped.
-async fn check_locally(global: &Global, args: &Args) -> Result<ReadinessView, Failure> {
+async fn check_locally(global: &Global, args: &ReadinessArgs) -> Result<ReadinessView, Failure> {
     let loaded = load_or_report(global, &load_options(global, true))?;
     let subject = ReadinessConfig::from_config(&loaded);
     let evaluator = Evaluator::new(Arc::new(loaded.file.clients()), PeerCertificates::default());
@@ -92,13 +108,4 @@ async fn check_locally(global: &Global, args: &Args) -> Result<ReadinessView, Fa
         return Err(not_found("plan", name, subject.plans.iter().map(|plan| plan.name.as_str())));
     }
     Ok(view)
-}
-
-/// Returns the display label of a verdict.
-pub(crate) fn verdict_label(verdict: &Readiness) -> &'static str {
-    match verdict {
-        Readiness::Ready => "ready",
-        Readiness::NotReady { .. } => "NOT READY",
-        Readiness::Unknown { .. } => "unknown",
-    }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::show::not_found;
+use super::approve::ApproveArgs;
+use super::drill::DrillArgs;
+use super::failover::{FailbackArgs, FailoverArgs};
 use crate::api::ClientError;
-use crate::cli::args::{Approve, DrillArgs, Failback, Failover, Global};
-use crate::cli::args_region::RegionArgs;
-use crate::cli::commands::setup::check::{load_options, load_or_report};
-use crate::cli::context::{Context, confirm, now};
-use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::context::{Context, confirm, load_options, load_or_report, now};
+use crate::cli::exit::{Exit, Failure, not_found, print, print_json};
+use crate::cli::options::{Global, RegionArgs};
 use crate::cli::render::style::{Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, timestamp};
 use kernel::model::{RunId, RunKind, RunResult, ServiceName};
@@ -35,7 +35,7 @@ impl Context {
     pub(crate) async fn respond_for_region(
         &self,
         scope: &RegionArgs,
-        approve: Option<&Approve>,
+        approve: Option<&ApproveArgs>,
     ) -> Result<(), Failure> {
         let view = self.client.status().await?;
         let candidates = region_scenarios(&view, scope)?;
@@ -88,7 +88,7 @@ impl Context {
     }
 
     /// Runs `failoverd failover --region`.
-    pub(crate) async fn failover_region(&self, args: &Failover) -> Result<(), Failure> {
+    pub(crate) async fn failover_region(&self, args: &FailoverArgs) -> Result<(), Failure> {
         let view = self.client.status().await?;
         let is_at_home = |scenario: &&ScenarioView| view.moved.iter().all(|moved| moved.scenario != scenario.name);
         let selected: Vec<&ScenarioView> = most_severe_per_service(region_scenarios(&view, &args.of)?)
@@ -120,7 +120,7 @@ impl Context {
     }
 
     /// Runs `failoverd failback --region` for the services that failed over from the region.
-    pub(crate) async fn failback_region(&self, args: &Failback) -> Result<(), Failure> {
+    pub(crate) async fn failback_region(&self, args: &FailbackArgs) -> Result<(), Failure> {
         let view = self.client.status().await?;
         let is_away =
             |scenario: &&ScenarioView| view.moved.iter().any(|moved| moved.scenario == scenario.name && moved.failback);

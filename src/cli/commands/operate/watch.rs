@@ -15,6 +15,7 @@ use crate::cli::render::operate::run::render_run;
 use crate::cli::render::operate::status::render_status;
 use crate::cli::render::style::Tone;
 use crate::cli::render::time::whole_seconds;
+use kernel::Command;
 use kernel::model::{Epoch, RunId, RunResult};
 use kernel::report::view::{RunView, StatusView};
 
@@ -68,6 +69,12 @@ impl Context {
         };
         screen.finish();
         self.report_result(&run).await
+    }
+
+    /// Sends a command that starts a run and, if `watch` is set, follows the run until it ends.
+    pub(super) async fn start_run(&self, command: Command, watch: bool) -> Result<(), Failure> {
+        let response = self.send_command(command).await?;
+        if watch { self.watch(Until::after(response.run)).await } else { Ok(()) }
     }
 
     /// Follows one connection, and returns the awaited run once it has finished.

@@ -5,8 +5,7 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::cli::commands::operate::show::not_found;
-use crate::cli::exit::{Failure, print, print_json};
+use crate::cli::exit::{Failure, not_found, print, print_json};
 use crate::cli::reference::{
     Field, Rows, Section, fields, new_table, parameter_rows, parameter_table, resolve_ref, summary_list,
     unwrap_paragraphs,

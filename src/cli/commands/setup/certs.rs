@@ -1,39 +1,75 @@
 //! `failoverd certs`: creates the certificate authority and the certificates of vantages.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use clap::Subcommand;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::json;
 
-use crate::cli::args::Certs;
 use crate::cli::exit::{Exit, Failure, print, print_json};
 use crate::vantage::certs::{CertificateFiles, CertsError, create_ca, issue};
 use crate::vantage::identity::parse_subject;
 use kernel::model::{FailureDomain, VantageId};
 use providers::sdk::config::diagnostics::suggest;
 
+/// `failoverd certs`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum CertsCommand {
+    /// Create the certificate authority for all vantages
+    Init {
+        /// Folder for its certificate and key
+        #[arg(long, value_name = "FOLDER", default_value = ".")]
+        folder: PathBuf,
+        /// Validity in days
+        #[arg(long, value_name = "DAYS", default_value_t = 3650)]
+        days: u16,
+    },
+    /// Create the certificate and the key of a vantage
+    Issue {
+        /// Name of the vantage: `daemon.name`, or the name of a witness
+        name: String,
+        /// Failure domain of the vantage, as in the configuration
+        #[arg(long)]
+        domain: String,
+        /// Host name or address at which other vantages reach it; can be repeated
+        #[arg(long = "host", value_name = "HOST")]
+        hosts: Vec<String>,
+        /// Folder of the certificate authority, and for the new certificate and key
+        #[arg(long, value_name = "FOLDER", default_value = ".")]
+        folder: PathBuf,
+        /// Validity in days
+        #[arg(long, value_name = "DAYS", default_value_t = 825)]
+        days: u16,
+    },
+    /// Show the vantage, the failure domain and the remaining validity of a certificate
+    Show {
+        /// Certificate file
+        file: PathBuf,
+    },
+}
+
 /// Runs `failoverd certs`.
 ///
 /// # Errors
 /// Returns a [`Failure`] if a file already exists or cannot be read or written.
-pub fn run(subcommand: &Certs, json: bool) -> Result<(), Failure> {
+pub(crate) fn run(subcommand: &CertsCommand, json: bool) -> Result<(), Failure> {
     match subcommand {
-        Certs::Init { folder, days } => {
-            let written = create_ca(folder, *days).map_err(certs_failure)?;
+        CertsCommand::Init { folder, days } => {
+            let written = create_ca(folder, *days)?;
             let text = "Keep its key away from every vantage: whoever has it can vote in any name.\n\
                         Next: failoverd certs issue NAME --domain DOMAIN --host HOST";
             print_written(&written, json, text)
         }
-        Certs::Issue { name, domain, hosts, folder, days } => {
+        CertsCommand::Issue { name, domain, hosts, folder, days } => {
             validate_name("name", name)?;
             validate_name("domain", domain)?;
             let (vantage, domain) = (VantageId::from(name.as_str()), FailureDomain::from(domain.as_str()));
-            let written = issue(folder, &vantage, &domain, hosts, *days).map_err(certs_failure)?;
+            let written = issue(folder, &vantage, &domain, hosts, *days)?;
             let text = "Copy both, and ca.pem, to the machine of that vantage, where [vantage_tls] looks for them.";
             print_written(&written, json, text)
         }
-        Certs::Show { file } => show(file, json),
+        CertsCommand::Show { file } => show(file, json),
     }
 }
 
@@ -45,8 +81,10 @@ fn validate_name(label: &str, text: &str) -> Result<(), Failure> {
     Err(Failure::new(Exit::Usage, "certs", message))
 }
 
-fn certs_failure(error: CertsError) -> Failure {
-    Failure::new(Exit::Failed, "certs", error.to_string())
+impl From<CertsError> for Failure {
+    fn from(error: CertsError) -> Self {
+        Self::new(Exit::Failed, "certs", error.to_string())
+    }
 }
 
 fn print_written(written: &CertificateFiles, json: bool, text: &str) -> Result<(), Failure> {

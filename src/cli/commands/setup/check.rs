@@ -1,45 +1,17 @@
-//! `failoverd check`, and configuration loading for every subcommand that needs the full configuration.
+//! `failoverd check`: validates the configuration and shows the timing of each scenario.
 
 use serde_json::json;
 
 use crate::api::{AccessLists, Gate};
-use crate::cli::args::Global;
-use crate::cli::build_check;
-use crate::cli::context::config_path;
-use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::context::{load_options, load_or_report};
+use crate::cli::exit::{Failure, print, print_json};
+use crate::cli::options::Global;
 use crate::cli::render::Style;
 use crate::cli::render::region::render_regions;
 use crate::cli::render::setup::check::{objectives, render_objectives};
 use crate::cli::render::style::Tone;
-use crate::config::{LoadOptions, Loaded, load};
+use crate::config::Loaded;
 use kernel::plan::{recovery_budgets, region_outlooks};
-use providers::sdk::config::Diagnostics;
-
-/// Returns the load options for the given command line.
-pub fn load_options(global: &Global, inspect: bool) -> LoadOptions {
-    LoadOptions { inspect, further: Some(build_check::validate), ..LoadOptions::new(config_path(global)) }
-}
-
-/// Loads the configuration, printing any diagnostics with their locations and fixes.
-///
-/// # Errors
-/// Returns a [`Failure`] with exit code 2 after the diagnostics have been printed.
-pub fn load_or_report(global: &Global, options: &LoadOptions) -> Result<Loaded, Failure> {
-    match load(options) {
-        Ok(loaded) => Ok(loaded),
-        Err(diagnostics) => {
-            print_diagnostics(global, &diagnostics)?;
-            Err(Failure::silent(Exit::Usage))
-        }
-    }
-}
-
-fn print_diagnostics(global: &Global, diagnostics: &Diagnostics) -> Result<(), Failure> {
-    if global.json {
-        return print_json(&json!({ "ok": false, "faults": diagnostics.to_json() }));
-    }
-    print(&diagnostics.render(Style::detect().colour))
-}
 
 /// Runs `failoverd check`.
 ///

@@ -1,23 +1,20 @@
 //! `failoverd plan`: a dry run in which every step observes its target and nothing is changed.
 
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::check::{load_options, load_or_report};
-use crate::cli::args::Global;
-use crate::cli::commands::operate::show::not_found;
-use crate::cli::context::Context;
-use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::context::{Context, load_options, load_or_report};
+use crate::cli::exit::{Exit, Failure, not_found, print, print_json};
+use crate::cli::options::Global;
+use crate::cli::progress::progress_bar;
 use crate::cli::render::Style;
 use crate::cli::render::setup::plan::{DryRun, DryStep, StepObservation, render_plan};
 use kernel::journal::evidence::Budget;
 use kernel::model::{Arguments, Epoch, Observed, Plan, PlanName, Reference, Settings, Step, StepGuard, StepName, Work};
-use kernel::plan::{critical_path, topological_order};
+use kernel::plan::{ancestors_by_distance, critical_path, topological_order};
 use kernel::run::parameters::bind_parameters;
 use providers::sdk::clients::Clients;
 use providers::sdk::traits::{ActionContext, Authority, Denied};
@@ -98,7 +95,8 @@ async fn observe_all(
     timeout: Duration,
     quiet: bool,
 ) -> BTreeMap<StepName, StepObservation> {
-    let spinner = spinner(plan.steps.len(), quiet);
+    let template = "{spinner} looked at {pos} of {len} steps, {elapsed}; waiting for {wide_msg}";
+    let spinner = progress_bar(quiet, Some(plan.steps.len()), template);
     let deadline = Instant::now() + timeout;
     let mut pending = futures::stream::iter(&plan.steps)
         .map(|step| async { (step.name.clone(), observe_step(step, clients, deadline).await) })
@@ -117,19 +115,6 @@ async fn observe_all(
     }
     spinner.finish_and_clear();
     observations
-}
-
-fn spinner(steps: usize, quiet: bool) -> ProgressBar {
-    if quiet || !std::io::stderr().is_terminal() {
-        return ProgressBar::hidden();
-    }
-    let steps = u64::try_from(steps).unwrap_or(u64::MAX);
-    let bar = ProgressBar::with_draw_target(Some(steps), ProgressDrawTarget::stderr());
-    let style =
-        ProgressStyle::with_template("{spinner} looked at {pos} of {len} steps, {elapsed}; waiting for {wide_msg}");
-    bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
-    bar.enable_steady_tick(Duration::from_millis(100));
-    bar
 }
 
 async fn observe_step(step: &Step, clients: &Arc<Clients>, deadline: Instant) -> StepObservation {
@@ -194,7 +179,7 @@ fn mark_not_yet_possible(plan: &Plan, observations: &mut BTreeMap<StepName, Step
         })
         .filter_map(|step| {
             let decides = step.terms.when.iter().find_map(|guard| guard.decided_by().cloned());
-            let maker = decides.or_else(|| ancestors(plan, step).into_iter().find_map(|name| creator(&name)))?;
+            let maker = decides.or_else(|| ancestors_by_distance(plan, &step.name).into_iter().find_map(creator))?;
             Some((step.name.clone(), maker))
         })
         .collect();
@@ -203,22 +188,6 @@ fn mark_not_yet_possible(plan: &Plan, observations: &mut BTreeMap<StepName, Step
             observations.insert(step, StepObservation::NotYet { by, reason });
         }
     }
-}
-
-/// Returns all steps that precede `step`, nearest first.
-fn ancestors(plan: &Plan, step: &Step) -> Vec<StepName> {
-    let mut result = step.after.clone();
-    let mut next = 0;
-    while let Some(name) = result.get(next).cloned() {
-        let dependencies = plan.steps.iter().find(|step| step.name == name).map(|step| step.after.as_slice());
-        for name in dependencies.unwrap_or_default() {
-            if !result.contains(name) {
-                result.push(name.clone());
-            }
-        }
-        next += 1;
-    }
-    result
 }
 
 /// Assigns the steps to levels and marks the critical path.
@@ -306,7 +275,8 @@ mod tests {
         let mut plan = example().settings.plans[0].clone();
         let impossible = || StepObservation::Observed(Observed::Impossible { reason: "not there".into() });
         let scale: StepName = "scale".into();
-        let later = plan.steps.iter().find(|step| ancestors(&plan, step).contains(&scale)).expect("one");
+        let later =
+            plan.steps.iter().find(|step| ancestors_by_distance(&plan, &step.name).contains(&&scale)).expect("one");
         let later = later.name.clone();
         let observations = || BTreeMap::from([(scale.clone(), impossible()), (later.clone(), impossible())]);
         let mut actual = observations();

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use crate::cli::args::{DEFAULT_CONFIG, Global};
 use crate::cli::context::Context;
 use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::options::{DEFAULT_CONFIG, Global};
 use crate::cli::render::style::sanitize;
 use crate::config::{LoadOptions, load};
 use kernel::model::HumanDuration;

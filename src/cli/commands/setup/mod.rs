@@ -1,9 +1,10 @@
-//! Subcommands for writing, validating and installing a configuration.
+//! Subcommands for writing, validating and installing a configuration, and for creating credentials.
 
 pub(crate) mod actions;
-pub(crate) mod certs;
+pub mod certs;
 pub mod check;
 pub mod dry_run;
 pub mod init;
 pub(crate) mod permissions;
 pub(crate) mod probes;
+pub mod token;

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use super::check::{load_options, load_or_report};
-use crate::cli::args::Global;
+use crate::cli::context::{load_options, load_or_report};
 use crate::cli::exit::{Failure, print, print_json};
+use crate::cli::options::Global;
 use crate::cli::reference::new_table;
 use crate::permissions::iam::{MAX_POLICY_CHARS, Policy, policies};
 use crate::permissions::rbac::{ClusterPermissions, Subject, clusters};
@@ -58,25 +58,34 @@ pub struct RbacArgs {
     pub document: Option<Option<String>>,
 }
 
-fn parse_account(text: &str) -> Result<String, String> {
+/// An invalid argument of `iam` or `rbac`.
+#[derive(Debug, thiserror::Error)]
+enum InvalidArgument {
+    #[error("an account is a number of twelve digits")]
+    Account,
+    #[error("write the ARN of the key, arn:aws:kms:REGION:ACCOUNT:key/ID; a policy cannot name it by an alias")]
+    KmsKey,
+    #[error("write NAMESPACE/NAME")]
+    ServiceAccount,
+}
+
+fn parse_account(text: &str) -> Result<String, InvalidArgument> {
     if text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(text.to_owned());
     }
-    Err("an account is a number of twelve digits".into())
+    Err(InvalidArgument::Account)
 }
 
-fn parse_kms_key(text: &str) -> Result<Arn, String> {
-    region_from_arn(text, "kms", "key/").and_then(|_| Arn::parse(text)).ok_or_else(|| {
-        "write the ARN of the key, arn:aws:kms:REGION:ACCOUNT:key/ID; a policy cannot name it by an alias".into()
-    })
+fn parse_kms_key(text: &str) -> Result<Arn, InvalidArgument> {
+    region_from_arn(text, "kms", "key/").and_then(|_| Arn::parse(text)).ok_or(InvalidArgument::KmsKey)
 }
 
-fn parse_service_account(text: &str) -> Result<(String, String), String> {
+fn parse_service_account(text: &str) -> Result<(String, String), InvalidArgument> {
     match text.split_once('/') {
         Some((namespace, name)) if !namespace.is_empty() && !name.is_empty() && !name.contains('/') => {
             Ok((namespace.to_owned(), name.to_owned()))
         }
-        _ => Err("write NAMESPACE/NAME".into()),
+        _ => Err(InvalidArgument::ServiceAccount),
     }
 }
 

@@ -4,6 +4,7 @@ pub mod changes;
 pub mod drill;
 pub mod explain;
 pub mod follow_ups;
+pub(crate) mod impact;
 pub mod incident;
 pub mod members;
 pub mod readiness;

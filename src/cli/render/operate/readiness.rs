@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 
-use crate::cli::commands::operate::readiness::verdict_label;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, timestamp};
 use kernel::model::{Drift, Finding, PlanReadiness, Readiness, RegionName, StepCheck, StepReadiness, WallTime};
@@ -130,4 +129,13 @@ fn render_drift(drift: &Drift, style: &Style) -> String {
         None => String::new(),
     };
     diff_line("-", drift.was.as_ref(), Tone::Bad) + &diff_line("+", drift.is.as_ref(), Tone::Good)
+}
+
+/// Returns the display label of a verdict.
+fn verdict_label(verdict: &Readiness) -> &'static str {
+    match verdict {
+        Readiness::Ready => "ready",
+        Readiness::NotReady { .. } => "NOT READY",
+        Readiness::Unknown { .. } => "unknown",
+    }
 }

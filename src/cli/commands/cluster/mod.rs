@@ -1,15 +1,13 @@
-//! `failoverd cluster`: sets up and checks a cluster of daemons.
+//! Subcommands for a cluster of daemons: `cluster init`, `cluster check`, `members` and `hand-over`.
 
 mod check;
 mod init;
+mod members;
 
 use clap::Subcommand;
 
-use super::args::Global;
-use super::exit::Failure;
-
-#[doc(hidden)]
-pub use crate::compat::cli::cluster::*;
+use crate::cli::exit::Failure;
+use crate::cli::options::Global;
 
 /// `failoverd cluster VERB`.
 #[derive(Clone, Debug, Subcommand)]

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::args::Global;
-use crate::cli::commands::setup::check::{load_options, load_or_report};
+use self::Finding::{Failed, Passed};
+use crate::cli::context::{load_options, load_or_report};
 use crate::cli::exit::{Exit, Failure, print, print_json};
+use crate::cli::options::Global;
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::daemon::etcd_settings;
 use crate::store::etcd::{EndpointState, MemberReport, inspect};
@@ -30,8 +31,17 @@ struct CheckLine {
     text: String,
 }
 
-/// A check's name with its finding, or with the problem and its remedy.
-type CheckResult = (&'static str, Result<String, String>);
+/// The result of one check.
+#[derive(Debug, PartialEq, Eq)]
+enum Finding {
+    /// The check passed, with this observation.
+    Passed(String),
+    /// The check failed, with this problem and its remedy.
+    Failed(String),
+}
+
+/// A check's name with its finding.
+type CheckResult = (&'static str, Finding);
 
 pub(super) async fn run(global: &Global) -> Result<(), Failure> {
     let file = load_or_report(global, &load_options(global, false))?.file;
@@ -48,11 +58,10 @@ pub(super) async fn run(global: &Global) -> Result<(), Failure> {
 
     let mut lines = Vec::new();
     let mut add = |target: &str, results: Vec<CheckResult>| {
-        lines.extend(results.into_iter().map(|(check, result)| CheckLine {
-            of: target.to_owned(),
-            check,
-            ok: result.is_ok(),
-            text: result.unwrap_or_else(|problem| problem),
+        lines.extend(results.into_iter().map(|(check, finding)| {
+            let ok = matches!(finding, Passed(_));
+            let (Passed(text) | Failed(text)) = finding;
+            CheckLine { of: target.to_owned(), check, ok, text }
         }));
     };
     for (address, state) in etcd.endpoints.iter().zip(inspect(&etcd).await) {
@@ -61,7 +70,7 @@ pub(super) async fn run(global: &Global) -> Result<(), Failure> {
             match state {
                 Ok(state) => vec![("etcd", check_latency(state.latency, etcd.ttl)), ("room", check_storage(&state))],
                 Err(reason) => {
-                    vec![("etcd", Err(format!("{reason}; check that etcd runs there, and that its port is open")))]
+                    vec![("etcd", Failed(format!("{reason}; check that etcd runs there, and that its port is open")))]
                 }
             },
         );
@@ -80,7 +89,10 @@ pub(super) async fn run(global: &Global) -> Result<(), Failure> {
                 name,
                 vec![(
                     "reach",
-                    Err(format!("{}: {reason}; check that failoverd runs there, and that its port is open", table.url)),
+                    Failed(format!(
+                        "{}: {reason}; check that failoverd runs there, and that its port is open",
+                        table.url
+                    )),
                 )],
             ),
         }
@@ -89,7 +101,10 @@ pub(super) async fn run(global: &Global) -> Result<(), Failure> {
     let leader = reports.iter().find(|(_, report)| report.leads).map(|(name, _)| name.to_string());
     add(
         "cluster",
-        vec![("leader", leader.ok_or_else(|| "nobody leads; after a start that takes a few seconds".to_owned()))],
+        vec![(
+            "leader",
+            leader.map_or_else(|| Failed("nobody leads; after a start that takes a few seconds".to_owned()), Passed),
+        )],
     );
     lines.sort_by(|a, other| a.of.cmp(&other.of));
     print_results(&lines, global.json)
@@ -123,13 +138,14 @@ fn check_member(name: &VantageId, reports: &BTreeMap<VantageId, MemberReport>) -
         .map(VantageId::as_str)
         .collect();
     let reach = match unreachable.is_empty() {
-        true => Ok("reaches every member that runs".to_owned()),
+        true => Passed("reaches every member that runs".to_owned()),
         false => {
-            Err(format!("does not reach {}: open the way from there to `members.NAME.url`", unreachable.join(", ")))
+            Failed(format!("does not reach {}: open the way from there to `members.NAME.url`", unreachable.join(", ")))
         }
     };
     let clock = reports.values().find_map(|report| report.clocks.get(name));
-    let clock = clock.map_or_else(|| Ok("agrees within 5 s".to_owned()), |skew| Err(format!("{skew}: turn on NTP")));
+    let clock =
+        clock.map_or_else(|| Passed("agrees within 5 s".to_owned()), |skew| Failed(format!("{skew}: turn on NTP")));
     let matching_count = |a: &MemberReport| reports.values().filter(|other| other.decides == a.decides).count();
     let (other, majority) =
         reports.iter().max_by_key(|(_, report)| matching_count(report)).unwrap_or((name, own_report));
@@ -139,33 +155,35 @@ fn check_member(name: &VantageId, reports: &BTreeMap<VantageId, MemberReport>) -
         .filter(|(part, hash)| majority.decides.get(*part).is_some_and(|majority_hash| majority_hash != *hash));
     let parts: Vec<&str> = parts.map(|(part, _)| part.as_str()).collect();
     let configuration = match parts.is_empty() {
-        true => Ok("the same".to_owned()),
-        false => Err(format!("differs from that of {other} ({}): copy the file, and reload", parts.join(", "))),
+        true => Passed("the same".to_owned()),
+        false => Failed(format!("differs from that of {other} ({}): copy the file, and reload", parts.join(", "))),
     };
-    let etcd = own_report.store.clone().and_then(|elapsed| check_latency(elapsed, own_report.ttl));
+    let etcd = own_report.store.clone().map_or_else(Failed, |elapsed| check_latency(elapsed, own_report.ttl));
     let mut results = vec![("reach", reach), ("etcd", etcd), ("clock", clock), ("configuration", configuration)];
     if own_report.standing.apart {
         results.push((
             "journal",
-            Err("has led without the cluster: bring etcd back, and keep this member running".to_owned()),
+            Failed("has led without the cluster: bring etcd back, and keep this member running".to_owned()),
         ));
     }
     results
 }
 
-fn check_latency(elapsed: Duration, ttl: Duration) -> Result<String, String> {
+fn check_latency(elapsed: Duration, ttl: Duration) -> Finding {
     let (text, min_ttl) =
         (format!("answers in {} ms", elapsed.as_millis()), elapsed.saturating_mul(MIN_ROUND_TRIPS_PER_TTL));
     if min_ttl <= ttl {
-        Ok(text)
+        Passed(text)
     } else {
-        Err(format!("{text}: set `etcd.ttl` to at least {}s", min_ttl.as_secs() + 1))
+        Failed(format!("{text}: set `etcd.ttl` to at least {}s", min_ttl.as_secs() + 1))
     }
 }
 
-fn check_storage(state: &EndpointState) -> Result<String, String> {
+fn check_storage(state: &EndpointState) -> Finding {
     let Some((used, quota)) = state.room else {
-        return Ok("not known: etcd does not give this user its status. A restore of etcd may go unnoticed".to_owned());
+        return Passed(
+            "not known: etcd does not give this user its status. A restore of etcd may go unnoticed".to_owned(),
+        );
     };
     let limit = quota.unwrap_or(DEFAULT_QUOTA);
     let text = format!(
@@ -175,16 +193,16 @@ fn check_storage(state: &EndpointState) -> Result<String, String> {
         if quota.is_none() { ", if its quota is the default" } else { "" }
     );
     if state.alarms.is_empty() && used < limit / 5 * 4 {
-        return Ok(text);
+        return Passed(text);
     }
     let problem = if state.alarms.is_empty() { text } else { state.alarms.join(", ") };
-    Err(format!("{problem}: run `etcdctl compact`, `defrag` and `alarm disarm`, or raise `--quota-backend-bytes`"))
+    Failed(format!("{problem}: run `etcdctl compact`, `defrag` and `alarm disarm`, or raise `--quota-backend-bytes`"))
 }
 
-fn check_certificate(not_after: i64) -> Result<String, String> {
+fn check_certificate(not_after: i64) -> Finding {
     let days = not_after.saturating_sub(jiff::Timestamp::now().as_second()) / (24 * 3600);
     let text = format!("valid for {days} more days");
-    if days < RENEW_DAYS { Err(format!("{text}: renew it with `failoverd certs issue`")) } else { Ok(text) }
+    if days < RENEW_DAYS { Failed(format!("{text}: renew it with `failoverd certs issue`")) } else { Passed(text) }
 }
 
 #[cfg(test)]
@@ -194,16 +212,15 @@ mod tests {
     #[test]
     fn imminent_problems_fail_and_name_their_setting() {
         let ttl = Duration::from_secs(10);
-        assert!(check_latency(Duration::from_millis(300), ttl).is_ok());
+        assert!(matches!(check_latency(Duration::from_millis(300), ttl), Passed(_)));
         assert_eq!(
-            check_latency(Duration::from_millis(400), ttl).unwrap_err(),
-            "answers in 400 ms: set `etcd.ttl` to at least 13s"
+            check_latency(Duration::from_millis(400), ttl),
+            Failed("answers in 400 ms: set `etcd.ttl` to at least 13s".into())
         );
-        let used =
-            |quota| check_storage(&EndpointState { latency: ttl, room: Some((1800 << 20, quota)), alarms: Vec::new() });
-        assert!(used(None).unwrap_err().contains("--quota-backend-bytes") && used(Some(8 << 30)).is_ok());
-        let unknown = check_storage(&EndpointState { latency: ttl, room: None, alarms: Vec::new() });
-        assert!(unknown.unwrap().contains("restore of etcd may go unnoticed"));
-        assert!(check_certificate(jiff::Timestamp::now().as_second() + 86_400).is_err());
+        let storage = |room| check_storage(&EndpointState { latency: ttl, room, alarms: Vec::new() });
+        assert!(matches!(storage(Some((1800 << 20, None))), Failed(text) if text.contains("--quota-backend-bytes")));
+        assert!(matches!(storage(Some((1800 << 20, Some(8 << 30)))), Passed(_)));
+        assert!(matches!(storage(None), Passed(text) if text.contains("restore of etcd may go unnoticed")));
+        assert!(matches!(check_certificate(jiff::Timestamp::now().as_second() + 86_400), Failed(_)));
     }
 }

@@ -60,20 +60,33 @@ impl Member {
     }
 }
 
-fn parse_member(text: &str) -> Result<Member, String> {
-    let (name, rest) = text.trim().split_once('=').ok_or("write NAME=HOST, for example fo-a=10.0.1.5")?;
+/// An invalid entry of `--members`.
+#[derive(Debug, thiserror::Error)]
+enum InvalidMember {
+    #[error("write NAME=HOST, for example fo-a=10.0.1.5")]
+    Syntax,
+    #[error("names and domains consist of letters, digits, `.`, `_` and `-`")]
+    Name,
+    #[error("`{0}` is taken by the certificate authority: choose another name")]
+    ReservedName(String),
+    #[error("the host is an IP address or a DNS name, without a port")]
+    Host,
+}
+
+fn parse_member(text: &str) -> Result<Member, InvalidMember> {
+    let (name, rest) = text.trim().split_once('=').ok_or(InvalidMember::Syntax)?;
     let (host, domain) = rest.split_once('@').unwrap_or((rest, name));
     let is_plain = |text: &str| is_plain_name(text) && text.starts_with(|first: char| first.is_ascii_alphanumeric());
     if !is_plain(name) || !is_plain(domain) {
-        return Err("names and domains consist of letters, digits, `.`, `_` and `-`".into());
+        return Err(InvalidMember::Name);
     }
     if ["ca", AUTHORITY_DIR].contains(&name) {
-        return Err(format!("`{name}` is taken by the certificate authority: choose another name"));
+        return Err(InvalidMember::ReservedName(name.to_owned()));
     }
     let host = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(IpAddr::V6(address)) => format!("[{address}]"),
         _ if is_plain(host) && url::Host::parse(host).is_ok() => host.to_owned(),
-        _ => return Err("the host is an IP address or a DNS name, without a port".into()),
+        _ => return Err(InvalidMember::Host),
     };
     Ok(Member { name: name.to_owned(), host, domain: domain.to_owned() })
 }

@@ -1,0 +1,63 @@
+//! `failoverd execute`: runs a plan with parameters.
+
+use clap::Args;
+
+use crate::cli::context::{Context, confirm};
+use crate::cli::exit::Failure;
+use crate::cli::options::parse_key_value;
+use kernel::Command;
+use kernel::model::{HumanDuration, RunKind};
+
+/// `failoverd execute`.
+#[derive(Clone, Debug, Args)]
+pub struct ExecuteArgs {
+    /// Plan to run
+    pub plan: String,
+    /// Value for a parameter of the plan; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value)]
+    pub set: Vec<(String, String)>,
+    /// Graceful run: the primary still answers, so also run the steps that drain and demote it
+    #[arg(long)]
+    pub graceful: bool,
+    /// Run it although a step cannot be done now
+    #[arg(long)]
+    pub anyway: bool,
+    /// Open incident that the run belongs to, for example one that was declared
+    #[arg(long, value_name = "INCIDENT")]
+    pub incident: Option<String>,
+    /// Maximum data loss to accept, for example 30s
+    #[arg(long, value_name = "TIME")]
+    pub allow_data_loss: Option<HumanDuration>,
+    /// Do not ask for confirmation; required if there is no terminal
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Follow the run until it ends
+    #[arg(long)]
+    pub watch: bool,
+}
+
+impl Context {
+    /// Runs `failoverd execute`.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] if the user declines or the request fails.
+    pub async fn execute(&self, args: &ExecuteArgs) -> Result<(), Failure> {
+        let kind = if args.graceful { RunKind::Graceful } else { RunKind::Ungraceful };
+        if !args.yes {
+            let arguments: Vec<String> = args.set.iter().map(|(name, value)| format!("{name} = {value}")).collect();
+            let arguments =
+                if arguments.is_empty() { String::new() } else { format!(" with {}", arguments.join(", ")) };
+            confirm(&format!("Carry out plan {}{arguments} now ({kind})?", args.plan))?;
+        }
+        let parameters = args.set.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
+        let command = Command::Execute {
+            plan: args.plan.as_str().into(),
+            parameters,
+            kind,
+            allow_data_loss: args.allow_data_loss,
+            incident: args.incident.as_deref().map(Into::into),
+            anyway: args.anyway,
+        };
+        self.start_run(command, args.watch).await
+    }
+}

@@ -1,0 +1,118 @@
+//! `failoverd incidents` and `failoverd ack`, and the lookup of the incident that a command line refers to.
+
+use crate::api::client::ClientError;
+use crate::cli::context::{Context, DEFAULT_ROW_LIMIT, now};
+use crate::cli::exit::{Exit, Failure, not_found};
+use crate::cli::render::operate::incident::{render_incident, render_incidents};
+use crate::cli::render::style::truncation_note;
+use kernel::Command;
+use kernel::model::IncidentId;
+use kernel::report::view::IncidentView;
+
+impl Context {
+    /// Runs `failoverd incidents [ID]`.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] if the incident is unknown or the request fails.
+    pub async fn incidents(&self, id: Option<&str>, limit: Option<usize>) -> Result<(), Failure> {
+        if let Some(id) = id {
+            let incident = self.fetch_incident(id).await?;
+            return self.print_view(&incident, || render_incident(&incident, now(), &self.style));
+        }
+        let max_rows = self.row_limit(limit);
+        let incidents = self.client.newest_incidents(max_rows).await?;
+        self.print_view(&incidents, || {
+            render_incidents(&incidents, now(), &self.style) + &truncation_note(incidents.len(), max_rows, limit)
+        })
+    }
+
+    /// Runs `failoverd ack`.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] if no single incident matches or the request fails.
+    pub async fn ack(&self, incident: Option<&str>) -> Result<(), Failure> {
+        let incident = self.resolve_incident(incident, "is open", |_| true).await?;
+        self.send_command(Command::Ack { incident }).await.map(drop)
+    }
+
+    /// Fetches an incident by ID. If it does not exist, the error suggests the nearest ID.
+    pub(super) async fn fetch_incident(&self, id: &str) -> Result<IncidentView, Failure> {
+        match self.client.incident(&id.into()).await {
+            Err(ClientError::Refused(refusal)) if refusal.code == "not_found" => {
+                let incidents = self.client.newest_incidents(DEFAULT_ROW_LIMIT).await?;
+                Err(not_found("incident", id, incidents.iter().map(|incident| incident.id.as_str())))
+            }
+            // An older daemon only serves the full list.
+            Err(ClientError::Refused(refusal)) if refusal.code == "no_route" => {
+                let incidents = self.client.incidents().await?;
+                let matching = incidents.iter().find(|incident| incident.id.as_str() == id).cloned();
+                matching.ok_or_else(|| not_found("incident", id, incidents.iter().map(|incident| incident.id.as_str())))
+            }
+            other => Ok(other?),
+        }
+    }
+
+    /// Returns the named incident, or the only open one that matches.
+    pub(super) async fn resolve_incident(
+        &self,
+        incident_id: Option<&str>,
+        description: &str,
+        predicate: impl Fn(&IncidentView) -> bool,
+    ) -> Result<IncidentId, Failure> {
+        match incident_id {
+            // Skip the lookup, because the daemon gives a better error message.
+            Some(id) => Ok(id.into()),
+            None => {
+                let incidents = self.client.open_incidents().await?;
+                select_incident(&incidents, None, description, |incident| {
+                    incident.closed.is_none() && predicate(incident)
+                })
+                .map(|candidate| candidate.id.clone())
+            }
+        }
+    }
+}
+
+/// Returns the incident with this ID, or the only one that matches.
+pub(super) fn select_incident<'a>(
+    incidents: &'a [IncidentView],
+    incident_id: Option<&str>,
+    description: &str,
+    predicate: impl Fn(&IncidentView) -> bool,
+) -> Result<&'a IncidentView, Failure> {
+    if let Some(id) = incident_id {
+        let found = incidents.iter().find(|incident| incident.id.as_str() == id);
+        return found.ok_or_else(|| not_found("incident", id, incidents.iter().map(|incident| incident.id.as_str())));
+    }
+    let matching: Vec<&IncidentView> = incidents.iter().filter(|incident| predicate(incident)).collect();
+    match matching.as_slice() {
+        [candidate] => Ok(candidate),
+        [] => Err(Failure::new(Exit::Failed, "not_found", format!("no incident {description} now"))),
+        several => {
+            let ids: Vec<String> =
+                several.iter().map(|candidate| format!("{} ({})", candidate.id, candidate.scenario)).collect();
+            Err(Failure::usage(format!("more than one incident {description}; name one of: {}", ids.join(", "))))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::sample::incident;
+
+    #[test]
+    fn sole_incident_need_not_be_named() {
+        let waiting = incident();
+        let mut other = incident();
+        other.id = "INC-20260730-002".into();
+        other.approval = None;
+        let is_pending = |incident: &IncidentView| incident.approval.is_some();
+        let both = [waiting.clone(), other.clone()];
+        assert_eq!(select_incident(&both, None, "waits", is_pending).expect("one").id, waiting.id);
+        assert_eq!(select_incident(&both, Some("INC-20260730-002"), "waits", is_pending).expect("named").id, other.id);
+        assert_eq!(select_incident(&[other], None, "waits", is_pending).expect_err("none").exit, Exit::Failed);
+        let error = select_incident(&[waiting.clone(), waiting], None, "waits", is_pending).expect_err("two");
+        assert!(error.exit == Exit::Usage && error.message.contains("(regional-outage)"), "{}", error.message);
+    }
+}

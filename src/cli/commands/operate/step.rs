@@ -1,0 +1,101 @@
+//! `failoverd step`: retries, skips, approves or completes a step that waits for an operator.
+
+use clap::{Args, Subcommand};
+
+use crate::cli::context::{Context, confirm, is_interactive};
+use crate::cli::exit::{Failure, print_stderr};
+use crate::cli::render::style::sanitize;
+use kernel::Command;
+use kernel::model::{RunId, StepName};
+use kernel::report::view::{RunView, StepView};
+
+/// `failoverd step`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum StepCommand {
+    /// Try a step again that is parked, or that waits for its target
+    Retry {
+        /// Which.
+        #[command(flatten)]
+        of: StepArgs,
+        /// Retry the step in every run in which it is parked
+        #[arg(long, conflicts_with = "run")]
+        all: bool,
+    },
+    /// Continue the run without a step that is parked, or that waits for its target
+    Skip(StepArgs),
+    /// Approve a step that waits for approval, or overrule the guard that stopped it
+    Approve {
+        /// Which.
+        #[command(flatten)]
+        of: StepArgs,
+        /// Do not ask
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Mark a task as done, even if its run has already ended
+    Done {
+        /// Which.
+        #[command(flatten)]
+        of: StepArgs,
+        /// Comment to record
+        #[arg(long)]
+        note: Option<String>,
+    },
+}
+
+/// Which step.
+#[derive(Clone, Debug, Args)]
+pub struct StepArgs {
+    /// Name of the step
+    pub step: String,
+    /// Run that the step belongs to [default: the active one]
+    #[arg(long, value_name = "ID")]
+    pub run: Option<String>,
+}
+
+impl Context {
+    /// Runs `failoverd step`.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] if the user declines or the request fails.
+    pub async fn step(&self, subcommand: &StepCommand) -> Result<(), Failure> {
+        let (StepCommand::Retry { of: target, .. }
+        | StepCommand::Skip(target)
+        | StepCommand::Approve { of: target, .. }
+        | StepCommand::Done { of: target, .. }) = subcommand;
+        let (run, step) = (target.run.as_deref().map(Into::into), target.step.as_str().into());
+        let command = match subcommand {
+            StepCommand::Retry { all, .. } => Command::StepRetry { run, all: *all, step },
+            StepCommand::Skip(_) => Command::StepSkip { run, step },
+            StepCommand::Approve { yes, .. } => return self.approve_step(run, step, *yes).await,
+            StepCommand::Done { note, .. } => Command::StepDone { run, step, note: note.clone() },
+        };
+        self.send_command(command).await.map(drop)
+    }
+
+    /// Shows a step's approval request and asks for confirmation. Without a terminal, the command itself is the
+    /// confirmation.
+    pub(super) async fn approve_step(&self, run: Option<RunId>, step: StepName, yes: bool) -> Result<(), Failure> {
+        if !yes && is_interactive() {
+            let runs = self.client.runs().await?;
+            // If there is no such step, the daemon rejects the command with a reason.
+            if let Some((run, step_view)) = find_step(&runs, run.as_ref(), &step) {
+                print_stderr(&format!(
+                    "{} of {} ({}) asks:\n  {}\n",
+                    sanitize(step.as_str()),
+                    run.id,
+                    run.plan,
+                    sanitize(if step_view.stopped_by.is_some() { &step_view.detail } else { &step_view.target })
+                ));
+                confirm("Approve it?")?;
+            }
+        }
+        self.send_command(Command::StepApprove { run, step }).await.map(drop)
+    }
+}
+
+/// Finds the step in the given run, or in the newest active run that has it.
+fn find_step<'a>(runs: &'a [RunView], run: Option<&RunId>, step: &StepName) -> Option<(&'a RunView, &'a StepView)> {
+    let open = runs.iter().filter(|candidate| candidate.ended.is_none() && run.is_none_or(|id| candidate.id == *id));
+    open.filter_map(|run| Some((run, run.steps.iter().find(|candidate| candidate.name == *step)?))).next()
+}

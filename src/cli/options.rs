@@ -1,0 +1,49 @@
+//! The options that several subcommands share.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+/// The default path of the configuration file.
+pub const DEFAULT_CONFIG: &str = "/etc/failoverd/failoverd.toml";
+
+/// What every verb takes.
+#[derive(Clone, Debug, Args)]
+pub struct Global {
+    /// Configuration file [default: /etc/failoverd/failoverd.toml]
+    #[arg(long, short, global = true, value_name = "FILE", env = "FAILOVERD_CONFIG", hide_env_values = true)]
+    pub config: Option<PathBuf>,
+    /// Socket of the daemon [default: that of the configuration, else /run/failoverd/failoverd.sock]
+    #[arg(long, global = true, value_name = "PATH", env = "FAILOVERD_SOCKET", hide_env_values = true)]
+    pub socket: Option<PathBuf>,
+    /// URL of a daemon on another host, in place of the socket. The token is read from `FAILOVERD_TOKEN`
+    #[arg(long, global = true, value_name = "URL", env = "FAILOVERD_REMOTE", hide_env_values = true)]
+    pub remote: Option<String>,
+    /// Print JSON
+    #[arg(long, global = true)]
+    pub json: bool,
+}
+
+/// The services of a region.
+#[derive(Clone, Debug, Default, Args)]
+pub struct RegionArgs {
+    /// All services of this region, in the order of their dependencies
+    #[arg(long, value_name = "REGION")]
+    pub region: Option<String>,
+    /// Leave this service out; can be repeated
+    #[arg(long, value_name = "SERVICE", requires = "region")]
+    pub except: Vec<String>,
+}
+
+/// An argument that is not of the form `NAME=VALUE`.
+#[derive(Debug, thiserror::Error)]
+#[error("write NAME=VALUE")]
+pub(crate) struct NotKeyValue;
+
+/// Parses `NAME=VALUE`.
+pub(crate) fn parse_key_value(text: &str) -> Result<(String, String), NotKeyValue> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err(NotKeyValue),
+    }
+}
